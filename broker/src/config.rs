@@ -2,21 +2,14 @@
 //!
 //! It reads no file and no environment: whoever starts the broker has done that.
 
-use metadata::{
-    config::Properties,
-    image::{METADATA_VERSION, METADATA_VERSION_RANGE},
-};
-use protocol::{api::SupportedFeature, ids::BrokerId};
+use metadata::{config::Properties, image::supported_metadata_versions, record::FeatureRange};
+use protocol::ids::BrokerId;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The name under which a broker registers its clients' listener where the configuration gives one name to both: the name
 /// itself stays with the listener for brokers, by which controllers and other brokers look for it. Clients never see names
 /// of listeners.
 pub const CLIENT_LISTENER: &str = "GREGOR_CLIENT";
-
-/// The features that this build knows, and the levels that it can run at: what it registers with, and what clients are told.
-pub const SUPPORTED_FEATURES: &[SupportedFeature] =
-    &[SupportedFeature { name: METADATA_VERSION, min: METADATA_VERSION_RANGE.min, max: METADATA_VERSION_RANGE.max }];
 
 /// Bytes of requests that connections may hold, all together, before they are handled, where `queued.max.request.bytes`
 /// sets no limit.
@@ -104,6 +97,10 @@ pub struct Settings {
     pub described_partitions_max: i32,
     /// `broker.heartbeat.interval.ms`
     pub heartbeat_interval: Duration,
+    /// `broker.session.timeout.ms`
+    pub session_timeout: Duration,
+    /// The levels of `metadata.version` that the broker supports.
+    pub metadata_versions: FeatureRange,
     /// `controlled.shutdown.enable`
     pub controlled_shutdown: bool,
     /// `offsets.commit.timeout.ms`
@@ -134,6 +131,8 @@ impl Settings {
             fetch_session_slots: size("max.incremental.fetch.session.cache.slots"),
             described_partitions_max: properties.int("max.request.partition.size.limit"),
             heartbeat_interval: Duration::from_millis(properties.unsigned("broker.heartbeat.interval.ms")),
+            session_timeout: Duration::from_millis(properties.unsigned("broker.session.timeout.ms")),
+            metadata_versions: supported_metadata_versions(properties),
             controlled_shutdown: properties.boolean("controlled.shutdown.enable"),
             offsets_commit_timeout: Duration::from_millis(properties.unsigned("offsets.commit.timeout.ms")),
             offsets_topic_partitions: properties.int("offsets.topic.num.partitions"),

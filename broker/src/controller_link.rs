@@ -101,8 +101,8 @@ pub struct ControllerLink {
     state: Lock<State>,
     /// Held by whoever is asking around, so that only one does.
     searching: AsyncMutex<()>,
-    /// Another link of the same broker, which hears of each controller that this one finds.
-    sibling: Option<Arc<ControllerLink>>,
+    /// Other links of the same broker, which hear of each controller that this one finds.
+    siblings: Vec<Arc<ControllerLink>>,
     /// Rung when the link leaves a controller.
     left: Notify,
 }
@@ -132,14 +132,15 @@ impl ControllerLink {
             client_id: client_id.into(),
             state: Lock::new(RANK, State::default()),
             searching: AsyncMutex::new(()),
-            sibling: None,
+            siblings: Vec::new(),
             left: Notify::new(),
         }
     }
 
     /// The same, and whatever it finds the other is told, which may be asked too seldom to notice by itself.
-    pub fn telling(self, sibling: Arc<ControllerLink>) -> Self {
-        Self { sibling: Some(sibling), ..self }
+    pub fn telling(mut self, sibling: Arc<ControllerLink>) -> Self {
+        self.siblings.push(sibling);
+        self
     }
 
     /// The controllers that were configured.
@@ -150,6 +151,15 @@ impl ControllerLink {
     /// The controller that the link is connected to, if it is to any.
     pub fn active_controller(&self) -> Option<BrokerId> {
         self.state.lock().active.as_ref().map(|active| active.id)
+    }
+
+    /// Waits until the present connection breaks; for ever if there is none.
+    pub async fn broken(&self) {
+        let closed = self.state.lock().active.as_ref().map(|active| active.connection.closed());
+        match closed {
+            Some(closed) => drop(closed.await),
+            None => std::future::pending().await,
+        }
     }
 
     /// Asks the active controller, and again, at whichever controller is active then, until it answers with anything but
@@ -296,7 +306,7 @@ impl ControllerLink {
             let suspect = self.state.lock().suspect;
             if let Some(active) = self.ask_around(suspect).await {
                 self.state.lock().active = Some(active.clone());
-                if let Some(sibling) = &self.sibling {
+                for sibling in &self.siblings {
                     sibling.hear_of(active.id);
                 }
                 return active;

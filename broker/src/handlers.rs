@@ -107,6 +107,8 @@ pub struct Services {
     pub coordinator: Arc<Coordinator>,
     /// The way to the active controller.
     pub controllers: Arc<ControllerLink>,
+    /// The same for the requests of clients, which may be large.
+    pub forwarding: Arc<ControllerLink>,
     /// What this broker is to the controller.
     pub lifecycle: Lifecycle,
     /// What it counts.
@@ -124,6 +126,7 @@ impl Services {
         config: BrokerConfig,
         partitions: Arc<Partitions>,
         controllers: Arc<ControllerLink>,
+        forwarding: Arc<ControllerLink>,
         lifecycle: Lifecycle,
     ) -> Self {
         let settings = Settings::new(&config.properties);
@@ -138,6 +141,7 @@ impl Services {
             )),
             partitions,
             controllers,
+            forwarding,
             lifecycle,
             metrics: Metrics::default(),
             producer_ids: ProducerIds::new(config.node_id),

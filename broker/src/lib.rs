@@ -18,12 +18,14 @@ pub mod replication;
 pub mod report;
 pub mod throttle;
 
+mod failure;
 mod handlers;
 mod lifecycle;
 mod metadata_cache;
 mod server;
 
 pub use config::{BrokerConfig, ListenerConfig, Settings};
+pub use failure::BrokerFailure;
 pub use partitions::LoadError;
 
 use controller_link::ControllerLink;
@@ -31,7 +33,7 @@ use handlers::Services;
 use lifecycle::{Lifecycle, Registration};
 use metadata::config::Origin;
 use metadata::delta::Changes;
-use metadata::image::{Image, METADATA_VERSION, METADATA_VERSION_RANGE};
+use metadata::image::{Image, METADATA_VERSION, supported_metadata_versions};
 use metadata_cache::MetadataSource;
 use partitions::{Loaded, Partitions, PartitionsConfig};
 use protocol::{
@@ -83,12 +85,18 @@ pub struct Addresses {
     pub inter_broker: SocketAddr,
 }
 
+/// Where a task leaves the reason why the broker cannot go on.
+type FailureSlot = Arc<watch::Sender<Option<BrokerFailure>>>;
+
 /// A running broker. Dropping it stops it without ceremony; [`Broker::stop`] gives its leaderships away first.
 pub struct Broker {
     addresses: Addresses,
     services: Arc<Services>,
     server: Arc<Server>,
     serving: watch::Receiver<bool>,
+    failure: FailureSlot,
+    /// The proof of the last clean shutdown, which holds until the broker registers.
+    unused_proof: Option<BrokerEpoch>,
     stop_heartbeats: ShutdownTrigger,
     stop_tasks: ShutdownTrigger,
     heartbeats: JoinHandle<()>,
@@ -129,22 +137,26 @@ impl Broker {
         let Loaded { partitions, previous_broker_epoch, damaged, outgoing } = loaded;
         let addresses = Addresses { client: client.local_address(), inter_broker: inter_broker.local_address() };
         let mut registration = registration(&config, incarnation_id, &client, &inter_broker, &partitions);
+        let unused_proof = previous_broker_epoch.filter(|_| damaged.is_empty());
         registration.damaged = damaged;
         let fetching = fetcher_config(&config, inter_broker.endpoint().name.clone());
         let source = MetadataSource {
             node_id: config.node_id,
             cluster_id: config.cluster_id.clone(),
             controllers: config.controllers.clone(),
+            metadata_versions: supported_metadata_versions(&config.properties),
         };
         let (principal, cluster_id) = (metadata_cache::principal(config.node_id), config.cluster_id.clone());
         let link = |name| ControllerLink::new(config.controllers.clone(), format!("broker-{}{name}", config.node_id));
-        let controllers = Arc::new(link(""));
-        let heartbeat_link = link("-heartbeat").telling(controllers.clone());
+        // Responses keep their order on a connection: a client's large request must not hold up an ISR change.
+        let (controllers, forwarding) = (Arc::new(link("")), Arc::new(link("-forwarding")));
+        let heartbeat_link = link("-heartbeat").telling(controllers.clone()).telling(forwarding.clone());
         let lifecycle = Lifecycle::new(incarnation_id, previous_broker_epoch);
-        let services = Arc::new(Services::new(config, partitions.clone(), controllers.clone(), lifecycle));
+        let services = Arc::new(Services::new(config, partitions.clone(), controllers.clone(), forwarding, lifecycle));
+        let failure = Arc::new(watch::channel(None).0);
 
         let (stop_heartbeats, leaving) = shutdown();
-        let heartbeats = task::spawn(heartbeats(services.clone(), registration, heartbeat_link, leaving));
+        let heartbeats = spawn_vital(&failure, heartbeats(services.clone(), registration, heartbeat_link, leaving));
         let server = Arc::new(Server::new(services.clone()));
         server.serve(inter_broker);
         let (stop_tasks, stop) = shutdown();
@@ -152,7 +164,7 @@ impl Broker {
         let fetchers = Fetchers::new(partitions.context().clone(), fetching, outgoing.fetching);
         let isr_updates = IsrUpdates::new(partitions.clone(), controllers.clone(), outgoing.proposals);
         let tasks = vec![
-            task::spawn(follow(services.clone(), source, stop.clone())),
+            spawn_vital(&failure, follow(services.clone(), source, stop.clone())),
             task::spawn(fetchers.run(stop.clone())),
             task::spawn(isr_updates.run(stop.clone())),
             task::spawn(assignments::run(
@@ -168,7 +180,18 @@ impl Broker {
         ];
         let node_id = services.config.node_id;
         tracing::info!(%node_id, client = %addresses.client, inter_broker = %addresses.inter_broker, "broker started");
-        Self { addresses, services, server, serving, stop_heartbeats, stop_tasks, heartbeats, tasks }
+        Self {
+            addresses,
+            services,
+            server,
+            serving,
+            failure,
+            unused_proof,
+            stop_heartbeats,
+            stop_tasks,
+            heartbeats,
+            tasks,
+        }
     }
 
     /// Its id.
@@ -212,9 +235,14 @@ impl Broker {
         let _ = self.serving.clone().wait_for(|serving| *serving).await;
     }
 
-    /// Waits until every log directory has failed. Nothing can be done then but to stop the broker.
-    pub async fn failed(&self) {
-        self.services.partitions.all_directories_failed().await;
+    /// Waits until the broker cannot go on. Nothing can be done then but to stop it.
+    pub async fn failed(&self) -> BrokerFailure {
+        let mut failure = self.failure.subscribe();
+        let of_task = async { failure.wait_for(Option::is_some).await.ok().and_then(|failure| failure.clone()) };
+        runtime::select! {
+            () = self.services.partitions.all_directories_failed() => BrokerFailure::LogDirectories,
+            failure = of_task => failure.expect("the sender lives in self, and a failure was waited for"),
+        }
     }
 
     /// Stops in good order: gives its leaderships away (where `controlled.shutdown.enable` says so), ends every connection,
@@ -222,7 +250,9 @@ impl Broker {
     pub async fn stop(self) {
         let Self { services, server, .. } = self;
         let Services { config, settings, partitions, lifecycle, .. } = &*services;
-        if settings.controlled_shutdown && !lifecycle.leave(LEAVE_MAX, LEAVE_SILENCE_MAX).await {
+        // After a failure the controller does not know this broker as it knows itself.
+        let has_failed = self.failure.borrow().is_some();
+        if !has_failed && settings.controlled_shutdown && !lifecycle.leave(LEAVE_MAX, LEAVE_SILENCE_MAX).await {
             tracing::warn!("the controller did not let the broker go in time");
         }
         self.stop_tasks.request();
@@ -234,7 +264,7 @@ impl Broker {
         services.coordinator.stop();
         self.stop_heartbeats.request();
         let _ = self.heartbeats.await;
-        partitions.shutdown(lifecycle.broker_epoch()).await;
+        partitions.shutdown(lifecycle.broker_epoch().or(self.unused_proof)).await;
         tracing::info!(node_id = %config.node_id, "broker stopped");
     }
 }
@@ -244,20 +274,42 @@ async fn bind(listener: &ListenerConfig, plane: Plane) -> Result<BoundListener, 
     bound.map_err(|cause| BrokerError::Bind { address: listener.bind.clone(), cause })
 }
 
+/// Runs a task whose error or panic is the broker's failure.
+fn spawn_vital(
+    slot: &FailureSlot,
+    work: impl Future<Output = Result<(), BrokerFailure>> + Send + 'static,
+) -> JoinHandle<()> {
+    let (slot, work) = (slot.clone(), task::spawn(work));
+    task::spawn(async move {
+        if let Err(failure) = work.await.unwrap_or(Err(BrokerFailure::Panicked)) {
+            slot.send_replace(Some(failure));
+        }
+    })
+}
+
 /// Registers and sends heartbeats.
-async fn heartbeats(services: Arc<Services>, registration: Registration, link: ControllerLink, stop: Shutdown) {
+async fn heartbeats(
+    services: Arc<Services>,
+    registration: Registration,
+    link: ControllerLink,
+    stop: Shutdown,
+) -> Result<(), BrokerFailure> {
     let failed_directories = || services.partitions.failed_directories();
-    let interval = services.settings.heartbeat_interval;
-    services.lifecycle.run(registration, link, &services.metadata, failed_directories, interval, stop).await;
+    services.lifecycle.run(registration, link, &services.metadata, failed_directories, &services.settings, stop).await
 }
 
 /// Follows the metadata, and brings what changes to the partitions.
-async fn follow(services: Arc<Services>, source: MetadataSource, stop: Shutdown) {
+async fn follow(services: Arc<Services>, source: MetadataSource, stop: Shutdown) -> Result<(), BrokerFailure> {
     let brought = |image: &Image, changes: &Changes| {
         services.partitions.apply(image, changes);
         services.coordinator.apply(image, changes);
     };
-    services.metadata.follow(source, brought, stop).await;
+    let followed = services.metadata.follow(source, brought, stop).await;
+    if matches!(followed, Err(BrokerFailure::MetadataDiverged(_))) {
+        // The controller must drop the restored ISRs before this broker stops, or it elects from them.
+        services.lifecycle.register_again(services.settings.session_timeout).await;
+    }
+    followed
 }
 
 /// Asks to be unfenced once the metadata holds this broker's registration, and serves clients once it is.
@@ -306,10 +358,11 @@ fn registration(
         cluster_id: config.cluster_id.clone(),
         incarnation_id,
         listeners: vec![inter_broker.endpoint().clone(), client.endpoint().clone()],
-        features: BTreeMap::from([(METADATA_VERSION.to_owned(), METADATA_VERSION_RANGE)]),
+        features: BTreeMap::from([(METADATA_VERSION.to_owned(), supported_metadata_versions(&config.properties))]),
         rack: config.rack.clone(),
         directories: partitions.online_directories(),
         damaged: Vec::new(),
+        checkpoint: partitions.read_metadata_checkpoint(),
     }
 }
 

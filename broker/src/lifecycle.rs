@@ -7,15 +7,17 @@
 mod state;
 
 use crate::{
+    config::Settings,
     controller_link::{ControllerLink, ControllerLinkError},
     event::ReplicaEvent,
+    failure::BrokerFailure,
     metadata_cache::MetadataCache,
 };
 use metadata::record::{Endpoint, FeatureRange};
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId, PartitionIndex},
-    internal::CleanShutdownProof,
+    internal::{CleanShutdownProof, MetadataCheckpoint, heartbeat_age},
     messages::{
         BrokerHeartbeatRequest, BrokerRegistrationRequest, StrBytes,
         broker_registration_request::{Feature, Listener},
@@ -51,6 +53,8 @@ pub struct Registration {
     pub directories: Vec<DirectoryId>,
     /// The logs that have lost records since its clean shutdown, if there was one.
     pub damaged: Vec<(String, PartitionIndex)>,
+    /// The metadata that it followed before this start.
+    pub checkpoint: Option<MetadataCheckpoint>,
 }
 
 /// The broker's standing with the controller.
@@ -113,6 +117,14 @@ impl Lifecycle {
         granted
     }
 
+    /// Registers again, with the metadata that the broker has now, and waits for that up to `limit`.
+    pub async fn register_again(&self, limit: Duration) {
+        self.state.send_modify(LifecycleState::register_again);
+        self.hurry.notify_one();
+        let mut states = self.state.subscribe();
+        drop(time::timeout(limit, states.wait_for(|state| !matches!(state.next(), Step::Register { .. }))).await);
+    }
+
     fn advance(&self, phase: Phase) {
         self.state.send_modify(|state| state.advance(phase));
         self.hurry.notify_one();
@@ -120,15 +132,19 @@ impl Lifecycle {
 
     /// Registers and sends heartbeats until the broker has left or the shutdown is requested. Each heartbeat names the log
     /// directories that have failed.
+    ///
+    /// # Errors
+    /// [`BrokerFailure::RegistrationRefused`].
     pub async fn run(
         &self,
         registration: Registration,
         link: ControllerLink,
         metadata: &MetadataCache,
         failed_directories: impl Fn() -> Vec<DirectoryId> + Send,
-        interval: Duration,
+        settings: &Settings,
         shutdown: Shutdown,
-    ) {
+    ) -> Result<(), BrokerFailure> {
+        let interval = settings.heartbeat_interval;
         loop {
             let step = self.state.borrow().next();
             let said = async {
@@ -140,7 +156,10 @@ impl Lifecycle {
                         let failed = failed_directories();
                         let mut registration = registration.clone();
                         registration.directories.retain(|directory| !failed.contains(directory));
-                        Some(self.register(&registration, previous_broker_epoch, &link, interval).await)
+                        if self.broker_epoch().is_some() {
+                            registration.checkpoint = Some(metadata.image().checkpoint());
+                        }
+                        Some(self.register(&registration, previous_broker_epoch, &link, settings).await)
                     }
                     Step::Heartbeat { broker_epoch, want_fence, want_shut_down } => {
                         let is_late = buggify!("a failed log directory is reported late");
@@ -153,7 +172,7 @@ impl Lifecycle {
                             .with_want_fence(want_fence)
                             .with_want_shut_down(want_shut_down)
                             .with_offline_log_dirs(failed.iter().map(|id| id.0).collect());
-                        Some(self.heartbeat(&request, &link, interval).await)
+                        Some(Ok(self.heartbeat(&request, &link, interval).await))
                     }
                     Step::Rest => None,
                 }
@@ -162,9 +181,11 @@ impl Lifecycle {
                 wait = said => wait,
                 () = shutdown.requested() => None,
             };
-            let Some(wait) = wait else { return };
+            let Some(wait) = wait.transpose()? else { return Ok(()) };
             runtime::select! {
-                () = shutdown.requested() => return,
+                () = shutdown.requested() => return Ok(()),
+                // The controller suspects a broker whose connection broke, until its next heartbeat.
+                () = link.broken() => {}
                 () = self.hurry.notified() => {}
                 () = time::sleep(wait) => {}
             }
@@ -176,10 +197,10 @@ impl Lifecycle {
         registration: &Registration,
         previous_broker_epoch: BrokerEpoch,
         link: &ControllerLink,
-        interval: Duration,
-    ) -> Duration {
+        settings: &Settings,
+    ) -> Result<Duration, BrokerFailure> {
         let request = registration.request(previous_broker_epoch);
-        match link.call(&request, time::now() + CALL_MAX).await {
+        Ok(match link.call(&request, time::now() + CALL_MAX).await {
             Ok(answer) => match ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError) {
                 ErrorCode::None => {
                     let broker_epoch = BrokerEpoch(answer.broker_epoch);
@@ -188,12 +209,18 @@ impl Lifecycle {
                     self.change(|state| state.on_registered(broker_epoch))
                 }
                 code => {
-                    tracing::warn!(%code, "the controller refuses the registration");
+                    let state = self.state.borrow().clone();
+                    if state.gives_up(code, heartbeat_age(&answer), settings.session_timeout) {
+                        return Err(BrokerFailure::RegistrationRefused { broker_id: registration.node_id, code });
+                    }
+                    if state.is_first_refusal() {
+                        tracing::warn!(%code, "the controller refuses the registration; retrying");
+                    }
                     self.change(LifecycleState::on_registration_refused)
                 }
             },
-            Err(error) => no_answer(&error, interval),
-        }
+            Err(error) => no_answer(&error, settings.heartbeat_interval),
+        })
     }
 
     async fn heartbeat(&self, request: &BrokerHeartbeatRequest, link: &ControllerLink, interval: Duration) -> Duration {
@@ -247,6 +274,9 @@ impl Registration {
         if previous_broker_epoch != BrokerEpoch::UNKNOWN {
             let damaged = self.damaged.clone();
             CleanShutdownProof { broker_epoch: previous_broker_epoch, damaged }.put_into(&mut request);
+        }
+        if let Some(checkpoint) = &self.checkpoint {
+            checkpoint.put_into(&mut request);
         }
         request
     }

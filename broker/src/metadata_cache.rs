@@ -5,13 +5,13 @@
 
 mod route;
 
-use crate::event::ReplicaEvent;
+use crate::{event::ReplicaEvent, failure::BrokerFailure};
 use bytes::Bytes;
 use client::{ClientError, Connection, ConnectionOptions};
 use metadata::{
     delta::{Changes, Delta},
-    image::{Image, SnapshotError},
-    record::{Record, RecordError},
+    image::{Image, SnapshotError, UnsupportedMetadataVersion},
+    record::{FeatureRange, Record, RecordError},
 };
 use protocol::{
     error_code::ErrorCode,
@@ -28,7 +28,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// How long a controller may hold a request when it has nothing new.
 const MAX_WAIT: Duration = Duration::from_millis(500);
-/// How much later than that an answer may come before the controller is taken for unreachable.
+/// How much longer than that no byte may arrive before the controller is taken for unreachable.
 const ANSWER_SLACK: Duration = Duration::from_millis(700);
 /// How long a connection may take to open.
 const CONNECT_MAX: Duration = Duration::from_millis(1_000);
@@ -49,6 +49,8 @@ pub struct MetadataSource {
     pub cluster_id: String,
     /// Every controller's address, `host:port`.
     pub controllers: BTreeMap<BrokerId, String>,
+    /// The levels of `metadata.version` that this broker supports.
+    pub metadata_versions: FeatureRange,
 }
 
 /// Why an answer of a controller cannot be used.
@@ -62,6 +64,8 @@ enum FollowError {
     Snapshot(#[from] SnapshotError),
     #[error(transparent)]
     Record(#[from] RecordError),
+    #[error(transparent)]
+    Unsupported(#[from] UnsupportedMetadataVersion),
     #[error("the controller sent records from {first}, and {wanted} was asked for")]
     Gap { first: MetadataOffset, wanted: MetadataOffset },
 }
@@ -100,12 +104,15 @@ impl MetadataCache {
     ///
     /// `publish` is given every next image and what changed in it, in order and before any reader sees the image; it
     /// must not wait.
+    ///
+    /// # Errors
+    /// When the log cannot be followed from this image by this build.
     pub async fn follow(
         &self,
         source: MetadataSource,
         mut publish: impl FnMut(&Image, &Changes) + Send,
         shutdown: Shutdown,
-    ) {
+    ) -> Result<(), BrokerFailure> {
         let ids = source.controllers.keys().copied().collect();
         let mut route = Route::new(ids, rand::next(), monotonic_now());
         let mut connections = BTreeMap::new();
@@ -113,14 +120,21 @@ impl MetadataCache {
             let target = route.target();
             let answer = runtime::select! {
                 answer = self.ask(&source, &mut connections, target) => answer,
-                () = shutdown.requested() => return,
+                () = shutdown.requested() => break,
             };
             if buggify!("metadata is applied late") {
                 time::sleep(Duration::from_millis(rand::range(1..500))).await;
             }
-            match answer.and_then(|answer| self.take(answer, &mut publish)) {
+            match answer.and_then(|answer| self.take(answer, source.metadata_versions, &mut publish)) {
                 Ok((leader, brought_something)) => {
                     route.on_answer(leader, brought_something, monotonic_now());
+                }
+                Err(FollowError::Refused(ErrorCode::OffsetOutOfRange)) => {
+                    runtime::reachable!("a running broker has metadata that the quorum has lost");
+                    return Err(BrokerFailure::MetadataDiverged(self.image().history().position()));
+                }
+                Err(error @ (FollowError::Snapshot(_) | FollowError::Record(_) | FollowError::Unsupported(_))) => {
+                    return Err(BrokerFailure::UnknownMetadata(error.to_string()));
                 }
                 Err(error) => {
                     connections.remove(&target);
@@ -132,6 +146,7 @@ impl MetadataCache {
                 }
             }
         }
+        Ok(())
     }
 
     /// Asks one controller for what comes after the image, over a connection that is kept.
@@ -146,26 +161,31 @@ impl MetadataCache {
                 client_id: format!("broker-{}-metadata", source.node_id),
                 connect_timeout: CONNECT_MAX,
                 request_timeout: MAX_WAIT + ANSWER_SLACK,
+                // A snapshot comes in one response.
+                frame_bytes_max: i32::MAX as usize,
                 ..ConnectionOptions::default()
             };
             let connection = Connection::connect(&source.controllers[&target], options).await?;
             connections.insert(target, connection);
         }
+        let position = self.image().history().position();
         let request = MetadataFetchRequest {
             principal: principal(source.node_id),
             cluster_id: source.cluster_id.clone(),
             broker_id: source.node_id,
-            from: self.image.borrow().offset(),
+            from: position.offset,
+            term_id: position.term_id,
             max_wait_ms: i32::try_from(MAX_WAIT.as_millis()).expect("a constant below 2^31"),
             max_bytes: if buggify!("metadata is fetched record by record") { 1 } else { BYTES_MAX },
         };
-        Ok(connections[&target].call(&request).await?)
+        Ok(connections[&target].call_while_receiving(&request).await?)
     }
 
     /// Applies an answer, publishes the image that it makes, and says who leads and whether there was anything new.
     fn take(
         &self,
         answer: MetadataFetchResponse,
+        supported: FeatureRange,
         publish: &mut impl FnMut(&Image, &Changes),
     ) -> Result<(Option<BrokerId>, bool), FollowError> {
         let code = ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError);
@@ -175,8 +195,8 @@ impl MetadataCache {
         let leader = BrokerId::from_wire(answer.leader_id.0);
         let before = self.image();
         let next = match answer.snapshot {
-            Some((_, snapshot)) => from_snapshot(&before, &snapshot)?,
-            None => from_records(&before, answer.first, &answer.records)?,
+            Some((_, snapshot)) => from_snapshot(&before, &snapshot, supported)?,
+            None => from_records(&before, answer.first, &answer.records, supported)?,
         };
         let Some((image, changes)) = next else { return Ok((leader, false)) };
         publish(&image, &changes);
@@ -186,8 +206,13 @@ impl MetadataCache {
 }
 
 /// The image of a snapshot, unless it is not newer than the one we have.
-fn from_snapshot(before: &Image, snapshot: &[u8]) -> Result<Option<(Image, Changes)>, FollowError> {
+fn from_snapshot(
+    before: &Image,
+    snapshot: &[u8],
+    supported: FeatureRange,
+) -> Result<Option<(Image, Changes)>, FollowError> {
     let image = Image::decode(snapshot)?;
+    UnsupportedMetadataVersion::check(image.features.metadata_version(), supported)?;
     if image.offset() <= before.offset() {
         return Ok(None);
     }
@@ -201,6 +226,7 @@ fn from_records(
     before: &Image,
     first: MetadataOffset,
     records: &[Bytes],
+    supported: FeatureRange,
 ) -> Result<Option<(Image, Changes)>, FollowError> {
     let wanted = before.offset();
     if records.is_empty() {
@@ -218,6 +244,7 @@ fn from_records(
     }
     for bytes in records.iter().skip(known + lost) {
         let record = Arc::new(Record::decode(bytes)?);
+        UnsupportedMetadataVersion::check(record.metadata_version(), supported)?;
         let offset = delta.image().offset();
         delta.apply(&record);
         observe::emit(|| ReplicaEvent::MetadataApplied { offset, record });

@@ -90,6 +90,8 @@ struct Replica {
 pub enum Updated {
     /// Nothing: it was old.
     Ignored,
+    /// The replica was elected in an earlier leader epoch than its log has. The controller must raise the epoch.
+    BehindLog,
     /// The replica leads, as before.
     Leads,
     /// The replica was elected. It leads once this has ended.
@@ -234,9 +236,11 @@ impl Partition {
         let reconfigured = settings.map(|settings| replica.set_config(settings)).is_some();
         let elected_again = update.leader == Some(self.context.local);
         if elected_again && replica.log.latest_epoch().is_some_and(|latest| latest > update.leader_epoch) {
-            // Its own log knows of a later leader: what is being applied here is history.
-            tracing::warn!(partition = %self.id, leader_epoch = update.leader_epoch.0, "metadata is behind the log");
-            return Updated::Ignored;
+            tracing::warn!(
+                partition = %self.id, leader_epoch = update.leader_epoch.0,
+                "the log has a later leader epoch than the metadata; asking the controller to raise it"
+            );
+            return Updated::BehindLog;
         }
         let isr = replica.state.isr();
         match replica.state.on_metadata(update, monotonic_now()) {
@@ -401,6 +405,11 @@ impl Partition {
     pub fn delete(&self) -> Result<String, LogError> {
         self.stop();
         self.replica.lock().log.mark_deleted()
+    }
+
+    /// The last leader epoch in its log.
+    pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
+        self.replica.lock().log.latest_epoch()
     }
 
     /// How much its log has, to compare replicas by.

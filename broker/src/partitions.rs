@@ -10,6 +10,7 @@ mod cleaning;
 mod creation;
 mod deletion;
 mod loading;
+mod metadata_checkpoint;
 pub mod moving;
 mod removal;
 
@@ -27,7 +28,9 @@ use metadata::config::{Properties, TopicConfig};
 use metadata::delta::Changes;
 use metadata::image::{Image, PartitionImage};
 use metadata::record::ConfigResource;
-use protocol::ids::{BrokerId, DirectoryId, IncarnationId, LeaderEpoch, PartitionIndex, TopicPartition};
+use protocol::ids::{
+    BrokerId, DirectoryId, IncarnationId, LeaderEpoch, MetadataOffset, PartitionIndex, TopicPartition,
+};
 use removal::observe_set_aside;
 use runtime::disk::{DirectoryLock, Disk};
 use runtime::sync::{AsyncMutex, Lock, Notify, Semaphore, mpsc};
@@ -101,6 +104,8 @@ struct Checkpoints {
     unopened: BTreeMap<(String, PartitionIndex), Unopened>,
     /// Whether the directory of one of them could not be marked, so that a clean shutdown would say too much.
     is_any_unmarked: bool,
+    /// The offset in the metadata checkpoint, once this process has written one.
+    metadata_offset: MetadataOffset,
 }
 
 /// Why a log could not be opened.
@@ -235,7 +240,7 @@ impl Partitions {
         self.replicas.lock().without_log.clone()
     }
 
-    /// Told when a partition has no leader any more, or a replica no log.
+    /// Notified when a partition has no leader any more, a replica no log, or a leader a log with a later leader epoch.
     pub fn leader_lost(&self) -> &Notify {
         &self.leader_lost
     }
@@ -409,6 +414,10 @@ impl Partitions {
     fn change_role(&self, partition: &Arc<Partition>, updated: Updated) {
         match updated {
             Updated::Ignored | Updated::Leads | Updated::Follows { new_epoch: false, .. } => {}
+            Updated::BehindLog => {
+                self.leader_lost.notify_one();
+                self.change_fetching(FetchChange::Stop { partition: partition.id() });
+            }
             Updated::Elected(election) => {
                 self.change_fetching(FetchChange::Stop { partition: partition.id() });
                 let device = self.directories[partition.directory()].device.clone();

@@ -178,6 +178,14 @@ impl Health {
         if self.controller.as_ref().is_some_and(|controller| !controller.upgrade().is_some_and(has_leader)) {
             return Some("the controllers have no leader");
         }
+        if self
+            .controller
+            .as_ref()
+            .and_then(|controller| controller.upgrade())
+            .is_some_and(|controller| !controller.is_voting())
+        {
+            return Some("the controller has not caught up with the quorum yet");
+        }
         let serves = |broker: Arc<Broker>| broker.is_ready();
         if self.broker.as_ref().is_some_and(|broker| !broker.upgrade().is_some_and(serves)) {
             return Some("the broker is not registered and unfenced yet");

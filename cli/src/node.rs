@@ -2,9 +2,10 @@
 
 use crate::{
     http::{self, Health},
+    logging::say,
     output::Failure,
 };
-use broker::{Broker, BrokerConfig, ListenerConfig};
+use broker::{Broker, BrokerConfig, BrokerFailure, ListenerConfig};
 use controller::{Controller, ControllerConfig};
 use metadata::config::Properties;
 use protocol::ids::{BrokerId, ClusterUuid, DirectoryId};
@@ -13,7 +14,9 @@ use sd_notify::NotifyState;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
+    os::unix::process::CommandExt,
     path::PathBuf,
+    process::Command,
     sync::Arc,
     time::Duration,
 };
@@ -188,44 +191,43 @@ impl Node {
             Health { broker: broker.as_ref().map(Arc::downgrade), controller: controller.as_ref().map(Arc::downgrade) };
         let http = http.map(|listener| task::spawn(http::serve(listener, health, stopping)));
         let mut failed = Box::pin(failed(broker.clone(), controller.clone(), self.metadata_directory.clone()));
-        let mut termination = std::pin::pin!(over);
         let serving = async {
             if let Some(broker) = &broker {
                 broker.ready().await;
             }
-        };
-        let ended = runtime::select! {
-            () = serving => None,
-            why = &mut failed => return Err(why),
-            ended = &mut termination => Some(ended),
-        };
-        if ended.is_none() {
             ready(&self);
             // Who started the process may not care: then there is nobody to tell.
             let _ = sd_notify::notify(&[NotifyState::Ready, NotifyState::Status("serving clients")]);
-        }
-        match ended {
-            Some(ended) => ended?,
-            // Where everything has failed nothing can be left in good order.
-            None => runtime::select! {
-                why = &mut failed => return Err(why),
-                ended = termination => ended?,
-            },
-        }
+            std::future::pending().await
+        };
+        let mut over = std::pin::pin!(over);
+        let failure = runtime::select! {
+            () = serving => None,
+            failure = &mut failed => Some(failure?),
+            ended = &mut over => ended.map(|()| None)?,
+        };
         drop(failed); // it holds what is stopped next
-        let _ = sd_notify::notify(&[NotifyState::Stopping]);
+        match &failure {
+            Some(diverged @ BrokerFailure::MetadataDiverged(_)) => {
+                say(tracing::Level::ERROR, &format!("{diverged}: the node restarts"))
+            }
+            _ => drop(sd_notify::notify(&[NotifyState::Stopping])),
+        }
         stop_http.request();
         if let Some(http) = http {
             // One that panicked has said so; there is nothing left to stop in it.
             let _ = http.await;
         }
-        if let Some(broker) = broker {
-            sole(broker).await.stop().await;
+        stop(broker, controller).await;
+        match failure {
+            None => Ok(()),
+            Some(BrokerFailure::MetadataDiverged(_)) => runtime::select! {
+                // A request to stop that came meanwhile would be lost with this process.
+                ended = over => Ok(ended?),
+                () = std::future::ready(()) => Err(restart_process()),
+            },
+            Some(failure) => Err(failure.into()),
         }
-        if let Some(controller) = controller {
-            sole(controller).await.stop().await;
-        }
-        Ok(())
     }
 
     fn broker_config(&self, cluster_id: String, listeners: &(ListenerConfig, ListenerConfig)) -> BrokerConfig {
@@ -263,14 +265,35 @@ impl Node {
     }
 }
 
-/// Waits until nothing can be done any more but to end the process, and says why: every log directory has failed (KIP-112),
-/// or the controller's (`FaultHandlerFactory`: a fatal fault).
+/// The broker first: it needs a controller to hand its partitions over.
+async fn stop(broker: Option<Arc<Broker>>, controller: Option<Arc<Controller>>) {
+    if let Some(broker) = broker {
+        sole(broker).await.stop().await;
+    }
+    if let Some(controller) = controller {
+        sole(controller).await.stop().await;
+    }
+}
+
+/// Replaces this process by a new one with the same name and arguments. Returns only if that fails.
+pub fn restart_process() -> Failure {
+    // The link also works after the program's file was replaced.
+    let running = PathBuf::from("/proc/self/exe");
+    let program = std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or(running);
+    let mut arguments = std::env::args_os();
+    Command::new(program).arg0(arguments.next().unwrap_or_default()).args(arguments).exec().into()
+}
+
+/// Waits until the node cannot go on, and returns why if it can still shut down cleanly.
+///
+/// # Errors
+/// Where it cannot: every log directory has failed (KIP-112), or the controller has (`FaultHandlerFactory`: a fatal fault).
 async fn failed(
     broker: Option<Arc<Broker>>,
     controller: Option<Arc<Controller>>,
     metadata_directory: PathBuf,
-) -> Failure {
-    let directories = async {
+) -> Result<BrokerFailure, Failure> {
+    let broker = async {
         match broker {
             Some(broker) => broker.failed().await,
             None => std::future::pending().await,
@@ -283,8 +306,8 @@ async fn failed(
         }
     };
     runtime::select! {
-        () = directories => Failure::new("every log directory has failed: see the log for the first error of each"),
-        why = controller => Failure::new(format!("the controller in {} has failed: {why}", metadata_directory.display())),
+        why = controller => Err(Failure::new(format!("the controller in {} has failed: {why}", metadata_directory.display()))),
+        failure = broker => if failure == BrokerFailure::LogDirectories { Err(failure.into()) } else { Ok(failure) },
     }
 }
 

@@ -217,7 +217,7 @@ fn called_by_the_name_of_a_script_it_is_that_tool() {
     let id = text(&run("kafka-storage.sh", &["random-uuid"]).stdout).trim().to_string();
     let format = ["format", "--standalone", "-t", &id, "-c", &config];
     let formatted = run("kafka-storage.sh", &format);
-    let expected = format!("Formatting metadata directory {data} with metadata.version 4.1-IV1.\n");
+    let expected = format!("Formatting metadata directory {data} with metadata.version 4.2-IV0.\n");
     assert_eq!(text(&formatted.stdout), expected, "{}", text(&formatted.stderr));
     let again = run("kafka-storage.sh", &format);
     assert!(text(&again.stderr).contains("is already formatted. Use --ignore-formatted"), "{}", text(&again.stderr));
@@ -405,8 +405,10 @@ mod simulated {
         let folder = concat!(env!("CARGO_TARGET_TMPDIR"), "/guided");
         let search = |jobs: &str| {
             // One round, and two runs that it guides.
-            let answer =
-                gregor(&["sim", "sweep", "--seeds", "34", "--guided", "--hashes", "--out", folder, "--jobs", jobs]);
+            let answer = gregor(&[
+                "sim", "sweep", "--from", "59", "--seeds", "34", "--guided", "--hashes", "--out", folder, "--jobs",
+                jobs,
+            ]);
             let said = text(&answer.stdout);
             assert!(answer.status.success(), "{said}");
             said
@@ -416,7 +418,7 @@ mod simulated {
         let found = hashes(&said);
         assert_eq!(found, hashes(&again));
         assert!(found.len() == 34 && found.iter().any(|line| line.contains("guided-")), "{found:?}");
-        for kind in sim::faults::all().iter().filter(|kind| !sim::swarm::is_of_known_bugs(kind.name)) {
+        for kind in sim::faults::all() {
             let line = said
                 .lines()
                 .find(|line| line.starts_with(kind.name))

@@ -28,6 +28,8 @@ mod groups;
 mod mutation;
 #[path = "cluster/readme.rs"]
 mod readme;
+#[path = "cluster/versions.rs"]
+mod versions;
 
 /// How many broken requests and batches each enemy sends.
 const ATTACKS: usize = 800;

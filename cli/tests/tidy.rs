@@ -50,6 +50,7 @@ const BROKER_FLOORS: &[(&str, u32)] = &[
     ("throttle", 0),
     ("event", 0),
     ("expiry", 0),
+    ("failure", 0),
     ("metrics", 0),
 ];
 

@@ -6,6 +6,7 @@
 mod coordinators;
 mod deletion;
 mod description;
+mod features;
 mod groups;
 mod moving;
 mod unread;

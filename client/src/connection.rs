@@ -23,6 +23,7 @@ use std::future::Future;
 use std::marker::PhantomData;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
@@ -78,6 +79,8 @@ struct Shared {
     closing: Notify,
     /// Woken whenever queued bytes have been written.
     written: Notify,
+    /// How many bytes have arrived; wraps around.
+    received_bytes: AtomicUsize,
 }
 
 struct State {
@@ -137,6 +140,7 @@ impl Connection {
             ),
             closing: Notify::new(),
             written: Notify::new(),
+            received_bytes: AtomicUsize::new(0),
         });
         task::spawn(read_answers(shared.clone(), wire.read, wire.buffer, wire.frames));
         Ok(Self { handle: Arc::new(Handle { shared }) })
@@ -190,6 +194,17 @@ impl Connection {
     ) -> Result<R::Response, ClientError> {
         let version = self.version_of::<R>()?;
         self.submit(version, request, timeout)?.wait().await
+    }
+
+    /// As [`Connection::call`], for a response of any size: the timeout starts again as long as bytes arrive.
+    ///
+    /// # Errors
+    /// See [`Connection::submit`] and [`PendingResponse::wait`].
+    pub async fn call_while_receiving<R: Request>(&self, request: &R) -> Result<R::Response, ClientError> {
+        let Shared { options, received_bytes, .. } = &*self.handle.shared;
+        let mut received = received_bytes.load(Ordering::Relaxed);
+        let has_grown = || std::mem::replace(&mut received, received_bytes.load(Ordering::Relaxed)) != received;
+        self.submit(self.version_of::<R>()?, request, options.request_timeout)?.wait_extending(has_grown).await
     }
 
     /// As [`Connection::call`], in the version told, which the peer is not asked about: the caller knows.
@@ -318,9 +333,18 @@ impl<R: Request> PendingResponse<R> {
     /// [`ClientError::Timeout`] past the deadline, [`ClientError::Closed`] when the connection closes first (`sent` says
     /// whether the peer may have seen the request), and [`ClientError::Protocol`] when the answer cannot be decoded, which
     /// closes the connection.
-    pub async fn wait(mut self) -> Result<R::Response, ClientError> {
+    pub async fn wait(self) -> Result<R::Response, ClientError> {
+        self.wait_extending(|| false).await
+    }
+
+    async fn wait_extending(mut self, mut extends: impl FnMut() -> bool) -> Result<R::Response, ClientError> {
         let shared = self.connection.handle.shared.clone();
-        let answer = match time::timeout_at(self.deadline, &mut self.answer).await {
+        let mut waited = time::timeout_at(self.deadline, &mut self.answer).await;
+        while waited.is_err() && extends() {
+            self.deadline = time::now() + self.timeout;
+            waited = time::timeout_at(self.deadline, &mut self.answer).await;
+        }
+        let answer = match waited {
             Ok(Ok(answer)) => answer?,
             // The waiter was dropped unanswered: only a close does that.
             Ok(Err(_)) => return Err(shared.closed_error(true)),
@@ -559,7 +583,7 @@ async fn read_answers(shared: Arc<Shared>, mut read: ReadHalf, mut buffer: bytes
         };
         match taken {
             Ok(0) => return shared.close(CloseCause::Peer),
-            Ok(_) => {}
+            Ok(count) => drop(shared.received_bytes.fetch_add(count, Ordering::Relaxed)),
             Err(cause) => return shared.close(CloseCause::Io(cause.to_string())),
         }
     }

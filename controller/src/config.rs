@@ -5,6 +5,10 @@ use metadata::config::Properties;
 use protocol::ids::BrokerId;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+/// What a frame may have beyond `socket.request.max.bytes`: the Envelope around a client's request, and room for the cluster's own
+/// requests where that limit is small.
+const FRAME_HEADROOM_BYTES: usize = 2 << 20;
+
 /// Everything that a controller is told. [`ControllerConfig::new`] takes from the properties what stands there.
 #[derive(Clone, Debug)]
 pub struct ControllerConfig {
@@ -30,7 +34,7 @@ pub struct ControllerConfig {
     pub balance_interval: Option<Duration>,
     /// How long a request may take that names no time of its own.
     pub request_timeout: Duration,
-    /// The largest request. A snapshot travels in one.
+    /// The largest request.
     pub frame_bytes_max: usize,
     /// How long a connection may be silent before it is closed.
     pub idle_max: Duration,
@@ -56,7 +60,9 @@ impl ControllerConfig {
         let balance = properties.boolean("auto.leader.rebalance.enable");
         let balance_interval =
             balance.then(|| Duration::from_secs(properties.unsigned("leader.imbalance.check.interval.seconds")));
-        let mut quorum = QuorumOptions::default();
+        let bytes = |name: &str| usize::try_from(properties.unsigned(name)).unwrap_or(usize::MAX);
+        let snapshot_bytes = bytes("metadata.log.max.record.bytes.between.snapshots");
+        let mut quorum = QuorumOptions { snapshot_bytes, ..QuorumOptions::default() };
         if properties.get("controller.quorum.election.timeout.ms").is_some() {
             quorum = quorum.with_election_timeout(millis("controller.quorum.election.timeout.ms"));
         }
@@ -71,7 +77,7 @@ impl ControllerConfig {
             quorum_timeout: millis("controller.quorum.fetch.timeout.ms"),
             balance_interval,
             request_timeout: Duration::from_secs(10),
-            frame_bytes_max: usize::try_from(properties.unsigned("socket.request.max.bytes")).unwrap_or(usize::MAX),
+            frame_bytes_max: bytes("socket.request.max.bytes").saturating_add(FRAME_HEADROOM_BYTES),
             idle_max: millis("connections.max.idle.ms"),
             quorum,
             properties,

@@ -25,6 +25,7 @@ mod placement;
 mod producer_ids;
 mod recoveries;
 mod sessions;
+mod slices;
 mod topics;
 
 pub use partitions::unclean_election;
@@ -32,11 +33,11 @@ pub use sessions::{ProbeAnswer, SessionEffect, Sessions};
 
 use draft::Draft;
 use metadata::config::Properties;
-use metadata::image::{Image, METADATA_VERSION, METADATA_VERSION_LEVEL};
-use metadata::record::Record;
+use metadata::image::{Image, METADATA_VERSION, supported_metadata_versions};
+use metadata::record::{FeatureRange, Record};
 use protocol::error_code::ErrorCode;
-use protocol::ids::{BrokerEpoch, BrokerId, MonotonicMillis, TopicId};
-use protocol::internal::{ReplicaLogInfoRequest, ReplicaLogInfoResponse};
+use protocol::ids::{BrokerEpoch, BrokerId, MonotonicMillis, TermId, TopicId};
+use protocol::internal::{MetadataCheckpoint, ReplicaLogInfoRequest, ReplicaLogInfoResponse, with_heartbeat_age};
 use protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterConfigsRequest, AlterConfigsResponse,
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, AlterPartitionRequest,
@@ -48,7 +49,7 @@ use protocol::messages::{
     UpdateFeaturesResponse,
 };
 use recoveries::Recoveries;
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// What a controller is told once.
 #[derive(Clone, Debug)]
@@ -119,6 +120,8 @@ pub enum ControlRequest {
         request: UpdateFeaturesRequest,
         /// The request's version: an older client is told of each feature.
         version: i16,
+        /// The levels of `metadata.version` that the other controllers support; `None` for one that did not respond.
+        controllers: BTreeMap<BrokerId, Option<FeatureRange>>,
     },
     /// A client replaces the settings of topics and brokers (33).
     AlterConfigs(AlterConfigsRequest),
@@ -138,6 +141,21 @@ pub enum ControlRequest {
     },
     /// Time to give preferred leaders their partitions back (`auto.leader.rebalance.enable`).
     BalanceLeaders,
+}
+
+impl ControlRequest {
+    /// Whether a broker sends it for itself, and not on behalf of a client.
+    pub fn is_from_broker(&self) -> bool {
+        matches!(
+            self,
+            Self::RegisterBroker(_)
+                | Self::Heartbeat(_)
+                | Self::AlterPartition(_)
+                | Self::AllocateProducerIds(_)
+                | Self::AssignReplicasToDirs(_)
+                | Self::ReplicaLogInfo(_)
+        )
+    }
 }
 
 /// What is answered once the records are committed and applied.
@@ -195,13 +213,19 @@ pub struct Control {
     settings: ControlSettings,
     sessions: Sessions,
     recoveries: Recoveries,
+    term_id: Option<TermId>,
 }
 
 impl Control {
     /// A controller that is not active and knows of no broker.
     pub fn new(settings: ControlSettings) -> Self {
         let sessions = Sessions::new(settings.session_timeout_ms);
-        Self { settings, sessions, recoveries: Recoveries::default() }
+        Self { settings, sessions, recoveries: Recoveries::default(), term_id: None }
+    }
+
+    /// This controller leads a new term, which [`ControlRequest::Bootstrap`] records under this random id.
+    pub fn begin_term(&mut self, term_id: TermId) {
+        self.term_id = Some(term_id);
     }
 
     /// Who was heard from.
@@ -217,6 +241,9 @@ impl Control {
     /// This controller became active: every session starts anew, and every broker is to be probed at once.
     pub fn activate(&mut self, image: &Image, now: MonotonicMillis) -> Vec<SessionEffect> {
         self.recoveries.clear();
+        if partitions::is_recovering_from_restore(image) {
+            self.recoveries.note_restore(now);
+        }
         self.sessions.activate(image, now)
     }
 
@@ -235,7 +262,13 @@ impl Control {
         if let ControlRequest::ReplicaLogInfo(told) = &request {
             self.recoveries.note(image, told, now);
         }
+        let checkpoint =
+            if let ControlRequest::RegisterBroker(request) = &request { MetadataCheckpoint::of(request) } else { None };
         let decision = self.decide(image, request, now);
+        if !decision.records.is_empty() && checkpoint.is_some_and(|checkpoint| partitions::is_lost(image, &checkpoint))
+        {
+            self.recoveries.note_restore(now);
+        }
         if let (Some(broker_id), ControlResponse::Heartbeat(response)) = (sender, &decision.response)
             && response.should_shut_down
         {
@@ -249,7 +282,7 @@ impl Control {
         let mut draft = Draft::new(image, &self.settings.properties);
         let response = match request {
             ControlRequest::Bootstrap => {
-                bootstrap(&mut draft);
+                bootstrap(&mut draft, self.term_id);
                 ControlResponse::Done
             }
             ControlRequest::RegisterBroker(request) => self.register(&mut draft, &request, now),
@@ -288,25 +321,22 @@ impl Control {
             ControlRequest::ListPartitionReassignments(request) => {
                 ControlResponse::ListPartitionReassignments(partitions::list_reassignments(image, &request))
             }
-            ControlRequest::UpdateFeatures { request, version } => {
-                ControlResponse::UpdateFeatures(features::update(&mut draft, &request, version))
+            ControlRequest::UpdateFeatures { request, version, controllers } => {
+                let response = features::update(&mut draft, &request, version, &controllers, self.term_id);
+                ControlResponse::UpdateFeatures(response)
             }
             ControlRequest::AlterConfigs(request) => {
-                let response = alteration::replace(&mut draft, &request);
-                draft.discard_if(request.validate_only);
-                ControlResponse::AlterConfigs(response)
+                ControlResponse::AlterConfigs(alteration::replace(&mut draft, &request))
             }
             ControlRequest::IncrementalAlterConfigs(request) => {
-                let response = alteration::change(&mut draft, &request);
-                draft.discard_if(request.validate_only);
-                ControlResponse::IncrementalAlterConfigs(response)
+                ControlResponse::IncrementalAlterConfigs(alteration::change(&mut draft, &request))
             }
             ControlRequest::FenceBroker { broker_id, broker_epoch } => {
                 brokers::fence_registration(&mut draft, broker_id, broker_epoch);
                 ControlResponse::Done
             }
             ControlRequest::UnregisterBroker { broker_id } => {
-                ControlResponse::UnregisterBroker(brokers::unregister(&mut draft, broker_id))
+                ControlResponse::UnregisterBroker(brokers::unregister(&mut draft, &self.sessions, broker_id, now))
             }
             ControlRequest::BalanceLeaders => {
                 partitions::balance_leaders(&mut draft);
@@ -323,16 +353,24 @@ impl Control {
         now: MonotonicMillis,
     ) -> ControlResponse {
         let live = |broker_id, broker_epoch| self.sessions.is_live(broker_id, broker_epoch, now);
-        ControlResponse::RegisterBroker(brokers::register(draft, &self.settings.cluster_id, live, request))
+        let mut response = brokers::register(draft, &self.settings.cluster_id, live, request);
+        if response.error_code == ErrorCode::DuplicateBrokerRegistration.code()
+            && let Some(age_ms) = self.sessions.heartbeat_age_ms(request.broker_id.into(), now)
+        {
+            response = with_heartbeat_age(response, age_ms);
+        }
+        ControlResponse::RegisterBroker(response)
     }
 }
 
 /// What a new cluster needs: the level of its metadata. Nothing else is finalized, so no client uses what is not served.
 /// And what an older one needs whose static settings changed with this controller's start.
-fn bootstrap(draft: &mut Draft<'_>) {
+fn bootstrap(draft: &mut Draft<'_>, term_id: Option<TermId>) {
     if draft.image().features.is_empty() {
-        draft.push(Record::FeatureLevel { name: METADATA_VERSION.to_owned(), level: METADATA_VERSION_LEVEL });
+        let level = supported_metadata_versions(draft.properties()).max;
+        draft.push(Record::FeatureLevel { name: METADATA_VERSION.to_owned(), level });
     }
+    features::record_term(draft, term_id);
     alteration::share_min_insync_replicas(draft);
     partitions::settle_eligible(draft);
 }

@@ -8,6 +8,8 @@ use std::sync::Arc;
 /// Something that a controller did or learned.
 #[derive(Clone, Debug)]
 pub enum ControllerEvent {
+    /// This controller votes: at its start, or once it has caught up.
+    Voting,
     /// This controller leads the quorum and has applied everything before its term: it may decide.
     Activated {
         /// The Raft term.
@@ -44,6 +46,7 @@ pub enum ControllerEvent {
 impl Event for ControllerEvent {
     fn kind(&self) -> &'static str {
         match self {
+            Self::Voting => "controller-voting",
             Self::Activated { .. } => "controller-activated",
             Self::Resigned { .. } => "controller-resigned",
             Self::Applied { .. } => "record-applied",
@@ -54,6 +57,7 @@ impl Event for ControllerEvent {
 
     fn digest(&self, into: &mut Digest) {
         match self {
+            Self::Voting => {}
             Self::Activated { term } | Self::Resigned { term } => into.u64(*term),
             Self::Applied { offset, record } => {
                 into.i64(offset.0);

@@ -19,8 +19,8 @@ pub use config::ControllerConfig;
 pub use raft::{Leadership, OpenError, QuorumOptions, StartError};
 
 use control::{Control, ControlSettings};
-use metadata::image::Image;
-use protocol::{ids::BrokerId, internal::BrokerProbeRequest};
+use metadata::image::{Image, supported_metadata_versions};
+use protocol::ids::BrokerId;
 use raft::{Quorum, Raft};
 use runtime::{
     disk::{DirectoryLock, Disk},
@@ -28,7 +28,7 @@ use runtime::{
     sync::{Shutdown, ShutdownTrigger, shutdown},
     task::{self, JoinHandle},
 };
-use server::{Authorizer, Decider, Decisions, Handlers, Limits};
+use server::{Authorizer, Decider, Decisions, Handlers, Limits, Prober};
 use std::{io, net::SocketAddr, sync::Arc};
 use thiserror::Error;
 
@@ -96,12 +96,15 @@ impl Controller {
             return Err(ControllerError::NotAVoter(node_id));
         }
         let lock = lock(&disk)?;
-        let quorum = Quorum { node_id, cluster_id: config.cluster_id.clone(), voters: config.voters.clone() };
+        let (cluster_id, voters) = (config.cluster_id.clone(), config.voters.clone());
+        let quorum =
+            Quorum { node_id, cluster_id, voters, metadata_versions: supported_metadata_versions(&config.properties) };
         let raft = Raft::start(&disk, quorum.clone(), config.quorum.clone()).await?;
         let (stop_deciding, deciding) = shutdown();
         let (stop_serving, serving) = shutdown();
         let stop_serving = Arc::new(stop_serving);
         let (decisions, commands) = Decisions::channel();
+        let prober = Arc::new(Prober::new(&config));
         let decider = Decider {
             raft: raft.clone(),
             control: Control::new(ControlSettings {
@@ -111,12 +114,7 @@ impl Controller {
             }),
             commands,
             decisions: decisions.clone(),
-            probe_request: BrokerProbeRequest {
-                principal: format!("User:controller-{node_id}"),
-                cluster_id: config.cluster_id.clone(),
-                controller_id: node_id,
-            },
-            inter_broker_listener: config.inter_broker_listener.clone(),
+            prober: prober.clone(),
             quorum_timeout: config.quorum_timeout,
             balance_interval: config.balance_interval,
             shutdown: deciding,
@@ -128,13 +126,14 @@ impl Controller {
             decisions: decisions.clone(),
             authorizer: Authorizer::new(&config.properties),
             request_timeout: config.request_timeout,
+            properties: config.properties.clone(),
         });
         let limits = Limits { frame_bytes_max: config.frame_bytes_max, idle_max: config.idle_max };
         let address = listener.local_address();
         tracing::info!(%node_id, %address, "controller started");
         let serve = server::serve(listener, handlers, decisions, limits, serving.clone());
-        let serving = vec![task::spawn(serve), task::spawn(initialize(raft.clone(), serving))];
-        let deciding = task::spawn(decide(decider, stop_serving.clone()));
+        let serving = vec![task::spawn(serve), spawn_vital(&raft, upkeep(raft.clone(), prober, serving))];
+        let deciding = spawn_vital(&raft, decide(decider, stop_serving.clone()));
         Ok(Self { node_id, address, raft, stop_deciding, stop_serving, deciding, serving, _lock: lock })
     }
 
@@ -161,6 +160,11 @@ impl Controller {
     /// Who leads the quorum, in which term, and whether this node does, as far as it knows.
     pub fn leadership(&self) -> Leadership {
         self.raft.leadership().current()
+    }
+
+    /// Whether it votes: not while it catches up after a start with an empty disk, or with other voters.
+    pub fn is_voting(&self) -> bool {
+        self.raft.is_voting()
     }
 
     /// Waits until this controller has stopped by itself, because its disk failed for instance, and says why. It serves
@@ -210,13 +214,21 @@ async fn decide(decider: Decider, stop_serving: Arc<ShutdownTrigger>) {
     }
 }
 
-/// Begins an empty log, unless another controller does.
-async fn initialize(raft: Raft, shutdown: Shutdown) {
-    let initialized = runtime::select! {
-        () = shutdown.requested() => return,
-        initialized = raft.initialize() => initialized,
-    };
-    if let Err(error) = initialized {
-        tracing::error!(%error, "the metadata log cannot be begun");
+/// What every controller does in the background, active or not.
+async fn upkeep(raft: Raft, prober: Arc<Prober>, shutdown: Shutdown) {
+    runtime::select! {
+        () = shutdown.requested() => {}
+        () = raft.run_upkeep() => {}
+        () = prober.probe_new_brokers(raft.applied()) => {}
     }
+}
+
+/// Runs a task whose panic stops the controller, which would otherwise go on leading and decide nothing.
+fn spawn_vital(raft: &Raft, work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    let (raft, work) = (raft.clone(), task::spawn(work));
+    task::spawn(async move {
+        if let Err(error) = work.await {
+            raft.fail(error.to_string()).await;
+        }
+    })
 }

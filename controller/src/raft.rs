@@ -2,40 +2,55 @@
 //!
 //! openraft goes no further than this file and its folder. It decides nothing about Kafka; `server.rs` drives it.
 
+mod admission;
 pub mod applied;
 mod log_store;
 mod network;
+mod parts;
 mod state_machine;
 mod types;
+mod upkeep;
+mod voter;
 
+use admission::{Participation, VoterSet};
 use applied::Applied;
 use bytes::Bytes;
 use log_store::{Identity, LogStore};
-use metadata::record::Record;
+use metadata::record::FeatureRange;
 use network::{PeerOptions, Peers, SnapshotMessage};
 use openraft::{
-    Config, EmptyNode, ServerState, SnapshotPolicy,
-    errors::{ClientWriteError, InitializeError, RaftError},
+    Config, ServerState, SnapshotPolicy,
+    errors::{ClientWriteError, RaftError},
     impls::ProgressResponder,
     metrics::RaftServerMetrics,
+    raft::{AppendEntriesRequest, VoteRequest},
     vote::RaftLeaderId,
 };
+use parts::{MessagePart, Reassembly};
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, MetadataOffset},
     internal::RaftKind,
 };
-use runtime::{disk::Disk, sync::watch, time};
+use runtime::{
+    disk::Disk,
+    sync::{Lock, watch},
+    time,
+};
 use serde::{Serialize, de::DeserializeOwned};
 use state_machine::StateMachine;
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 use thiserror::Error;
 use types::{Batch, Encoded, Outcome, Snapshot, Types};
+use voter::LocalVoter;
 
 pub use log_store::OpenError;
 
 /// Where the log is kept: Kafka's name for the metadata log's directory.
 pub const DIRECTORY: &str = "__cluster_metadata-0";
+
+/// The rank of the lock of incomplete messages. Nothing else is locked under it.
+const REASSEMBLY_RANK: u8 = 45;
 
 /// How the quorum behaves. The defaults suit machines that are near each other.
 #[derive(Clone, Debug)]
@@ -48,6 +63,8 @@ pub struct QuorumOptions {
     pub election_timeout_max: Duration,
     /// How many entries after the last snapshot the next one is taken.
     pub snapshot_entries: u64,
+    /// Or how many bytes of records, if that comes first.
+    pub snapshot_bytes: usize,
     /// How many entries that a snapshot covers are kept for followers that are a little behind.
     pub kept_entries: u64,
     /// How large a file of the log grows.
@@ -63,6 +80,7 @@ impl Default for QuorumOptions {
             election_timeout_min: Duration::from_millis(250),
             election_timeout_max: Duration::from_millis(500),
             snapshot_entries: 5_000,
+            snapshot_bytes: 20 << 20,
             kept_entries: 1_000,
             segment_bytes: 8 << 20,
             recent_bytes: 8 << 20,
@@ -94,6 +112,14 @@ pub struct Quorum {
     pub cluster_id: String,
     /// `controller.quorum.voters`, `host:port` each; this node among them.
     pub voters: BTreeMap<BrokerId, String>,
+    /// The levels of `metadata.version` that this node supports.
+    pub metadata_versions: FeatureRange,
+}
+
+impl Quorum {
+    fn voter_set(&self) -> VoterSet {
+        VoterSet(self.voters.keys().copied().collect())
+    }
 }
 
 /// Why Raft could not start.
@@ -105,6 +131,38 @@ pub enum StartError {
     /// The snapshot cannot be read.
     #[error("the metadata snapshot cannot be read")]
     Snapshot(#[source] io::Error),
+    /// The file that names the voters cannot be read or written.
+    #[error("{DIRECTORY}/voters cannot be used")]
+    VotersFile(#[source] io::Error),
+    /// The configuration leaves out a majority of the voters.
+    #[error(
+        "controller.quorum.voters has the ids {configured}, and the quorum has {stored}: the removed controllers are a majority, and \
+         may hold committed metadata alone. Remove at most {} at a time; if they are lost, start this controller with the old \
+         voters, and after it the others with empty directories",
+        stored.majority() - 1
+    )]
+    VotersRemoved {
+        /// The voters on the disk.
+        stored: VoterSet,
+        /// Those of the configuration.
+        configured: VoterSet,
+    },
+    /// The configuration leaves out a voter that may hold what this controller still lacks.
+    #[error(
+        "this controller has not caught up with the voters {stored}: start it with those, and remove one once /readyz says ok"
+    )]
+    VotersRemovedEarly {
+        /// The voters on the disk.
+        stored: VoterSet,
+    },
+    /// An older build could still join, and would count the old voters.
+    #[error(
+        "controller.quorum.voters cannot change at this metadata.version: start with the ids {stored}, and run `gregor cluster upgrade` first"
+    )]
+    VotersChangedBeforeUpgrade {
+        /// The voters on the disk.
+        stored: VoterSet,
+    },
     /// The options contradict each other.
     #[error("the quorum's options: {0}")]
     Options(String),
@@ -196,53 +254,57 @@ pub struct Raft {
     raft: openraft::Raft<Types, StateMachine>,
     machine: StateMachine,
     log: LogStore,
+    voter: Arc<LocalVoter>,
+    peers: Peers,
+    reassembly: Arc<Lock<Reassembly>>,
     quorum: Arc<Quorum>,
     options: Arc<QuorumOptions>,
 }
 
 impl Raft {
-    /// Opens the log and takes part in the quorum.
+    /// Opens the log. [`Self::run_upkeep`] must run for the controller to join the quorum.
     ///
     /// # Errors
     /// [`StartError`].
     pub async fn start(disk: &Disk, quorum: Quorum, options: QuorumOptions) -> Result<Self, StartError> {
         let identity = Identity { cluster_id: quorum.cluster_id.clone(), node_id: quorum.node_id };
         let log = LogStore::open(disk, DIRECTORY, &identity, options.segment_bytes).await?;
-        let machine = StateMachine::open(disk, DIRECTORY, options.recent_bytes).map_err(StartError::Snapshot)?;
+        let machine = StateMachine::open(disk, DIRECTORY, options.recent_bytes, quorum.metadata_versions);
+        let machine = machine.map_err(StartError::Snapshot)?;
+        let (in_log, in_snapshot) =
+            (log.replace_voters(&quorum.voter_set()), machine.replace_voters(&quorum.voter_set()));
+        let stores = (log.clone(), machine.applied().clone());
+        let voter = Arc::new(LocalVoter::open(disk, &quorum, stores, in_log.or(in_snapshot))?);
         let peers = PeerOptions {
             node_id: quorum.node_id,
             cluster_id: quorum.cluster_id.clone(),
             patience: options.election_timeout_max,
         };
-        let peers = Peers::new(peers, &quorum.voters);
-        let config = config(&quorum, &options).validate().map_err(|error| StartError::Options(error.to_string()))?;
-        let raft = openraft::Raft::new(quorum.node_id, Arc::new(config), peers, log.clone(), machine.clone())
+        let peers = Peers::new(peers, &quorum.voters, &voter);
+        let config = Config { enable_elect: voter.is_voting(), ..config(&quorum, &options) };
+        let config = config.validate().map_err(|error| StartError::Options(error.to_string()))?;
+        let raft = openraft::Raft::new(quorum.node_id, Arc::new(config), peers.clone(), log.clone(), machine.clone())
             .await
             .map_err(|error| StartError::Raft(error.to_string()))?;
-        Ok(Self { raft, machine, log, quorum: Arc::new(quorum), options: Arc::new(options) })
+        if let Err(refusal) = voter.begin_change().await {
+            // The refusal says more than an error of the shutdown could.
+            let _ = raft.shutdown().await;
+            return Err(refusal);
+        }
+        let reassembly = Arc::new(Lock::new(REASSEMBLY_RANK, Reassembly::default()));
+        Ok(Self { raft, machine, log, voter, peers, reassembly, quorum: Arc::new(quorum), options: Arc::new(options) })
     }
 
-    /// Makes the configured voters the first entry of an empty log. Every controller may do so: the entry is the same.
-    /// But they would all ask for votes at once, so each waits a little longer than the one before it.
-    ///
-    /// # Errors
-    /// [`CommitError::Stopped`].
-    pub async fn initialize(&self) -> Result<(), CommitError> {
-        let voters = self.quorum.voters.keys();
-        let rank = voters.take_while(|id| **id < self.quorum.node_id).count();
-        time::sleep(self.options.election_timeout_max * 2 * u32::try_from(rank).unwrap_or(u32::MAX)).await;
-        if self.raft.is_initialized().await.map_err(stopped)? {
-            return Ok(());
-        }
-        let members = self.quorum.voters.keys().map(|id| (*id, EmptyNode::new()));
-        match self.raft.initialize(members.collect::<BTreeMap<_, _>>()).await {
-            // Another controller was faster.
-            Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-            Err(RaftError::APIError(InitializeError::NotInMembers(error))) => {
-                unreachable!("start checked that this node votes: {error}")
-            }
-            Err(RaftError::Fatal(fatal)) => Err(stopped(fatal)),
-        }
+    /// The levels of `metadata.version` that each other voter supports now; `None` for one that does not respond.
+    pub async fn metadata_versions_of_peers(&self) -> BTreeMap<BrokerId, Option<FeatureRange>> {
+        let statuses = self.peers.statuses().await;
+        let others = self.quorum.voters.keys().filter(|id| **id != self.quorum.node_id);
+        others.map(|id| (*id, statuses.get(id).map(|status| status.metadata_versions))).collect()
+    }
+
+    /// Whether this controller votes: not while it catches up after it started with an empty disk, or with other voters.
+    pub fn is_voting(&self) -> bool {
+        self.voter.is_voting()
     }
 
     /// What is committed and applied.
@@ -290,7 +352,8 @@ impl Raft {
 
     /// Why Raft has stopped by itself: its log failed, for instance.
     pub fn failure(&self) -> Option<String> {
-        self.raft.metrics().borrow().running_state.clone().err().map(|fatal| fatal.to_string())
+        let own = self.voter.failure.borrow().clone();
+        own.or_else(|| self.raft.metrics().borrow().running_state.clone().err().map(|fatal| fatal.to_string()))
     }
 
     /// Waits until everything that was in the log when this controller began to lead is applied, and returns the term
@@ -307,7 +370,7 @@ impl Raft {
         }
     }
 
-    /// Commits records decided in `term` for the image at `first`, all or none, and waits until they are applied here.
+    /// Commits encoded records decided in `term` for the image at `first`, all or none, and waits until they are applied here.
     ///
     /// # Errors
     /// [`CommitError`]; only [`CommitError::Unknown`] and [`CommitError::Stopped`] leave open what became of them.
@@ -315,9 +378,9 @@ impl Raft {
         &self,
         term: u64,
         first: MetadataOffset,
-        records: &[Record],
+        records: Vec<Bytes>,
     ) -> Result<MetadataOffset, CommitError> {
-        let records = records.iter().map(|record| Encoded(record.encode())).collect();
+        let records = records.into_iter().map(Encoded).collect();
         let leader: openraft::alias::CommittedLeaderIdOf<Types> = term.into();
         let (responder, outcome) = ProgressResponder::complete_only();
         let write = self.raft.write(Batch { term, first, records }).with_leader(leader).responder(responder);
@@ -332,18 +395,65 @@ impl Raft {
     /// Answers another controller's message.
     ///
     /// # Errors
-    /// `INVALID_REQUEST` when the message cannot be read, `BROKER_NOT_AVAILABLE` when Raft has stopped.
+    /// `INVALID_REQUEST` when the message cannot be read, `BROKER_NOT_AVAILABLE` when Raft has stopped or this controller may not
+    /// take part yet, `INCONSISTENT_CLUSTER_ID` for entries of another history.
     pub async fn handle(&self, kind: RaftKind, body: Bytes) -> Result<Bytes, ErrorCode> {
+        let Some((kind, body)) = self.reassemble(kind, body)? else { return Ok(Bytes::new()) };
+        let diverged = |_| ErrorCode::InconsistentClusterId;
         match kind {
-            RaftKind::Vote => answer(self.raft.vote(read(&body)?).await),
-            RaftKind::PreVote => answer(self.raft.pre_vote(read(&body)?).await),
-            RaftKind::AppendEntries => answer(self.raft.append_entries(read(&body)?).await),
-            RaftKind::TransferLeader => answer(self.raft.handle_transfer_leader(read(&body)?).await),
+            RaftKind::Part => Err(ErrorCode::InvalidRequest),
+            RaftKind::Status => {
+                // The sender comes to the same result with the response, and closes the connection.
+                let _ = self.voter.check_peer(&read(&body)?);
+                answer::<_, ErrorCode>(Ok(self.voter.status()))
+            }
+            RaftKind::Vote => answer(self.raft.vote(self.admit_candidate(&body).await?).await),
+            RaftKind::PreVote => answer(self.raft.pre_vote(self.admit_candidate(&body).await?).await),
+            RaftKind::AppendEntries => {
+                self.require(|participation| participation != Participation::Discovering)?;
+                let request: AppendEntriesRequest<Types> = read(&body)?;
+                let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
+                self.voter.check_entries(&request.vote, ids).map_err(diverged)?;
+                answer(self.raft.append_entries(request).await)
+            }
+            RaftKind::TransferLeader => {
+                self.require(|participation| participation == Participation::Voting)?;
+                answer(self.raft.handle_transfer_leader(read(&body)?).await)
+            }
             RaftKind::Snapshot => {
+                self.require(|participation| participation != Participation::Discovering)?;
                 let SnapshotMessage { vote, meta, image } = read(&body)?;
+                self.voter.check_entries(&vote, meta.last_log_id.into_iter()).map_err(diverged)?;
                 answer(self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot: image.0 }).await)
             }
         }
+    }
+
+    /// The whole message; `None` while parts of it are missing.
+    fn reassemble(&self, kind: RaftKind, body: Bytes) -> Result<Option<(RaftKind, Bytes)>, ErrorCode> {
+        if kind != RaftKind::Part {
+            return Ok(Some((kind, body)));
+        }
+        self.require(|participation| participation != Participation::Discovering)?;
+        let part: MessagePart = read(&body)?;
+        if !self.quorum.voters.contains_key(&part.sender) {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        self.reassembly.lock().add(part)
+    }
+
+    async fn admit_candidate(&self, body: &[u8]) -> Result<VoteRequest<Types>, ErrorCode> {
+        let request: VoteRequest<Types> = read(body)?;
+        // The first candidate of a new cluster may be one poll ahead of this controller.
+        let mut participation = self.voter.participation.subscribe();
+        let discovered = participation.wait_for(|participation| *participation != Participation::Discovering);
+        drop(time::timeout(2 * upkeep::POLL_INTERVAL, discovered).await);
+        self.require(|participation| participation.may_vote_for(request.last_log_id))?;
+        Ok(request)
+    }
+
+    fn require(&self, allows: impl FnOnce(Participation) -> bool) -> Result<(), ErrorCode> {
+        if allows(*self.voter.participation.borrow()) { Ok(()) } else { Err(ErrorCode::BrokerNotAvailable) }
     }
 
     /// Hands leadership to the follower that has the most of the log, if this controller leads, and waits a little until
@@ -393,8 +503,8 @@ fn config(quorum: &Quorum, options: &QuorumOptions) -> Config {
         heartbeat_interval: millis(options.heartbeat_interval),
         election_timeout_min: millis(options.election_timeout_min),
         election_timeout_max: millis(options.election_timeout_max),
-        // The most that is ever waited for one; `network.rs` waits less for a small one.
-        install_snapshot_timeout: 60_000,
+        // A voter may return with an empty disk; `admission.rs` keeps that safe.
+        allow_log_reversion: Some(true),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_entries),
         // A follower that lags is brought up by entries as long as there are any.
         replication_lag_threshold: snapshot_entries + kept_entries,

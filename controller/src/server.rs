@@ -13,6 +13,7 @@ pub(crate) use connection::Limits;
 pub(crate) use context::Authorizer;
 pub(crate) use decisions::{Decider, Decisions};
 pub(crate) use handlers::Handlers;
+pub(crate) use probe::Prober;
 
 use runtime::{
     net::Listener,

@@ -153,6 +153,16 @@ pub fn apply(image: &mut Image, offset: MetadataOffset, record: &Record) {
             image.producer_ids.next_producer_id = *next_producer_id;
         }
         Record::FeatureLevel { name, level } => image.features.set(name, *level),
+        Record::LeaderChange { term_id } => Arc::make_mut(&mut image.terms).push(offset, *term_id),
+        Record::LeaderEpochBump { topic_id, partition, leader_epoch } => {
+            let state = changed_partition(image, *topic_id, *partition, record);
+            assert!(
+                *leader_epoch > state.leader_epoch,
+                "leader epoch {} goes back to {leader_epoch}",
+                state.leader_epoch
+            );
+            state.leader_epoch = *leader_epoch;
+        }
         Record::NoOp => {}
     }
     image.offset = offset.next();

@@ -7,13 +7,17 @@
 mod brokers;
 mod configs;
 mod features;
+mod history;
 mod producer_ids;
 mod snapshot;
 mod topics;
 
 pub use brokers::{BrokerImage, BrokersImage};
 pub use configs::ConfigsImage;
-pub use features::{FeaturesImage, METADATA_VERSION, METADATA_VERSION_LEVEL, METADATA_VERSION_RANGE};
+pub use features::{
+    FeaturesImage, METADATA_VERSION, METADATA_VERSION_RANGE, UnsupportedMetadataVersion, supported_metadata_versions,
+};
+pub use history::History;
 pub use producer_ids::ProducerIdsImage;
 pub use snapshot::SnapshotError;
 pub use topics::{PartitionImage, TopicImage, TopicsImage};
@@ -24,6 +28,7 @@ use protocol::ids::{BrokerId, DirectoryId, MetadataOffset, TopicId, TopicPartiti
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Image {
     pub(crate) offset: MetadataOffset,
+    pub(crate) terms: std::sync::Arc<history::Terms>,
     pub(crate) brokers: BrokersImage,
     pub(crate) topics: TopicsImage,
     /// The dynamic settings.

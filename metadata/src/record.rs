@@ -5,11 +5,14 @@
 //!
 //! On disk and on the wire a record is `type: u16, version: u16` in network order, then its fields in order as
 //! [postcard](https://postcard.jamesmunns.com/wire-format) writes them. A reader that meets a type or a version which it
-//! does not know stops there: to skip a record would be to disagree with the rest of the cluster.
+//! does not know stops there: to skip a record would be to disagree with the rest of the cluster. So a new type or version
+//! comes with a new level of `metadata.version`, and is written only once that level is finalized (KIP-778).
 
+use crate::image::METADATA_VERSION;
 use bytes::Bytes;
 use protocol::ids::{
-    BrokerEpoch, BrokerId, DirectoryId, IncarnationId, LeaderEpoch, PartitionEpoch, PartitionIndex, ProducerId, TopicId,
+    BrokerEpoch, BrokerId, DirectoryId, IncarnationId, LeaderEpoch, PartitionEpoch, PartitionIndex, ProducerId, TermId,
+    TopicId,
 };
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
@@ -71,6 +74,19 @@ pub struct FeatureRange {
     pub min: i16,
     /// The highest level.
     pub max: i16,
+}
+
+impl FeatureRange {
+    /// Whether a node with this range can run at `level`.
+    pub fn contains(self, level: i16) -> bool {
+        (self.min..=self.max).contains(&level)
+    }
+}
+
+impl fmt::Display for FeatureRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.min, self.max)
+    }
 }
 
 /// Whether a partition's leader may lack committed records (KIP-704).
@@ -172,10 +188,10 @@ pub enum RecordError {
     },
 }
 
-/// Declares the enum of records with, for each, its type and newest version, and from that the codec. Every field of
-/// the newest version is written, in order; an older version gets an arm of its own in `decode`.
+/// Declares the enum of records with, for each, its type, its newest version and the `metadata.version` that brought that,
+/// and from those the codec. Every field of the newest version is written, in order; an older version gets an arm of its own in `decode`.
 macro_rules! records {
-    ($($(#[$doc:meta])* $record_type:literal / $version:literal $name:ident $({ $($(#[$field_doc:meta])* $field:ident: $kind:ty,)* })?)*) => {
+    ($($(#[$doc:meta])* $record_type:literal / $version:literal since $level:literal $name:ident $({ $($(#[$field_doc:meta])* $field:ident: $kind:ty,)* })?)*) => {
         /// One change of the cluster's metadata.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum Record {
@@ -187,6 +203,14 @@ macro_rules! records {
             pub fn name(&self) -> &'static str {
                 match self {
                     $(Self::$name $({ $($field: _,)* })? => stringify!($name),)*
+                }
+            }
+
+            /// The level of `metadata.version` that a node must support to apply the record.
+            pub fn metadata_version(&self) -> i16 {
+                match self {
+                    Self::FeatureLevel { name, level } if name == METADATA_VERSION => *level,
+                    $(Self::$name $({ $($field: _,)* })? => $level,)*
                 }
             }
 
@@ -227,7 +251,7 @@ macro_rules! records {
 
 records! {
     /// A broker registered: its `broker_epoch` is the offset of this very record (KIP-631).
-    0 / 0 RegisterBroker {
+    0 / 0 since 27 RegisterBroker {
         /// Who.
         broker_id: BrokerId,
         /// Which start of its process.
@@ -246,47 +270,47 @@ records! {
         features: BTreeMap<String, FeatureRange>,
     }
     /// A broker may lead nothing and be in no ISR until it is unfenced.
-    1 / 0 FenceBroker {
+    1 / 0 since 27 FenceBroker {
         /// Who.
         broker_id: BrokerId,
         /// Under which registration.
         broker_epoch: BrokerEpoch,
     }
     /// A broker has caught up with the metadata and may lead.
-    2 / 0 UnfenceBroker {
+    2 / 0 since 27 UnfenceBroker {
         /// Who.
         broker_id: BrokerId,
         /// Under which registration.
         broker_epoch: BrokerEpoch,
     }
     /// A broker asked to leave in good order (KIP-841): it joins no ISR any more.
-    3 / 0 BrokerControlledShutdown {
+    3 / 0 since 27 BrokerControlledShutdown {
         /// Who.
         broker_id: BrokerId,
         /// Under which registration.
         broker_epoch: BrokerEpoch,
     }
     /// An operator removed a broker's registration.
-    4 / 0 UnregisterBroker {
+    4 / 0 since 27 UnregisterBroker {
         /// Who.
         broker_id: BrokerId,
         /// Under which registration.
         broker_epoch: BrokerEpoch,
     }
     /// A topic was created; its partitions follow in the same batch.
-    5 / 0 Topic {
+    5 / 0 since 27 Topic {
         /// Its name.
         name: String,
         /// Its identity.
         topic_id: TopicId,
     }
     /// A topic was deleted, with its partitions and its settings.
-    6 / 0 RemoveTopic {
+    6 / 0 since 27 RemoveTopic {
         /// Its identity.
         topic_id: TopicId,
     }
     /// A partition was created.
-    7 / 0 Partition {
+    7 / 0 since 27 Partition {
         /// The topic.
         topic_id: TopicId,
         /// Which of its partitions.
@@ -312,7 +336,7 @@ records! {
     }
     /// A partition changed: what is `None` stays. The partition epoch rises by one, and the leader epoch with it when
     /// `leader` is given, be it the same leader.
-    8 / 1 PartitionChange {
+    8 / 1 since 27 PartitionChange {
         /// The topic.
         topic_id: TopicId,
         /// Which of its partitions.
@@ -336,7 +360,7 @@ records! {
         removing_replicas: Option<Vec<BrokerId>>,
     }
     /// A dynamic setting was given or taken back.
-    9 / 0 Config {
+    9 / 0 since 27 Config {
         /// What it belongs to.
         resource: ConfigResource,
         /// The key.
@@ -345,7 +369,7 @@ records! {
         value: Option<String>,
     }
     /// A block of producer ids was given away: every id below `next_producer_id` (KIP-730).
-    10 / 0 ProducerIds {
+    10 / 0 since 27 ProducerIds {
         /// To whom.
         broker_id: BrokerId,
         /// Under which registration.
@@ -354,16 +378,16 @@ records! {
         next_producer_id: ProducerId,
     }
     /// A feature was finalized at a level (KIP-584); level 0 is "not finalized".
-    11 / 0 FeatureLevel {
+    11 / 0 since 27 FeatureLevel {
         /// The feature.
         name: String,
         /// The level.
         level: i16,
     }
     /// Nothing changed; it marks a place in the log.
-    12 / 0 NoOp
+    12 / 0 since 27 NoOp
     /// A replica is in another log directory of its broker than was chosen, or in one that the broker chooses.
-    20 / 0 ReplicaDirectory {
+    20 / 0 since 27 ReplicaDirectory {
         /// The topic.
         topic_id: TopicId,
         /// Which of its partitions.
@@ -372,6 +396,20 @@ records! {
         broker_id: BrokerId,
         /// The log directory, all zeroes where the broker chooses.
         directory: DirectoryId,
+    }
+    /// A controller became active: the first record of its term ([`crate::image::History`]).
+    21 / 0 since 28 LeaderChange {
+        /// Drawn at random.
+        term_id: TermId,
+    }
+    /// A partition skips leader epochs that were used in metadata which is lost. Its partition epoch rises by one.
+    22 / 0 since 28 LeaderEpochBump {
+        /// The topic.
+        topic_id: TopicId,
+        /// Which of its partitions.
+        partition: PartitionIndex,
+        /// The new leader epoch, above the present one.
+        leader_epoch: LeaderEpoch,
     }
 }
 

@@ -66,6 +66,10 @@ number!(
     MetadataOffset(i64)
 );
 number!(
+    /// The random id of one term of an active controller. Raft's own term numbers repeat after a restore from a backup.
+    TermId(u64)
+);
+number!(
     /// Milliseconds on a node's monotonic clock. Never sent, never stored, never compared between nodes.
     MonotonicMillis(u64)
 );

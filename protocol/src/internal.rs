@@ -5,7 +5,8 @@
 
 use crate::api;
 use crate::ids::{
-    BrokerEpoch, BrokerId, IncarnationId, LeaderEpoch, MetadataOffset, Offset, PartitionIndex, TopicId, TopicPartition,
+    BrokerEpoch, BrokerId, IncarnationId, LeaderEpoch, MetadataOffset, Offset, PartitionIndex, TermId, TopicId,
+    TopicPartition,
 };
 use crate::messages::{ByteBuf, ByteBufMut, Decodable, Encodable, HeaderVersion, Message, Request, VersionRange};
 use anyhow::{Context, bail};
@@ -13,13 +14,15 @@ use bytes::Bytes;
 
 mod clean_shutdown;
 mod log_extent;
+mod registration;
 mod wire;
 
 pub use clean_shutdown::CleanShutdownProof;
 pub use log_extent::{EPOCHS_MAX, LogExtent};
+pub use registration::{MetadataCheckpoint, MetadataPosition, heartbeat_age, with_heartbeat_age};
 use wire::{
-    end_of_struct, put_bytes, put_count, put_string, skip_tagged_fields, string_size, take_bytes, take_count,
-    take_string, unsigned_size,
+    end_of_struct, put_bytes, put_count, put_string, put_tagged_u64, skip_tagged_fields, string_size, tagged_u64_size,
+    take_bytes, take_count, take_string, take_tagged_u64, unsigned_size,
 };
 
 /// What a [`RaftRequest`] carries.
@@ -36,6 +39,10 @@ pub enum RaftKind {
     Snapshot = 3,
     /// A leader that stops asks another node to lead.
     TransferLeader = 4,
+    /// Two controllers exchange their voters, log ends and histories. Since version 1.
+    Status = 5,
+    /// One part of a message that is too large to send at once. Since version 1.
+    Part = 6,
 }
 
 impl RaftKind {
@@ -47,6 +54,8 @@ impl RaftKind {
             2 => Some(Self::AppendEntries),
             3 => Some(Self::Snapshot),
             4 => Some(Self::TransferLeader),
+            5 => Some(Self::Status),
+            6 => Some(Self::Part),
             _ => None,
         }
     }
@@ -87,6 +96,8 @@ pub struct MetadataFetchRequest {
     pub broker_id: BrokerId,
     /// The first record that it does not have.
     pub from: MetadataOffset,
+    /// The term of the record before that one, if the metadata names it. Tagged field 0.
+    pub term_id: Option<TermId>,
     /// How long an answer without news may wait.
     pub max_wait_ms: i32,
     /// How large an answer may be; one record is always sent.
@@ -96,7 +107,7 @@ pub struct MetadataFetchRequest {
 /// The answer to a [`MetadataFetchRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetadataFetchResponse {
-    /// Kafka's code; zero if what follows counts.
+    /// Kafka's code; zero if what follows counts. `OFFSET_OUT_OF_RANGE`: the broker has records that the quorum has lost.
     pub error_code: i16,
     /// The active controller as far as this one knows, or [`BrokerId::NONE`].
     pub leader_id: BrokerId,
@@ -170,20 +181,24 @@ pub struct ReplicaLogInfoResponse {
     pub error_code: i16,
 }
 
-/// One answer of a broker to anything but version 0 of an internal call.
-fn only_version_0(version: i16) -> anyhow::Result<()> {
-    if version == 0 { Ok(()) } else { bail!("version {version} of an internal call is not known") }
+/// Refuses a version that the message `M` does not have.
+fn check_version<M: Message>(version: i16) -> anyhow::Result<()> {
+    if (0..=M::VERSIONS.max).contains(&version) {
+        Ok(())
+    } else {
+        bail!("version {version} of an internal call is not known")
+    }
 }
 
-/// What all internal messages have in common: version 0 alone, and flexible headers.
+/// What all internal messages have in common: versions from 0 to `$newest`, and flexible headers.
 macro_rules! internal_call {
-    ($request:ident -> $response:ident, $key:expr) => {
+    ($request:ident -> $response:ident, $key:expr, $newest:literal) => {
         impl Message for $request {
-            const VERSIONS: VersionRange = VersionRange { min: 0, max: 0 };
+            const VERSIONS: VersionRange = VersionRange { min: 0, max: $newest };
             const DEPRECATED_VERSIONS: Option<VersionRange> = None;
         }
         impl Message for $response {
-            const VERSIONS: VersionRange = VersionRange { min: 0, max: 0 };
+            const VERSIONS: VersionRange = VersionRange { min: 0, max: $newest };
             const DEPRECATED_VERSIONS: Option<VersionRange> = None;
         }
         impl HeaderVersion for $request {
@@ -203,14 +218,14 @@ macro_rules! internal_call {
     };
 }
 
-internal_call!(RaftRequest -> RaftResponse, api::RAFT);
-internal_call!(MetadataFetchRequest -> MetadataFetchResponse, api::METADATA_FETCH);
-internal_call!(BrokerProbeRequest -> BrokerProbeResponse, api::BROKER_PROBE);
-internal_call!(ReplicaLogInfoRequest -> ReplicaLogInfoResponse, api::REPLICA_LOG_INFO);
+internal_call!(RaftRequest -> RaftResponse, api::RAFT, 1);
+internal_call!(MetadataFetchRequest -> MetadataFetchResponse, api::METADATA_FETCH, 0);
+internal_call!(BrokerProbeRequest -> BrokerProbeResponse, api::BROKER_PROBE, 0);
+internal_call!(ReplicaLogInfoRequest -> ReplicaLogInfoResponse, api::REPLICA_LOG_INFO, 0);
 
 impl Encodable for RaftRequest {
     fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         put_string(buf, &self.principal);
         put_string(buf, &self.cluster_id);
         buf.put_i8(self.kind as i8);
@@ -221,14 +236,14 @@ impl Encodable for RaftRequest {
     }
 
     fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         Ok(string_size(&self.principal) + string_size(&self.cluster_id) + 5 + bytes_size(&self.body) + 1)
     }
 }
 
 impl Decodable for RaftRequest {
     fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         let request = Self {
             principal: take_string(buf)?,
             cluster_id: take_string(buf)?,
@@ -243,7 +258,7 @@ impl Decodable for RaftRequest {
 
 impl Encodable for RaftResponse {
     fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         buf.put_i16(self.error_code);
         put_bytes(buf, &self.body);
         end_of_struct(buf);
@@ -251,14 +266,14 @@ impl Encodable for RaftResponse {
     }
 
     fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         Ok(2 + bytes_size(&self.body) + 1)
     }
 }
 
 impl Decodable for RaftResponse {
     fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         let response = Self { error_code: buf.try_get_i16()?, body: take_bytes(buf)? };
         skip_tagged_fields(buf)?;
         Ok(response)
@@ -267,42 +282,41 @@ impl Decodable for RaftResponse {
 
 impl Encodable for MetadataFetchRequest {
     fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         put_string(buf, &self.principal);
         put_string(buf, &self.cluster_id);
         buf.put_i32(self.broker_id.0);
         buf.put_i64(self.from.0);
         buf.put_i32(self.max_wait_ms);
         buf.put_i32(self.max_bytes);
-        end_of_struct(buf);
+        put_tagged_u64(buf, self.term_id.map(|id| id.0));
         Ok(())
     }
 
     fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-        only_version_0(version)?;
-        Ok(string_size(&self.principal) + string_size(&self.cluster_id) + 20 + 1)
+        check_version::<Self>(version)?;
+        Ok(string_size(&self.principal) + string_size(&self.cluster_id) + 20 + tagged_u64_size(self.term_id.is_some()))
     }
 }
 
 impl Decodable for MetadataFetchRequest {
     fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
-        only_version_0(version)?;
-        let request = Self {
+        check_version::<Self>(version)?;
+        Ok(Self {
             principal: take_string(buf)?,
             cluster_id: take_string(buf)?,
             broker_id: BrokerId(buf.try_get_i32()?),
             from: MetadataOffset(buf.try_get_i64()?),
             max_wait_ms: buf.try_get_i32()?,
             max_bytes: buf.try_get_i32()?,
-        };
-        skip_tagged_fields(buf)?;
-        Ok(request)
+            term_id: take_tagged_u64(buf)?.map(TermId),
+        })
     }
 }
 
 impl Encodable for MetadataFetchResponse {
     fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         buf.put_i16(self.error_code);
         buf.put_i32(self.leader_id.0);
         buf.put_i64(self.end.0);
@@ -325,7 +339,7 @@ impl Encodable for MetadataFetchResponse {
     }
 
     fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         let snapshot = self.snapshot.as_ref().map_or(1, |(_, image)| 1 + 8 + bytes_size(image) + 1);
         let records: usize = self.records.iter().map(bytes_size).sum();
         Ok(14 + snapshot + 8 + unsigned_size(self.records.len() + 1) + records + 1)
@@ -334,7 +348,7 @@ impl Encodable for MetadataFetchResponse {
 
 impl Decodable for MetadataFetchResponse {
     fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         let error_code = buf.try_get_i16()?;
         let leader_id = BrokerId(buf.try_get_i32()?);
         let end = MetadataOffset(buf.try_get_i64()?);
@@ -359,7 +373,7 @@ impl Decodable for MetadataFetchResponse {
 
 impl Encodable for BrokerProbeRequest {
     fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         put_string(buf, &self.principal);
         put_string(buf, &self.cluster_id);
         buf.put_i32(self.controller_id.0);
@@ -368,14 +382,14 @@ impl Encodable for BrokerProbeRequest {
     }
 
     fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         Ok(string_size(&self.principal) + string_size(&self.cluster_id) + 4 + 1)
     }
 }
 
 impl Decodable for BrokerProbeRequest {
     fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         let request = Self {
             principal: take_string(buf)?,
             cluster_id: take_string(buf)?,
@@ -388,7 +402,7 @@ impl Decodable for BrokerProbeRequest {
 
 impl Encodable for BrokerProbeResponse {
     fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         buf.put_i16(self.error_code);
         buf.put_i32(self.broker_id.0);
         buf.put_i64(self.broker_epoch.0);
@@ -398,14 +412,14 @@ impl Encodable for BrokerProbeResponse {
     }
 
     fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         Ok(2 + 4 + 8 + 16 + 1)
     }
 }
 
 impl Decodable for BrokerProbeResponse {
     fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         let error_code = buf.try_get_i16()?;
         let broker_id = BrokerId(buf.try_get_i32()?);
         let broker_epoch = BrokerEpoch(buf.try_get_i64()?);
@@ -419,7 +433,7 @@ impl Decodable for BrokerProbeResponse {
 
 impl Encodable for ReplicaLogInfoRequest {
     fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         put_string(buf, &self.principal);
         put_string(buf, &self.cluster_id);
         buf.put_i32(self.broker_id.0);
@@ -448,7 +462,7 @@ impl Encodable for ReplicaLogInfoRequest {
     }
 
     fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         let names = string_size(&self.principal) + string_size(&self.cluster_id);
         let replicas = self.replicas.iter().map(|info| {
             let epochs = info.log.as_ref().map_or(0, |log| log.epochs.len());
@@ -460,7 +474,7 @@ impl Encodable for ReplicaLogInfoRequest {
 
 impl Decodable for ReplicaLogInfoRequest {
     fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         let (principal, cluster_id) = (take_string(buf)?, take_string(buf)?);
         let (broker_id, broker_epoch) = (BrokerId(buf.try_get_i32()?), BrokerEpoch(buf.try_get_i64()?));
         let mut replicas = Vec::new();
@@ -489,21 +503,21 @@ impl Decodable for ReplicaLogInfoRequest {
 
 impl Encodable for ReplicaLogInfoResponse {
     fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         buf.put_i16(self.error_code);
         end_of_struct(buf);
         Ok(())
     }
 
     fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         Ok(3)
     }
 }
 
 impl Decodable for ReplicaLogInfoResponse {
     fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
-        only_version_0(version)?;
+        check_version::<Self>(version)?;
         let response = Self { error_code: buf.try_get_i16()? };
         skip_tagged_fields(buf)?;
         Ok(response)

@@ -38,10 +38,9 @@ pub fn validate(name: &str) -> Result<(), TopicNameError> {
     if name.bytes().all(allowed) { Ok(()) } else { Err(TopicNameError::BadCharacter) }
 }
 
-/// Whether two names would share a metric's name, where `.` is written as `_`: Kafka refuses to create the second.
-pub fn collides(one: &str, other: &str) -> bool {
-    let folded = |byte: u8| if byte == b'.' { b'_' } else { byte };
-    one.len() == other.len() && one.bytes().map(folded).eq(other.bytes().map(folded))
+/// A name as it stands in the names of metrics, with `_` for `.`: Kafka refuses to create a second topic that has the same.
+pub fn in_metrics(name: &str) -> String {
+    name.replace('.', "_")
 }
 
 #[cfg(test)]
@@ -66,8 +65,7 @@ mod tests {
 
     #[test]
     fn a_dot_and_an_underscore_collide() {
-        assert!(collides("a.b", "a_b"));
-        assert!(!collides("a.b", "a-b"));
-        assert!(!collides("a.b", "a.bc"));
+        assert_eq!(in_metrics("a.b"), in_metrics("a_b"));
+        assert_ne!(in_metrics("a.b"), in_metrics("a-b"));
     }
 }

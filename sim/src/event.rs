@@ -365,6 +365,16 @@ pub enum WorldEvent {
         /// What.
         change: DiskChange,
     },
+    /// All nodes are down, and get another `controller.quorum.voters`.
+    VotersChanged {
+        /// The ids in it.
+        voters: Vec<i32>,
+    },
+    /// All controllers are down, and have the disks of a backup.
+    QuorumRestored {
+        /// The metadata from this offset on may be lost.
+        offset: protocol::ids::MetadataOffset,
+    },
     /// A node that is down never comes back.
     TakenAway {
         /// The node's id in the cluster.
@@ -400,6 +410,8 @@ impl Event for WorldEvent {
             Self::FaultBegan { .. } => "fault-began",
             Self::FaultEnded { .. } => "fault-ended",
             Self::Operated { .. } => "operated",
+            Self::VotersChanged { .. } => "voters-changed",
+            Self::QuorumRestored { .. } => "quorum-restored",
             Self::Rotted { .. } => "rotted",
             Self::Crashed { .. } => "crashed",
             Self::DiskReplaced { .. } => "disk-replaced",
@@ -429,6 +441,8 @@ impl Event for WorldEvent {
                 into.u64(u64::from(*id));
                 into.str(kind);
             }
+            Self::VotersChanged { voters } => voters.iter().for_each(|id| into.i64(i64::from(*id))),
+            Self::QuorumRestored { offset } => into.i64(offset.0),
             Self::Operated { what } => into.str(what),
             Self::Rotted { broker, partition, offset } => {
                 into.i64(i64::from(*broker));

@@ -37,13 +37,13 @@ mod one_way_cut;
 mod partition;
 mod pause;
 mod power_loss;
+mod quorum;
 mod reset;
 mod restart;
 mod rot;
 mod slow_cpu;
 mod slow_link;
 mod sync_fails;
-mod voters_changed;
 
 /// Whom a fault hits, and how hard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -154,7 +154,9 @@ pub fn all() -> &'static [Kind] {
         maintenance::RESTORE_DISK,
         maintenance::REPLACE_METADATA_DISK,
         maintenance::RESTORE_METADATA_DISK,
-        voters_changed::KIND,
+        maintenance::UPGRADE,
+        quorum::VOTERS_CHANGED,
+        quorum::RESTORE,
     ]
 }
 

@@ -41,7 +41,9 @@ impl Guide {
             *runs += 1;
             is_rare |= *runs <= RARE;
         }
-        if is_rare {
+        // With arbitrary other steps these would ask for more than a restore or an older version promises.
+        let is_delicate = |step: &Step| matches!(step.fault.as_deref(), Some("restore-quorum" | "upgrade"));
+        if is_rare && !scenario.timeline.iter().any(is_delicate) {
             if self.kept.len() == KEPT_MAX {
                 self.kept.remove(0);
             }

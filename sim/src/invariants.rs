@@ -265,7 +265,8 @@ const OF_HISTORY: [&str; 10] = [
 const OF_WHOLE_LOGS: [&str; 2] = ["acked_is_kept", "polls_in_order"];
 
 /// The claims that hold even where faults destroy more than the cluster can bear: what is said is true, however little it is.
-const BEYOND_BUDGET: [&str; 33] = [
+const BEYOND_BUDGET: [&str; 34] = [
+    "unregistered_are_gone",
     "deletion_is_allowed",
     "unclean_is_excluded",
     "out_of_range_is_true",
@@ -299,6 +300,16 @@ const BEYOND_BUDGET: [&str; 33] = [
     "damage_is_never_invented",
     "failure_is_final",
     "settles",
+];
+
+/// The claims that a restore of the quorum breaks by itself: offsets and broker epochs are used again, and the restored ISRs are
+/// stale until a broker reports the restore. Every claim about logs, leaders and clients still holds.
+const UNDONE_BY_RESTORE: [&str; 5] = [
+    "nothing_is_uncommitted",
+    "one_broker_epoch",
+    "isr_covers_high_watermark",
+    "maximal_isr_is_superset",
+    "unclean_is_excluded",
 ];
 
 impl Judge {
@@ -343,6 +354,9 @@ impl Judge {
         }
         if let Fact::World(WorldEvent::Built { budget: Budget::Beyond, .. }) = observed.fact {
             self.keep(|invariant| BEYOND_BUDGET.contains(&invariant.name()));
+        }
+        if let Fact::World(WorldEvent::QuorumRestored { .. }) = observed.fact {
+            self.keep(|invariant| !UNDONE_BY_RESTORE.contains(&invariant.name()));
         }
         let kind = observed.fact.kind().index();
         let ask_before = |at: &usize| Some((*at, self.invariants[*at].before(&self.ledger, observed).err()?));

@@ -9,7 +9,6 @@ use crate::operations::Operation;
 use crate::rising::{Rising, count_below};
 use crate::strict::Strict;
 use broker::event::ReplicaEvent;
-use controller::event::ControllerEvent;
 use metadata::{
     delta,
     image::{Image, PartitionImage},
@@ -28,6 +27,7 @@ mod committed;
 mod disks;
 mod groups;
 mod logs;
+mod quorum;
 mod reads;
 mod sent;
 
@@ -219,6 +219,10 @@ pub struct Ledger {
     pub image: Image,
     /// The image before each of the last records, by next offset, to compare snapshots with.
     images: BTreeMap<MetadataOffset, Image>,
+    /// The images that a restore of the quorum has undone; `None` where there was none.
+    lost_images: Option<Vec<Image>>,
+    /// The controllers that have not caught up since they lost their disks, or since the voters changed.
+    pub catching_up: BTreeSet<BrokerId>,
     /// Faults begun, by kind.
     pub faults: BTreeMap<&'static str, u64>,
     /// Leader changes: to another broker than led last.
@@ -267,7 +271,7 @@ impl Ledger {
         match observed.fact {
             Fact::Log(event) => self.log_event(observed.broker, event),
             Fact::Replica(event) => self.replica_event(observed.broker, event),
-            Fact::Controller(event) => self.controller_event(event),
+            Fact::Controller(event) => self.controller_event(observed.broker, event),
             Fact::World(event) => self.world_event(event),
             Fact::Client(event) => {
                 self.sent.observe(event);
@@ -275,27 +279,6 @@ impl Ledger {
             }
             Fact::Member(event) => self.reads.member_event(event),
         }
-    }
-
-    fn metadata_heard(&mut self, observed: &Observed<'_>) {
-        let (of, next) = match observed.fact {
-            Fact::Controller(ControllerEvent::Applied { offset, .. }) => (true, MetadataOffset(offset.0 + 1)),
-            Fact::Controller(ControllerEvent::SnapshotInstalled { next, .. }) => (true, *next),
-            Fact::Replica(ReplicaEvent::MetadataApplied { offset, .. }) => (false, MetadataOffset(offset.0 + 1)),
-            Fact::Replica(ReplicaEvent::MetadataSnapshot { next, .. }) => (false, *next),
-            Fact::World(WorldEvent::Started { broker }) => {
-                self.metadata.retain(|(id, _), _| id.0 != *broker);
-                return;
-            }
-            _ => return,
-        };
-        self.metadata.insert((observed.broker, of), next);
-    }
-
-    /// Whether a node has heard of all metadata that is committed, in each of its roles.
-    pub fn has_all_metadata(&self, node: BrokerId) -> bool {
-        let roles = self.metadata.range((node, false)..=(node, true));
-        roles.clone().next().is_some() && roles.into_iter().all(|(_, next)| *next >= self.image.offset())
     }
 
     /// One replica, if its node ever had it.
@@ -384,10 +367,7 @@ impl Ledger {
                 self.nodes.entry(broker).or_default().broker_epoch = Some(*broker_epoch);
             }
             ReplicaEvent::GroupsWritten { .. } => self.groups.observe(event),
-            ReplicaEvent::MetadataApplied { offset, record } => {
-                self.record(*offset, record);
-                self.nodes.entry(broker).or_default().applied = MetadataOffset(offset.0 + 1);
-            }
+            ReplicaEvent::MetadataApplied { offset, record } => self.broker_applied(broker, *offset, record),
             ReplicaEvent::MetadataSnapshot { next, .. } | ReplicaEvent::MetadataImage { next, .. } => {
                 self.nodes.entry(broker).or_default().applied = *next;
             }
@@ -459,17 +439,15 @@ impl Ledger {
         }
     }
 
-    fn controller_event(&mut self, event: &ControllerEvent) {
-        if let ControllerEvent::Applied { offset, record } = event {
-            self.record(*offset, record);
-        }
-    }
-
     fn world_event(&mut self, event: &WorldEvent) {
         match event {
             WorldEvent::Built { controllers, budget, .. } => {
                 (self.controllers, self.budget) = (*controllers as usize, *budget);
             }
+            WorldEvent::VotersChanged { voters } => {
+                (self.controllers, self.catching_up) = (voters.len(), voters.iter().copied().map(BrokerId).collect())
+            }
+            WorldEvent::QuorumRestored { offset } => self.quorum_restored(*offset),
             WorldEvent::FaultBegan { kind, .. } => *self.faults.entry(kind).or_default() += 1,
             WorldEvent::Crashed { broker, power } => {
                 let node = self.nodes.entry(BrokerId(*broker)).or_default();

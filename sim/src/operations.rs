@@ -1,6 +1,6 @@
 //! What an operator does to a cluster that runs, in a scenario's words: `elect orders-0`, `elect orders-0 uncleanly`, `reassign orders-0 to 1,2,4`,
 //! `cancel orders-0`, `grow orders to 5`, `throttle orders to 2000`, `unthrottle orders`,
-//! `set orders min.insync.replicas=2`, `delete orders-0 to 40`, `delete orders-0`, `unregister 3`.
+//! `set orders min.insync.replicas=2`, `delete orders-0 to 40`, `delete orders-0`, `unregister 3`, `finalize 28`.
 //!
 //! An operation is one call of gregor's own admin client. Whether the cluster did it is not judged here: the invariants see
 //! what came of it.
@@ -37,8 +37,10 @@ pub enum Operation {
     Set(String, Vec<(String, String)>),
     /// The records of a partition before this offset, or all that are committed, are deleted.
     Delete(PartitionName, Option<Offset>),
-    /// The registration of a broker is removed, whether it runs or not.
+    /// The registration of a broker is removed, unless it runs.
     Unregister(BrokerId),
+    /// This level of `metadata.version` is finalized, if all nodes support it.
+    Finalize(i16),
 }
 
 impl Operation {
@@ -51,7 +53,7 @@ impl Operation {
             format!(
                 "'{text}' is not an operation: write it as 'elect orders-0', 'elect orders-0 uncleanly', 'reassign orders-0 to 1,2,4', 'cancel orders-0', \
                  'grow orders to 5', 'throttle orders to 2000', 'unthrottle orders', \
-                 'set orders min.insync.replicas=2', 'delete orders-0 to 40', 'delete orders-0' or 'unregister 3'"
+                 'set orders min.insync.replicas=2', 'delete orders-0 to 40', 'delete orders-0', 'unregister 3' or 'finalize 28'"
             )
         };
         let words: Vec<&str> = text.split_whitespace().collect();
@@ -63,6 +65,7 @@ impl Operation {
             ["elect", place] => partition(place).map(Self::Elect),
             ["elect", place, "uncleanly"] => partition(place).map(Self::ElectUncleanly),
             ["unregister", id] => id.parse().ok().map(|id| Self::Unregister(BrokerId(id))),
+            ["finalize", level] => level.parse().ok().map(Self::Finalize),
             ["cancel", place] => partition(place).map(Self::Cancel),
             ["grow", topic, "to", count] => count.parse().ok().map(|count| Self::Grow((*topic).into(), count)),
             ["throttle", topic, "to", rate] => {
@@ -110,6 +113,9 @@ impl Operation {
             }
             Self::Throttle(topic, bytes_per_s) => throttle(admin, topic, *bytes_per_s).await,
             Self::Delete(name, before) => delete(admin, name, *before).await,
+            Self::Finalize(level) => {
+                admin.upgrade_feature(metadata::image::METADATA_VERSION, *level, false).await.is_ok()
+            }
             Self::Unregister(broker_id) => admin.unregister_broker(*broker_id).await.is_ok(),
         }
     }
@@ -157,6 +163,7 @@ impl fmt::Display for Operation {
                 write!(f, "set {topic}")?;
                 settings.iter().try_for_each(|(key, value)| write!(f, " {key}={value}"))
             }
+            Self::Finalize(level) => write!(f, "finalize {level}"),
             Self::Unregister(broker_id) => write!(f, "unregister {broker_id}"),
             Self::Delete(name, None) => write!(f, "delete {name}"),
             Self::Delete(name, Some(before)) => write!(f, "delete {name} to {before}"),
@@ -182,6 +189,7 @@ mod tests {
             "delete orders-0 to 40",
             "delete orders-0",
             "unregister 3",
+            "finalize 28",
         ] {
             assert_eq!(Operation::parse(words).expect("an operation").to_string(), words);
         }

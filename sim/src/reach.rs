@@ -1,7 +1,7 @@
 //! What a search must reach: every `sometimes!`, `reachable!` and `buggify!` that is linked into this program, and every
 //! kind of fault. A search that stays green because it never got there is worse than none.
 
-use crate::{faults, run::Outcome, swarm};
+use crate::{faults, run::Outcome};
 use runtime::observe::{Site, SiteKind, sites};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -87,8 +87,7 @@ fn required() -> BTreeSet<String> {
     let is_mark = |site: &Site| matches!(site.kind, SiteKind::Sometimes | SiteKind::Reachable | SiteKind::Buggify);
     let is_here = |site: &Site| ELSEWHERE.iter().all(|(name, _)| *name != site.name);
     let marks = sites().into_iter().filter(|site| is_mark(site) && is_here(site)).map(|site| site.name.to_string());
-    let kinds = faults::all().iter().filter(|kind| !swarm::is_of_known_bugs(kind.name));
-    marks.chain(kinds.map(|kind| fault(kind.name))).collect()
+    marks.chain(faults::all().iter().map(|kind| fault(kind.name))).collect()
 }
 
 #[cfg(test)]

@@ -325,6 +325,8 @@ impl Recording {
             }
             WorldEvent::Stopped { broker } => self.add(at, *broker, What::Process { state: ProcessState::Stopped }),
             WorldEvent::Started { broker } => self.add(at, *broker, What::Process { state: ProcessState::Started }),
+            // The fault and the disks that changed are recorded already.
+            WorldEvent::VotersChanged { .. } | WorldEvent::QuorumRestored { .. } => {}
             WorldEvent::Healed => self.phase(at, Phase::Healed),
             WorldEvent::Settled => self.phase(at, Phase::Settled),
         }

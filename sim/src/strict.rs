@@ -36,10 +36,6 @@ pub const ALL: &[KnownBug] = &[
         about: "a leader whose AlterPartition requests go unanswered leads on, and waits for a follower that is away",
     },
     KnownBug {
-        name: "other-history",
-        about: "a controller that lost its metadata votes, and mixes the histories of two clusters",
-    },
-    KnownBug {
         name: "malformed-records",
         about: "a batch whose CRC is right is accepted, whatever its records are; no consumer reads past it",
     },
@@ -56,8 +52,6 @@ pub const ALL: &[KnownBug] = &[
         name: "recreated-topic-offsets",
         about: "a topic that is deleted and created again keeps the offsets that groups had committed",
     },
-    KnownBug { name: "unregistered-broker", about: "a broker that runs can be unregistered" },
-    KnownBug { name: "changed-voters", about: "controllers find no leader after controller.quorum.voters changed" },
 ];
 
 /// The known bugs that a run looks for.

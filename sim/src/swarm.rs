@@ -65,11 +65,6 @@ pub fn scenario_with(seed: u64, strict: &Strict) -> Scenario {
     Scenario { strict: strict.clone(), ..scenario }
 }
 
-/// Whether a kind of fault is drawn only where a run looks for known bugs.
-pub fn is_of_known_bugs(kind: &str) -> bool {
-    changes::is_of_known_bugs(kind)
-}
-
 fn drawn(draws: &Draws) -> Scenario {
     let seed = draws.seed;
     let partitions = partitions(draws);
@@ -430,8 +425,7 @@ mod tests {
     fn every_kind_of_fault_is_drawn() {
         let drawn: BTreeSet<String> =
             (0..200).flat_map(|seed| scenario(seed).timeline).filter_map(|step| step.fault).collect();
-        let known = faults::all().iter().filter(|kind| !is_of_known_bugs(kind.name));
-        assert_eq!(drawn, known.map(|kind| kind.name.to_string()).collect());
+        assert_eq!(drawn, faults::all().iter().map(|kind| kind.name.to_string()).collect());
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::{
     recording::{FIRST_CLIENT, Recorder},
     scenario::{Cluster, GROUP_PROPERTIES, Scenario, Workload, WorkloadKind},
 };
-use broker::{Broker, BrokerConfig, ListenerConfig};
+use broker::{Broker, BrokerConfig, BrokerFailure, ListenerConfig};
 use controller::{Controller, ControllerConfig};
 use metadata::config::{Origin, Properties};
 use protocol::api::ApiKey;
@@ -26,7 +26,10 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
     rc::Rc,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -36,10 +39,12 @@ mod gone;
 mod links;
 mod maintenance;
 mod pace;
+mod quorum;
 mod rot;
 mod shared;
 
 pub use disks::Which;
+pub use quorum::{QuorumBackup, VERSION_LIMIT};
 pub use shared::Shared;
 
 /// The name of the listener for brokers.
@@ -47,7 +52,8 @@ const INTER_BROKER: &str = "REPLICATION";
 const CLIENT_PORT: u16 = 9092;
 const INTER_BROKER_PORT: u16 = 9091;
 const CONTROLLER_PORT: u16 = 9093;
-const FIRST_CONTROLLER: i32 = 101;
+/// The id of the first controller that is no broker.
+pub const FIRST_CONTROLLER: i32 = 101;
 /// Over how many partitions groups are spread.
 pub const OFFSETS_PARTITIONS: &str = "2";
 
@@ -69,6 +75,8 @@ struct Machine {
     running: bool,
     paused: bool,
     stop: Option<sync::ShutdownTrigger>,
+    /// Whether its process has shut down in order to start again, as `gregor server` does by itself.
+    restarts: Arc<AtomicBool>,
 }
 
 /// See the module.
@@ -97,8 +105,6 @@ pub struct World {
     faults_begun: u32,
     /// The controllers that `controller.quorum.voters` does not name any more.
     retired: BTreeSet<i32>,
-    /// The controllers that lost something of what they had written.
-    metadata_lost: BTreeSet<i32>,
     gone: BTreeSet<BrokerId>,
 }
 
@@ -127,7 +133,6 @@ impl World {
             changed: Arc::default(),
             faults_begun: 0,
             retired: BTreeSet::new(),
-            metadata_lost: BTreeSet::new(),
             gone: BTreeSet::new(),
             cluster,
         };
@@ -172,6 +177,7 @@ impl World {
             running: false,
             paused: false,
             stop: None,
+            restarts: Arc::default(),
         };
         self.machines.insert(id, machine);
         self.properties.insert(id, Arc::new(properties(&self.cluster, id)));
@@ -238,7 +244,8 @@ impl World {
         let metadata_disk = Disk::simulated(machine.metadata_disk.clone());
         let log_disks = machine.log_disks.iter().cloned().map(Disk::simulated).collect();
         let (is_broker, is_controller, ip) = (machine.is_broker, controllers.contains_key(&BrokerId(id)), machine.ip);
-        let ended = Arc::clone(&self.ended);
+        machine.restarts = Arc::default();
+        let (ended, restarts) = (Arc::clone(&self.ended), Arc::clone(&machine.restarts));
         simulation::start(machine.node, async move {
             let controller = is_controller.then(|| {
                 let bind = format!("{ip}:{CONTROLLER_PORT}");
@@ -249,7 +256,7 @@ impl World {
                 (config, metadata_disk)
             });
             let broker = is_broker.then_some((config, log_disks));
-            if let Err(why) = serve(controller, broker, shutdown).await {
+            if let Err(why) = serve(controller, broker, shutdown, &restarts).await {
                 tracing::error!(why, "node {id} ended");
                 ended.notify_one();
             }
@@ -461,6 +468,7 @@ async fn serve(
     controller: Option<(ControllerConfig, Disk)>,
     broker: Option<(BrokerConfig, Vec<Disk>)>,
     shutdown: sync::Shutdown,
+    restarts: &AtomicBool,
 ) -> Result<(), String> {
     let controller = match controller {
         Some((config, disk)) => Some(Controller::start(config, disk).await.map_err(|error| error.to_string())?),
@@ -470,21 +478,25 @@ async fn serve(
         Some((config, disks)) => Some(Broker::start(config, disks).await.map_err(|error| error.to_string())?),
         None => None,
     };
-    runtime::select! {
-        () = shutdown.requested() => {}
-        () = every_directory_failed(broker.as_ref()) => return Err("every log directory failed".into()),
+    let ended = runtime::select! {
+        () = shutdown.requested() => Ok(()),
+        failure = broker_failed(broker.as_ref()) => match failure {
+            BrokerFailure::MetadataDiverged(_) => Err(failure.to_string()),
+            _ => return Err(failure.to_string()),
+        },
         why = controller_failed(controller.as_ref()) => return Err(why),
-    }
+    };
     if let Some(broker) = broker {
         broker.stop().await;
     }
     if let Some(controller) = controller {
         controller.stop().await;
     }
-    Ok(())
+    restarts.store(ended.is_err(), Ordering::Relaxed);
+    ended
 }
 
-async fn every_directory_failed(broker: Option<&Broker>) {
+async fn broker_failed(broker: Option<&Broker>) -> BrokerFailure {
     match broker {
         Some(broker) => broker.failed().await,
         None => std::future::pending().await,

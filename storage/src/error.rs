@@ -66,7 +66,8 @@ pub enum LogError {
 }
 
 impl LogError {
-    pub(crate) fn io(action: &'static str, path: impl Into<String>, source: io::Error) -> Self {
+    /// The error of an operation on a file; `action` is a verb, such as "write".
+    pub fn io(action: &'static str, path: impl Into<String>, source: io::Error) -> Self {
         Self::Io { action, path: path.into(), source: Arc::new(source) }
     }
 

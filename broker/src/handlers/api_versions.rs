@@ -4,7 +4,7 @@ use super::{
     Services,
     context::{Outcome, RequestContext},
 };
-use crate::config::SUPPORTED_FEATURES;
+use metadata::{image::METADATA_VERSION, record::FeatureRange};
 use protocol::{
     api::{FinalizedFeatures, SupportedFeature, api_versions_response, validate_client_software},
     messages::{ApiVersionsRequest, ApiVersionsResponse},
@@ -22,7 +22,8 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         epoch: image.offset().0 - 1,
         levels: image.features.iter().map(|(name, level)| (name.to_owned(), level)).collect(),
     };
-    let supported: Vec<SupportedFeature> = SUPPORTED_FEATURES.to_vec();
+    let FeatureRange { min, max } = services.settings.metadata_versions;
+    let supported = [SupportedFeature { name: METADATA_VERSION, min, max }];
     let response = api_versions_response(context.api_version, context.connection.plane, &finalized, &supported);
     let throttle_time_ms = if context.api_version >= 1 { context.throttle_time_ms() } else { 0 };
     context.done(&response.with_throttle_time_ms(throttle_time_ms))

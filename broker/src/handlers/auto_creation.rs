@@ -85,7 +85,7 @@ async fn request(services: &Services, context: &RequestContext, names: &[String]
     let timeout = i32::try_from((deadline - runtime::time::now()).as_millis()).unwrap_or(i32::MAX);
     let request =
         CreateTopicsRequest::default().with_topics(names.iter().map(topic).collect()).with_timeout_ms(timeout);
-    match forward::to_controller(&services.controllers, context, VERSION, &request, deadline).await {
+    match forward::to_controller(&services.forwarding, context, VERSION, &request, deadline).await {
         Ok(response) => {
             let mut all = true;
             for topic in &response.topics {

@@ -36,7 +36,7 @@ pub(super) fn handle(
                 .with_resources(passed)
                 .with_validate_only(request.validate_only);
             let answer =
-                forward::to_controller(&services.controllers, &context, version, &request, context.deadline).await;
+                forward::to_controller(&services.forwarding, &context, version, &request, context.deadline).await;
             let mut answers = match answer {
                 Ok(response) => response.responses,
                 Err(error) => {

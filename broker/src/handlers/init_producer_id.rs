@@ -36,13 +36,14 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         let Some(broker_epoch) = services.lifecycle.broker_epoch() else {
             return answer(&context, Err(ErrorCode::CoordinatorLoadInProgress));
         };
-        let id = services.producer_ids.next(&services.controllers, broker_epoch, deadline).await;
+        let allocated_below = services.metadata.image().producer_ids.next_producer_id;
+        let id = services.producer_ids.next(&services.controllers, broker_epoch, allocated_below, deadline).await;
         answer(
             &context,
             id.map_err(|error| {
                 tracing::warn!(%error, "no producer id to give");
                 match error {
-                    ProducerIdError::NoController(_) | ProducerIdError::Refused(_) => {
+                    ProducerIdError::NoController(_) | ProducerIdError::Refused(_) | ProducerIdError::Reused => {
                         ErrorCode::CoordinatorLoadInProgress
                     }
                 }

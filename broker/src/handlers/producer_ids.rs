@@ -34,6 +34,9 @@ pub enum ProducerIdError {
     /// The controller refused.
     #[error("the controller gives no producer ids: {0}")]
     Refused(ErrorCode),
+    /// The controller was restored from a backup, and no broker has reported that yet.
+    #[error("the controller gives producer ids that were given before")]
+    Reused,
 }
 
 /// A range of ids that shrinks from its start.
@@ -63,7 +66,8 @@ impl ProducerIds {
         self.block.lock().take()
     }
 
-    /// An id, from the next block if need be, for which the controller is asked.
+    /// An id, from the next block if need be, for which the controller is asked. `allocated_below` is the first free id in the
+    /// broker's metadata.
     ///
     /// # Errors
     /// When the controller gives none by the deadline.
@@ -71,6 +75,7 @@ impl ProducerIds {
         &self,
         controllers: &ControllerLink,
         broker_epoch: BrokerEpoch,
+        allocated_below: ProducerId,
         deadline: Instant,
     ) -> Result<ProducerId, ProducerIdError> {
         let _asking = self.asking.lock().await;
@@ -84,6 +89,9 @@ impl ProducerIds {
                 .with_broker_epoch(broker_epoch.0);
             let answer = controllers.call(&request, deadline).await?;
             match ErrorCode::from_wire(answer.error_code) {
+                ErrorCode::None if answer.producer_id_start.0 < allocated_below.0 => {
+                    return Err(ProducerIdError::Reused);
+                }
                 ErrorCode::None => {
                     let start = answer.producer_id_start.0;
                     *self.block.lock() = Block { next: start, end: start + i64::from(answer.producer_id_len) };

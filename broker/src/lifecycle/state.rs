@@ -1,16 +1,17 @@
 //! Pure. What a broker is to the controller, and what it says to it next.
 //!
-//! Registration, heartbeats, fencing and leaving as in KIP-631 (`BrokerLifecycleManager.java`), with two differences: a
-//! registration that the controller no longer knows is made again instead of ending the process, and nothing here ends
-//! it. Driven by `lifecycle`, which sends what is said and brings the answers.
+//! Registration, heartbeats, fencing and leaving as in KIP-631 (`BrokerLifecycleManager.java`), with one difference: a
+//! registration that the controller no longer knows is made again instead of ending the process. Driven by `lifecycle`, which sends
+//! what is said and brings the answers.
 
 use protocol::{error_code::ErrorCode, ids::BrokerEpoch};
 use std::time::Duration;
 
 /// The wait before the next heartbeat while the controller is about to change its mind: to unfence, or to let go.
 const EAGER: Duration = Duration::from_millis(20);
-/// The wait before a refused registration is tried again.
+/// The wait before a refused registration is tried again, at first and at most.
 const REGISTRATION_RETRY: Duration = Duration::from_millis(50);
+const REGISTRATION_RETRY_MAX: Duration = Duration::from_millis(500);
 
 /// How far a broker has come. It goes forward only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,12 +47,21 @@ pub(super) struct LifecycleState {
     /// Whether the controller knows the registration; false again once it refused it as stale.
     registered: bool,
     fenced: bool,
+    /// The waits between the refused registrations in a row, added up.
+    refused_for: Duration,
 }
 
 impl LifecycleState {
     /// A broker that just started; `previous` is what the clean shutdown file holds, [`BrokerEpoch::UNKNOWN`] without one.
     pub(super) fn new(previous: BrokerEpoch) -> Self {
-        Self { phase: Phase::Starting, broker_epoch: None, previous, registered: false, fenced: true }
+        Self {
+            phase: Phase::Starting,
+            broker_epoch: None,
+            previous,
+            registered: false,
+            fenced: true,
+            refused_for: Duration::ZERO,
+        }
     }
 
     /// Under which registration it acts; the newest one, also while it is made again.
@@ -79,13 +89,9 @@ impl LifecycleState {
         }
     }
 
-    /// The registration was accepted.
+    /// The registration was accepted. Controllers that were restored from a backup may give a lower epoch than before.
     pub(super) fn on_registered(&mut self, broker_epoch: BrokerEpoch) -> Duration {
-        assert!(
-            self.broker_epoch.is_none_or(|before| before <= broker_epoch),
-            "broker epoch {broker_epoch} is older than {:?}",
-            self.broker_epoch
-        );
+        self.refused_for = Duration::ZERO;
         self.registered = true;
         self.broker_epoch = Some(broker_epoch);
         // The process has not stopped since: should it register again, its logs are whole.
@@ -96,7 +102,30 @@ impl LifecycleState {
     /// The registration was refused: with `DUPLICATE_BROKER_REGISTRATION` until the session of an earlier incarnation
     /// ends, with anything else until somebody mends the configuration. Returns the wait before it is tried again.
     pub(super) fn on_registration_refused(&mut self) -> Duration {
-        REGISTRATION_RETRY
+        let wait = (self.refused_for / 2).clamp(REGISTRATION_RETRY, REGISTRATION_RETRY_MAX);
+        self.refused_for += wait;
+        wait
+    }
+
+    /// The next step is a registration.
+    pub(super) fn register_again(&mut self) {
+        self.registered = false;
+    }
+
+    /// Whether the registration is refused for the first time.
+    pub(super) fn is_first_refusal(&self) -> bool {
+        self.refused_for.is_zero()
+    }
+
+    /// Whether a refusal ends the broker: it has lasted for two session timeouts, and waiting does not help. `heartbeat_age` is that
+    /// of the process which holds the id; a predecessor has sent no heartbeat since this process started.
+    pub(super) fn gives_up(&self, code: ErrorCode, heartbeat_age: Option<Duration>, session_timeout: Duration) -> bool {
+        let is_lasting = match code {
+            ErrorCode::DuplicateBrokerRegistration => heartbeat_age.is_some_and(|age| age < session_timeout),
+            ErrorCode::InconsistentClusterId | ErrorCode::UnsupportedVersion | ErrorCode::InvalidRegistration => true,
+            _ => false,
+        };
+        is_lasting && self.refused_for >= 2 * session_timeout
     }
 
     /// A heartbeat was accepted. Returns the wait before the next one.
@@ -168,6 +197,18 @@ mod tests {
         let _ = state.on_registered(BrokerEpoch(12));
         let expected = Step::Heartbeat { broker_epoch: BrokerEpoch(12), want_fence: false, want_shut_down: false };
         assert_eq!(state.next(), expected);
+    }
+
+    #[test]
+    fn refused_broker_backs_off_and_gives_up_only_if_the_other_process_lives() {
+        let (duplicate, session) = (ErrorCode::DuplicateBrokerRegistration, Duration::from_secs(3));
+        let (mut state, mut waits) = (LifecycleState::new(BrokerEpoch::UNKNOWN), Vec::new());
+        while !state.gives_up(duplicate, Some(INTERVAL), session) {
+            waits.push(state.on_registration_refused());
+        }
+        assert!(waits.len() < 20 && waits.iter().sum::<Duration>() >= 2 * session, "{waits:?}");
+        assert!(!state.gives_up(duplicate, None, session) && !state.gives_up(duplicate, Some(2 * session), session));
+        assert!(!state.gives_up(ErrorCode::RequestTimedOut, None, session));
     }
 
     #[test]

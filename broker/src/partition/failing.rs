@@ -106,7 +106,7 @@ impl Partition {
             }
             return true;
         }
-        let may_be_alone = begins.is_none() || self.may_be_last_copy(&replica);
+        let may_be_alone = begins.is_none() || self.may_be_last_copy(replica);
         replica.is_truncating = true;
         task::spawn(self.clone().truncate_to_missing(may_be_alone));
         true

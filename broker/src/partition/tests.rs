@@ -272,7 +272,7 @@ fn metadata_older_than_the_log_elects_nobody() {
         let (context, _proposals) = context(1);
         let again = Partition::new(tp(), "orders".into(), 0, log, None, context.clone());
         let bench = Bench { context, partition: again, ..bench };
-        assert!(matches!(bench.update(1, 2, 4, &[1]), Updated::Ignored));
+        assert!(matches!(bench.update(1, 2, 4, &[1]), Updated::BehindLog));
         assert_eq!(bench.elect(4, 6, &[1]).leader_epoch, LeaderEpoch(4));
     });
 }

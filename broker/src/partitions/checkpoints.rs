@@ -82,6 +82,7 @@ impl Partitions {
                     self.checkpoint_log_starts(number).await;
                     self.checkpoint_cleaned(number).await;
                     self.delete_old_segments(number, is_due).await;
+                    self.write_metadata_checkpoint(number).await;
                     start_at = time::now() + LOG_START_INTERVAL;
                     if is_due {
                         self.remove_old_strays(number).await;
@@ -261,6 +262,7 @@ impl Partitions {
             }
         }
         self.directories.iter().for_each(|directory| directory.is_behind.store(false, Ordering::Release));
+        join_all((0..self.directories.len()).map(|number| self.write_metadata_checkpoint(number))).await;
         self.checkpoint_high_watermarks().await;
         self.checkpoint_recovery_points().await;
         for (number, directory) in self.working_directories() {
@@ -284,7 +286,7 @@ impl Partitions {
         all.filter(|partition| partition.directory() == number).collect()
     }
 
-    fn fail_if(&self, number: usize, written: Result<(), LogError>) {
+    pub(super) fn fail_if(&self, number: usize, written: Result<(), LogError>) {
         if let Err(error) = written {
             // What was written down before holds as long as nothing is deleted that it counts on.
             if error.is_for_lack_of_space() {

@@ -265,8 +265,7 @@ async fn open_directory(config: &PartitionsConfig, disk: Disk) -> Result<Opened,
         recovery_points: read(checkpoint::RECOVERY_POINT)?,
         log_starts: read(checkpoint::LOG_START)?,
         cleaned: read(checkpoint::CLEANER)?,
-        unopened: BTreeMap::new(),
-        is_any_unmarked: false,
+        ..Checkpoints::default()
     };
     let directory = Directory {
         disk,
@@ -365,9 +364,7 @@ async fn load_logs(
             Ok(partition) => found.push(partition),
             // Its log may be as good as ever: it is not to be copied anew for that.
             Err((.., error)) if error.is_disk_failure() => return Err(error),
-            Err((name, is_clean, error)) => {
-                damaged.extend(cannot_open(disk, &mut checkpoints, (&name, is_clean), &error));
-            }
+            Err((name, clean, error)) => damaged.extend(cannot_open(disk, &mut checkpoints, (&name, clean), &error)),
         }
     }
     if opened.clean {

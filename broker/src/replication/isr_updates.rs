@@ -22,6 +22,8 @@ use std::time::Duration;
 
 /// How long one request may take before its answer is given up and everything in it is sent again.
 const CALL_MAX: Duration = Duration::from_secs(5);
+/// Partitions in one request: a controller closes the connection of one with more than 10,000 topics.
+const PARTITIONS_MAX: usize = 5_000;
 
 /// How long to wait before a proposal is sent again.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -79,7 +81,7 @@ impl IsrUpdates {
         self.unanswered.insert(proposed.partition, proposed.proposal);
     }
 
-    /// Sends everything that waits, and passes the answers on.
+    /// Sends what waits, and passes the answers on.
     async fn send(&mut self) {
         if buggify!("a proposal of in-sync replicas takes its time") {
             time::sleep(Duration::from_millis(rand::range(1..500))).await;
@@ -87,7 +89,7 @@ impl IsrUpdates {
         while let Ok(proposed) = self.proposals.try_recv() {
             self.take(proposed);
         }
-        let sent = std::mem::take(&mut self.unanswered);
+        let sent: BTreeMap<_, _> = std::iter::from_fn(|| self.unanswered.pop_first()).take(PARTITIONS_MAX).collect();
         let broker_epoch = self.context.image.broker_epoch(self.context.local).unwrap_or(BrokerEpoch::UNKNOWN);
         let request = request(self.context.local, broker_epoch, &sent);
         let answers = match self.controller.call(&request, time::now() + CALL_MAX).await {

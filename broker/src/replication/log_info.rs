@@ -9,8 +9,9 @@ use crate::partition::isr::Brokers;
 use crate::partitions::Partitions;
 use metadata::image::PartitionImage;
 use protocol::error_code::ErrorCode;
+use protocol::guard::Caps;
 use protocol::ids::{BrokerEpoch, TopicPartition};
-use protocol::internal::{ReplicaLogInfo, ReplicaLogInfoRequest};
+use protocol::internal::{EPOCHS_MAX, ReplicaLogInfo, ReplicaLogInfoRequest};
 use runtime::sync::Shutdown;
 use runtime::time;
 use std::sync::Arc;
@@ -20,8 +21,8 @@ use std::time::Duration;
 const AGAIN: Duration = Duration::from_secs(1);
 /// How long one request may take.
 const CALL_MAX: Duration = Duration::from_secs(5);
-/// Replicas in one request.
-const REPLICAS_MAX: usize = 10_000;
+/// Replicas in one request: with their leader epochs, as many elements as a controller accepts.
+const REPLICAS_MAX: usize = Caps::REQUEST.total_elements_max / (EPOCHS_MAX + 1);
 
 /// Runs until the shutdown is requested. `principal` is who this broker is, as `User:name`.
 pub async fn run(
@@ -57,13 +58,16 @@ pub async fn run(
     }
 }
 
-/// Where the log ends of every replica whose partition has no leader.
+/// Where the log ends of every replica whose partition has no leader, or that cannot lead because its log has a later leader
+/// epoch than the metadata.
 fn leaderless(partitions: &Partitions) -> Vec<ReplicaLogInfo> {
     let image = partitions.context().image.get();
     let local = partitions.context().local;
     let leaderless = |of: TopicPartition| image.partition(of).filter(|state| state.leader.is_none());
     let here = partitions.all().into_iter().filter_map(|replica| {
-        let state = leaderless(replica.id())?;
+        let is_behind_log =
+            |state: &&PartitionImage| state.leader == Some(local) && replica.latest_epoch() > Some(state.leader_epoch);
+        let state = leaderless(replica.id()).or_else(|| image.partition(replica.id()).filter(is_behind_log))?;
         Some(match replica.is_offline() {
             true => nothing_of(replica.id(), state),
             false => ReplicaLogInfo {

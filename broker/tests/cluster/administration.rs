@@ -281,7 +281,7 @@ fn a_broker_that_is_gone_for_good_is_unregistered() {
         for version in 0..=2 {
             let told = connection.call_at(version, &update(99)).await.unwrap();
             assert_eq!(ErrorCode::from_wire(told.error_code), ErrorCode::InvalidUpdateVersion);
-            let same = connection.call_at(version, &update(metadata::image::METADATA_VERSION_LEVEL)).await.unwrap();
+            let same = connection.call_at(version, &update(metadata::image::METADATA_VERSION_RANGE.max)).await.unwrap();
             assert_eq!((same.error_code, same.results.len()), (0, if version < 2 { 1 } else { 0 }));
         }
     });

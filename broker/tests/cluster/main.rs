@@ -13,5 +13,6 @@ mod data;
 mod groups;
 mod logs;
 mod members;
+mod quorum;
 mod restarts;
 mod support;

@@ -4,6 +4,7 @@
 mod proxy;
 #[cfg(madsim)]
 mod run;
+mod upgrade;
 
 use super::topic::describe_partitions;
 use crate::{
@@ -80,6 +81,8 @@ enum Command {
     /// Runs a scenario of the simulator on real processes, and judges what its clients were told
     #[cfg(madsim)]
     Run(run::Run),
+    /// Finalizes a higher metadata.version, on any cluster whose nodes all run the new build
+    Upgrade(upgrade::Upgrade),
     /// Stops all nodes in good order, or one
     Stop {
         /// The node's id
@@ -128,6 +131,7 @@ impl LocalNodes {
                         None => roll(&cluster).await?,
                     }
                 }
+                Command::Upgrade(upgrade) => upgrade.run().await?,
                 Command::Stop { node } => stop(&LocalCluster::open(&dir)?, node).await?,
             }
             Ok(ExitCode::SUCCESS)

@@ -4,7 +4,7 @@ use super::SERVER_LOG;
 use crate::{
     environment,
     logging::{LogFormat, Wish, say},
-    node::Node,
+    node::{Node, restart_process},
     output::Failure,
     properties,
 };
@@ -15,9 +15,8 @@ use runtime::{
     time,
 };
 use std::{
-    os::unix::process::CommandExt,
     path::{Path, PathBuf},
-    process::{Command, ExitCode},
+    process::ExitCode,
     time::Duration,
 };
 use storage::directory::release_reserve;
@@ -139,7 +138,7 @@ fn begin_anew_with_space(ended: &Failure, directory: &Path, directories: &[PathB
         return Ok(ExitCode::SUCCESS);
     }
     say(Level::INFO, &format!("there is room in {place}: the node begins anew"));
-    Err(Command::new(std::env::current_exe()?).args(std::env::args_os().skip(1)).exec().into())
+    Err(restart_process())
 }
 
 /// As Kafka's images start: the file, if it is there, and the variables; what they ship where neither says anything.

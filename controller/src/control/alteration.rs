@@ -69,7 +69,9 @@ pub(super) fn replace(draft: &mut Draft<'_>, request: &AlterConfigsRequest) -> A
             .with_error_code(code.code())
             .with_error_message(message)
     };
-    AlterConfigsResponse::default().with_responses(alter_all(draft, &asked, response))
+    let responses = alter_all(draft, &asked, response);
+    draft.discard_if(request.validate_only);
+    AlterConfigsResponse::default().with_responses(responses)
 }
 
 /// Changes single settings of resources (`incrementalAlterConfigs`, KIP-339); refusals as [`replace`]'s.
@@ -85,7 +87,9 @@ pub(super) fn change(
             .with_error_code(code.code())
             .with_error_message(message)
     };
-    IncrementalAlterConfigsResponse::default().with_responses(alter_all(draft, &asked, response))
+    let responses = alter_all(draft, &asked, response);
+    draft.discard_if(request.validate_only);
+    IncrementalAlterConfigsResponse::default().with_responses(responses)
 }
 
 fn asked_to_replace(resource: &alter_configs_request::AlterConfigsResource) -> Asked<'_> {
@@ -272,7 +276,7 @@ pub(super) fn share_min_insync_replicas(draft: &mut Draft<'_>) {
             records.push(Record::Config { resource: resource.clone(), name: name.clone(), value: None });
         }
     }
-    partitions::settle_eligible_before(draft, &records);
+    partitions::settle_eligible_before(draft, &ConfigResource::Broker(None), &records);
     records.into_iter().for_each(|record| draft.push(record));
 }
 
@@ -321,7 +325,7 @@ fn record(
         .collect();
     let changes = |key: &str| records.iter().any(|record| matches!(record, Record::Config { name, .. } if name == key));
     if changes(MIN_INSYNC_REPLICAS) {
-        partitions::settle_eligible_before(draft, &records);
+        partitions::settle_eligible_before(draft, resource, &records);
     }
     for record in records {
         draft.push(record);

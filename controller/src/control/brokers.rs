@@ -9,15 +9,15 @@
 use super::directories;
 use super::draft::Draft;
 use super::partitions::{
-    Leaving, elect_missing_leaders, forget_out_of_reach, leads_anything, remove_broker, remove_damaged,
-    remove_offline_replicas,
+    Leaving, elect_missing_leaders, forget_out_of_reach, forget_replaced_directories, is_lost, leads_anything,
+    recover_from_restore, remove_broker, remove_damaged, remove_offline_replicas,
 };
 use super::sessions::Sessions;
 use metadata::image::{BrokerImage, Image, METADATA_VERSION};
 use metadata::record::{Endpoint, FeatureRange, Record, SecurityProtocol};
 use protocol::error_code::ErrorCode;
-use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId};
-use protocol::internal::CleanShutdownProof;
+use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId, MetadataOffset, MonotonicMillis};
+use protocol::internal::{CleanShutdownProof, MetadataCheckpoint, MetadataPosition};
 use protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
 };
@@ -45,7 +45,8 @@ pub(super) fn check_epoch(
 
 /// Registers a broker. `live` says whether a registration still has a session.
 ///
-/// INCONSISTENT_CLUSTER_ID (104) for a broker of another cluster; DUPLICATE_BROKER_REGISTRATION (101) while another
+/// INCONSISTENT_CLUSTER_ID (104) for a broker of another cluster, or of another quorum under the same cluster id;
+/// DUPLICATE_BROKER_REGISTRATION (101) while another
 /// incarnation lives and is not leaving; INVALID_REGISTRATION (119) for directories or listeners that cannot be;
 /// UNSUPPORTED_VERSION (35) for one that cannot run at a finalized level. The same incarnation keeps its epoch.
 pub(super) fn register(
@@ -78,7 +79,7 @@ fn check_registration(
     request: &BrokerRegistrationRequest,
 ) -> Result<Registration, ErrorCode> {
     let broker_id = BrokerId::from(request.broker_id);
-    if request.cluster_id.as_str() != cluster_id {
+    if request.cluster_id.as_str() != cluster_id || followed_another_quorum(image, request) {
         return Err(ErrorCode::InconsistentClusterId);
     }
     let incarnation_id = IncarnationId(request.incarnation_id);
@@ -97,6 +98,23 @@ fn check_registration(
         listeners: listeners(request)?,
         features: features(image, request)?,
     })
+}
+
+/// Whether the controllers have started with empty disks since the broker last ran. They know none of its topics, and it would set
+/// all its logs aside.
+fn followed_another_quorum(image: &Image, request: &BrokerRegistrationRequest) -> bool {
+    let Some(checkpoint) = MetadataCheckpoint::of(request) else { return false };
+    let has_directory = |broker: &BrokerImage| broker.directories.iter().any(|id| request.log_dirs.contains(&id.0));
+    let is_other = match checkpoint.quorum_id.zip(image.history().quorum_id()) {
+        Some((followed, own)) => followed != own,
+        None => is_lost(image, &checkpoint) && (image.topics().next().is_none() || began_with_term_ids(image)),
+    };
+    is_other && !image.broker(request.broker_id.into()).is_some_and(has_directory)
+}
+
+/// Whether the metadata log has had term ids from its second record on, so that every broker of it knows its quorum id.
+fn began_with_term_ids(image: &Image) -> bool {
+    !image.history().contains(MetadataPosition { offset: MetadataOffset(2), term_id: None })
 }
 
 /// The log directories: at least one, none twice, none of Kafka's own ids, none of another broker.
@@ -169,6 +187,10 @@ fn admit(draft: &mut Draft<'_>, request: &BrokerRegistrationRequest, registratio
         controlled_shutdown: same.is_some_and(|before| before.controlled_shutdown),
         features: features.clone(),
     };
+    let lost = MetadataCheckpoint::of(request).filter(|checkpoint| is_lost(draft.image(), checkpoint));
+    if let Some(checkpoint) = &lost {
+        recover_from_restore(draft, broker_id, checkpoint);
+    }
     if let Some(before) = same {
         let unchanged = before.listeners == listeners
             && before.rack == rack
@@ -192,6 +214,9 @@ fn admit(draft: &mut Draft<'_>, request: &BrokerRegistrationRequest, registratio
     let broker_epoch = BrokerEpoch(draft.next_offset().0);
     draft.push(record);
     directories::pin_unplaced(draft, broker_id, &directories_before);
+    if lost.is_some() {
+        forget_replaced_directories(draft, broker_id);
+    }
     forget_out_of_reach(draft, broker_id);
     broker_epoch
 }
@@ -359,9 +384,21 @@ fn begin_controlled_shutdown(draft: &mut Draft<'_>, broker_id: BrokerId) {
     draft.push(Record::BrokerControlledShutdown { broker_id, broker_epoch });
 }
 
-/// Removes a registration. BROKER_ID_NOT_REGISTERED (102) if there is none.
-pub(super) fn unregister(draft: &mut Draft<'_>, broker_id: BrokerId) -> ErrorCode {
+/// Removes a registration. BROKER_ID_NOT_REGISTERED (102) if there is none; INVALID_REQUEST (42) while the broker runs, which
+/// Kafka accepts: the broker would lose its place in every ISR and ELR, and register again.
+pub(super) fn unregister(
+    draft: &mut Draft<'_>,
+    sessions: &Sessions,
+    broker_id: BrokerId,
+    now: MonotonicMillis,
+) -> ErrorCode {
     let Some(broker) = draft.image().broker(broker_id).cloned() else { return ErrorCode::BrokerIdNotRegistered };
+    if !broker.fenced || sessions.heartbeat_age_ms(broker_id, now).is_some() {
+        if !runtime::mutant!("S51") {
+            return ErrorCode::InvalidRequest;
+        }
+        runtime::mutant_diverged!("S51");
+    }
     remove_broker(draft, broker_id, Leaving::Unclean);
     draft.push(Record::UnregisterBroker { broker_id, broker_epoch: broker.epoch });
     // Another may come by its id.

@@ -10,7 +10,6 @@ use metadata::record::Record;
 use protocol::ids::MetadataOffset;
 
 /// See the module.
-#[derive(Clone)]
 pub(super) struct Draft<'a> {
     delta: Delta,
     records: Vec<Record>,
@@ -43,8 +42,20 @@ impl<'a> Draft<'a> {
         ElectionConfig::resolve(self.image(), self.properties, topic)
     }
 
+    /// Whether the finalized `metadata.version` has the record: only then can every node apply it.
+    pub fn allows(&self, record: &Record) -> bool {
+        let is_finalized = record.metadata_version() <= self.image().features.metadata_version()
+            || matches!(record, Record::FeatureLevel { .. });
+        if !is_finalized && runtime::mutant!("S49") {
+            runtime::mutant_diverged!("S49");
+            return true;
+        }
+        is_finalized
+    }
+
     /// Decides one record more.
     pub fn push(&mut self, record: Record) {
+        assert!(self.allows(&record), "{} needs metadata.version {}", record.name(), record.metadata_version());
         self.delta.apply(&record);
         self.records.push(record);
     }

@@ -2,12 +2,14 @@
 
 use super::configs::Refusal;
 use super::draft::Draft;
-use metadata::image::{METADATA_VERSION, METADATA_VERSION_LEVEL};
-use metadata::record::Record;
+use metadata::image::{METADATA_VERSION, supported_metadata_versions};
+use metadata::record::{FeatureRange, Record};
 use protocol::error_code::ErrorCode;
+use protocol::ids::{BrokerId, TermId};
 use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::messages::update_features_response::UpdatableFeatureResult;
 use protocol::messages::{StrBytes, UpdateFeaturesRequest, UpdateFeaturesResponse};
+use std::collections::BTreeMap;
 
 /// How a level may change (`FeatureUpdate.UpgradeType`).
 const UPGRADE: i8 = 1;
@@ -16,12 +18,30 @@ const UNSAFE_DOWNGRADE: i8 = 3;
 /// Before this version an answer tells of each feature.
 const ONE_RESULT_SINCE: i16 = 2;
 
+/// The levels of `metadata.version` of the other controllers; `None` for one that did not respond.
+type ControllerVersions = BTreeMap<BrokerId, Option<FeatureRange>>;
+
+/// Records the active controller's term once, as soon as the metadata version has such records.
+pub(super) fn record_term(draft: &mut Draft<'_>, term_id: Option<TermId>) {
+    let new = term_id.filter(|_| draft.image().history().position().term_id != term_id);
+    if let Some(record) = new.map(|term_id| Record::LeaderChange { term_id }).filter(|record| draft.allows(record)) {
+        draft.push(record);
+    }
+}
+
 /// Finalizes levels, all that are asked for or none.
 ///
-/// The refusal is INVALID_UPDATE_VERSION (95): a level that a node does not run at, or a downgrade that was not said to be one.
-pub(super) fn update(draft: &mut Draft<'_>, request: &UpdateFeaturesRequest, version: i16) -> UpdateFeaturesResponse {
+/// The refusal is INVALID_UPDATE_VERSION (95): a level that a node does not run at, a downgrade that was not said to be one, or
+/// a downgrade of `metadata.version`, whose log older nodes could not read.
+pub(super) fn update(
+    draft: &mut Draft<'_>,
+    request: &UpdateFeaturesRequest,
+    version: i16,
+    controllers: &ControllerVersions,
+    term_id: Option<TermId>,
+) -> UpdateFeaturesResponse {
     for update in &request.feature_updates {
-        if let Err((code, why)) = update_one(draft, update) {
+        if let Err((code, why)) = update_one(draft, update, controllers) {
             draft.discard();
             let message = format!("The update failed for all features since the following feature had an error: {why}");
             return UpdateFeaturesResponse::default()
@@ -29,6 +49,7 @@ pub(super) fn update(draft: &mut Draft<'_>, request: &UpdateFeaturesRequest, ver
                 .with_error_message(Some(StrBytes::from_string(message)));
         }
     }
+    record_term(draft, term_id);
     if request.validate_only {
         draft.discard();
     }
@@ -44,7 +65,11 @@ pub(super) fn update(draft: &mut Draft<'_>, request: &UpdateFeaturesRequest, ver
     UpdateFeaturesResponse::default().with_error_message(None).with_results(results)
 }
 
-fn update_one(draft: &mut Draft<'_>, update: &FeatureUpdateKey) -> Result<(), Refusal> {
+fn update_one(
+    draft: &mut Draft<'_>,
+    update: &FeatureUpdateKey,
+    controllers: &ControllerVersions,
+) -> Result<(), Refusal> {
     let (name, level) = (update.feature.as_str(), update.max_version_level);
     let refuse = |why: &str| {
         let why = format!("Invalid update version {level} for feature {name}. {why}");
@@ -57,8 +82,9 @@ fn update_one(draft: &mut Draft<'_>, update: &FeatureUpdateKey) -> Result<(), Re
     if level < 0 {
         return refuse("A feature version cannot be less than 0.");
     }
-    if name == METADATA_VERSION && level != METADATA_VERSION_LEVEL {
-        return refuse(&format!("The controller only supports versions {METADATA_VERSION_LEVEL}"));
+    let own = supported_metadata_versions(draft.properties());
+    if name == METADATA_VERSION && !own.contains(level) {
+        return refuse(&format!("The controller only supports versions {own}"));
     }
     if name != METADATA_VERSION && level != 0 {
         return refuse("The controller does not support this feature.");
@@ -80,7 +106,17 @@ fn update_one(draft: &mut Draft<'_>, update: &FeatureUpdateKey) -> Result<(), Re
     if level > current && upgrade_type != UPGRADE {
         return refuse("Can't downgrade to a newer version.");
     }
+    if level < current && name == METADATA_VERSION {
+        return refuse("Refusing to perform the requested downgrade because it might delete metadata information.");
+    }
     if level != current {
+        for (id, range) in controllers {
+            match range {
+                Some(range) if range.contains(level) => {}
+                Some(range) => return refuse(&format!("Controller {id} only supports versions {range}")),
+                None => return refuse(&format!("Controller {id} does not respond, and may not support this version.")),
+            }
+        }
         draft.push(Record::FeatureLevel { name: name.to_owned(), level });
     }
     Ok(())
@@ -91,8 +127,18 @@ mod tests {
     use super::*;
     use crate::control::stories::Story;
     use crate::control::{ControlRequest, ControlResponse};
+    use metadata::image::METADATA_VERSION_RANGE;
 
     fn told(story: &mut Story, version: i16, updates: &[(&str, i16, i8)]) -> (ErrorCode, String, usize) {
+        update_with(story, version, updates, ControllerVersions::new())
+    }
+
+    fn update_with(
+        fixture: &mut Story,
+        version: i16,
+        updates: &[(&str, i16, i8)],
+        controllers: ControllerVersions,
+    ) -> (ErrorCode, String, usize) {
         let update = |(name, level, upgrade_type): &(&str, i16, i8)| {
             FeatureUpdateKey::default()
                 .with_feature(StrBytes::from_string((*name).to_owned()))
@@ -100,7 +146,7 @@ mod tests {
                 .with_upgrade_type(*upgrade_type)
         };
         let request = UpdateFeaturesRequest::default().with_feature_updates(updates.iter().map(update).collect());
-        let decided = story.decide(ControlRequest::UpdateFeatures { request, version });
+        let decided = fixture.decide(ControlRequest::UpdateFeatures { request, version, controllers });
         let ControlResponse::UpdateFeatures(response) = decided else { panic!("another request's response") };
         let message = response.error_message.map(|message| message.to_string()).unwrap_or_default();
         let code = ErrorCode::from_code(response.error_code).expect("a code of Kafka's");
@@ -110,21 +156,38 @@ mod tests {
     #[test]
     fn the_level_that_is_finalized_may_be_asked_for_again() {
         let mut story = Story::with_brokers(&[], 2);
-        let same = [(METADATA_VERSION, METADATA_VERSION_LEVEL, UPGRADE)];
+        let same = [(METADATA_VERSION, METADATA_VERSION_RANGE.max, UPGRADE)];
         assert_eq!(told(&mut story, 2, &same), (ErrorCode::None, String::new(), 0));
         assert_eq!(told(&mut story, 1, &same), (ErrorCode::None, String::new(), 1));
         assert!(story.records.is_empty());
     }
 
     #[test]
+    fn upgraded_controller_writes_new_records_only_after_every_node_supports_their_level() {
+        let mut fixture = Story::with_brokers(&[("gregor.metadata.version.max", "27")], 1);
+        fixture.reconfigured(&[]);
+        fixture.control.begin_term(TermId(7));
+        fixture.decide(ControlRequest::Bootstrap);
+        assert_eq!((fixture.image.features.metadata_version(), fixture.records.len()), (27, 0));
+        let mut upgrade =
+            |other| update_with(&mut fixture, 2, &[(METADATA_VERSION, 28, UPGRADE)], [(BrokerId(9), other)].into());
+        assert!(upgrade(None).1.contains("Controller 9 does not respond"));
+        assert!(
+            upgrade(Some(FeatureRange { min: 27, max: 27 })).1.ends_with("Controller 9 only supports versions 27-27")
+        );
+        assert_eq!(upgrade(Some(METADATA_VERSION_RANGE)).0, ErrorCode::None);
+        assert_eq!(fixture.records.iter().map(Record::name).collect::<Vec<_>>(), ["FeatureLevel", "LeaderChange"]);
+    }
+
+    #[test]
     fn a_level_that_nobody_runs_at_is_refused_with_all_others() {
         let mut story = Story::with_brokers(&[], 1);
-        let same = (METADATA_VERSION, METADATA_VERSION_LEVEL, UPGRADE);
+        let same = (METADATA_VERSION, METADATA_VERSION_RANGE.max, UPGRADE);
         let cases = [
-            (METADATA_VERSION, METADATA_VERSION_LEVEL + 1, UPGRADE),
-            (METADATA_VERSION, METADATA_VERSION_LEVEL - 1, SAFE_DOWNGRADE),
+            (METADATA_VERSION, METADATA_VERSION_RANGE.max + 1, UPGRADE),
+            (METADATA_VERSION, METADATA_VERSION_RANGE.max - 1, SAFE_DOWNGRADE),
             (METADATA_VERSION, -1, UPGRADE),
-            (METADATA_VERSION, METADATA_VERSION_LEVEL, 0),
+            (METADATA_VERSION, METADATA_VERSION_RANGE.max, 0),
             ("group.version", 1, UPGRADE),
         ];
         let all: Vec<String> = cases
@@ -136,10 +199,10 @@ mod tests {
             })
             .collect();
         insta::assert_snapshot!(all.join("\n"), @"
-        Invalid update version 28 for feature metadata.version. The controller only supports versions 27
-        Invalid update version 26 for feature metadata.version. The controller only supports versions 27
+        Invalid update version 29 for feature metadata.version. The controller only supports versions 27-28
+        Invalid update version 27 for feature metadata.version. Refusing to perform the requested downgrade because it might delete metadata information.
         Invalid update version -1 for feature metadata.version. A feature version cannot be less than 0.
-        Invalid update version 27 for feature metadata.version. The controller does not support the given upgrade type.
+        Invalid update version 28 for feature metadata.version. The controller does not support the given upgrade type.
         Invalid update version 1 for feature group.version. The controller does not support this feature.
         ");
         assert!(story.records.is_empty());

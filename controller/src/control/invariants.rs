@@ -22,6 +22,12 @@ fn epochs_only_rise(before: &Image, after: &Image) {
     for (of, new) in after.partitions() {
         let Some(old) = before.partition(of).filter(|old| *old != new) else { continue };
         assert_eq!(new.partition_epoch, old.partition_epoch.next(), "partition epoch of {of}");
+        // After a restore the leader epoch rises, and nothing else changes.
+        let epochs_aside =
+            PartitionImage { leader_epoch: old.leader_epoch, partition_epoch: old.partition_epoch, ..new.clone() };
+        if epochs_aside == *old && new.leader_epoch > old.leader_epoch {
+            continue;
+        }
         let left = old.replicas.iter().any(|replica| !new.replicas.contains(replica));
         let kept = new.leader == old.leader && !left;
         // Of a replica that is lost nothing is to count on that was known before.

@@ -9,17 +9,19 @@ mod elections;
 mod lost;
 mod reassignment;
 mod recovery;
+mod restore;
 
 pub(super) use elections::elect;
 pub(super) use lost::{begin_anew, forget_out_of_reach, lose_replica};
 pub(super) use reassignment::{list as list_reassignments, reassign};
 pub(super) use recovery::recover;
+pub(super) use restore::{forget_replaced_directories, is_lost, is_recovering_from_restore, recover_from_restore};
 
 use super::brokers::check_epoch;
 use super::draft::Draft;
 use metadata::config::ElectionConfig;
 use metadata::image::{Image, PartitionImage};
-use metadata::record::{LeaderRecoveryState, Record};
+use metadata::record::{ConfigResource, LeaderRecoveryState, Record};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId, TopicPartition};
 use protocol::messages::alter_partition_request::{BrokerState, PartitionData};
@@ -393,8 +395,8 @@ pub(super) fn settle_eligible(draft: &mut Draft<'_>) {
 
 /// As [`settle_eligible`], for settings that are about to be recorded: nobody is eligible where enough are in sync, after
 /// each single record.
-pub(super) fn settle_eligible_before(draft: &mut Draft<'_>, settings: &[Record]) {
-    let mut coming = draft.clone();
+pub(super) fn settle_eligible_before(draft: &mut Draft<'_>, resource: &ConfigResource, settings: &[Record]) {
+    let mut coming = Draft::new(draft.image(), draft.properties());
     for setting in settings {
         coming.push(setting.clone());
     }
@@ -404,6 +406,7 @@ pub(super) fn settle_eligible_before(draft: &mut Draft<'_>, settings: &[Record])
     };
     change_each_under(
         draft,
+        resource,
         config_of,
         |state| !state.elr.is_empty(),
         |image, state, config| change_of(config, state, &|replica| is_acceptable(image, state, replica)).outcome(),
@@ -416,18 +419,29 @@ fn change_each(
     concerned: impl Fn(&PartitionImage) -> bool,
     outcome: impl FnMut(&Image, &PartitionImage, ElectionConfig) -> PartitionImage,
 ) {
-    change_each_under(draft, |draft, topic| draft.election_config(topic), concerned, outcome);
+    change_each_under(
+        draft,
+        &ConfigResource::Broker(None),
+        |draft, topic| draft.election_config(topic),
+        concerned,
+        outcome,
+    );
 }
 
-/// As [`change_each`], under these settings of each topic.
+/// As [`change_each`], for the topics that a resource's settings concern, and under these settings of each.
 fn change_each_under(
     draft: &mut Draft<'_>,
+    resource: &ConfigResource,
     config_of: impl Fn(&Draft<'_>, &str) -> ElectionConfig,
     concerned: impl Fn(&PartitionImage) -> bool,
     mut outcome: impl FnMut(&Image, &PartitionImage, ElectionConfig) -> PartitionImage,
 ) {
     let image = draft.image().clone();
-    for topic in image.topics() {
+    let topics: Vec<_> = match resource {
+        ConfigResource::Topic(name) => image.topic_by_name(name).into_iter().collect(),
+        ConfigResource::Broker(_) => image.topics().collect(),
+    };
+    for topic in topics {
         let mut config = None;
         for (partition, state) in topic.partitions().filter(|(_, state)| concerned(state)) {
             let config = *config.get_or_insert_with(|| config_of(draft, &topic.name));

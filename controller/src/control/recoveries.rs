@@ -8,6 +8,9 @@ use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMillis, TopicPa
 use protocol::internal::{LogExtent, ReplicaLogInfoRequest};
 use std::collections::BTreeMap;
 
+/// How long brokers may take to restart after a restore of the metadata, in milliseconds.
+const RESTART_MS: u64 = 60_000;
+
 /// What a broker reported of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Report {
@@ -37,12 +40,16 @@ pub(super) struct Known {
 
 /// See the module.
 #[derive(Debug, Default)]
-pub(super) struct Recoveries(BTreeMap<TopicPartition, Known>);
+pub(super) struct Recoveries {
+    known: BTreeMap<TopicPartition, Known>,
+    /// When a broker last reported a restore of the metadata.
+    restored_at: Option<MonotonicMillis>,
+}
 
 impl Recoveries {
     /// Takes note of a broker's report, if that names its present epoch.
     pub fn note(&mut self, image: &Image, request: &ReplicaLogInfoRequest, now: MonotonicMillis) {
-        self.0.retain(|of, known| is_leaderless_since(image, *of, known.leader_epoch));
+        self.known.retain(|of, known| is_leaderless_since(image, *of, known.leader_epoch));
         if super::brokers::check_epoch(image, request.broker_id, request.broker_epoch).is_err() {
             return;
         }
@@ -50,7 +57,7 @@ impl Recoveries {
             let leader_epoch = info.current_leader_epoch;
             if is_leaderless_since(image, info.partition, leader_epoch) {
                 let nothing = || Known { leader_epoch, since: now, replicas: BTreeMap::new() };
-                let known = self.0.entry(info.partition).or_insert_with(nothing);
+                let known = self.known.entry(info.partition).or_insert_with(nothing);
                 let report = match (info.log.clone(), info.is_damaged) {
                     (None, true) => Report::Unrepaired,
                     (None, false) => Report::NoLog,
@@ -61,14 +68,24 @@ impl Recoveries {
         }
     }
 
-    /// Everything is forgotten.
+    /// A broker reports a restore of the metadata.
+    pub fn note_restore(&mut self, now: MonotonicMillis) {
+        self.restored_at = Some(now);
+    }
+
+    /// Whether brokers are restarting after a restore: the first one that is back says nothing about the others.
+    pub fn are_brokers_restarting(&self, now: MonotonicMillis) -> bool {
+        self.restored_at.is_some_and(|at| now.since(at) < RESTART_MS)
+    }
+
+    /// All reports are forgotten.
     pub fn clear(&mut self) {
-        self.0.clear();
+        self.known.clear();
     }
 
     /// What is known of a partition that nobody leads.
     pub fn of(&self, image: &Image, partition: TopicPartition) -> Option<&Known> {
-        self.0.get(&partition).filter(|known| is_leaderless_since(image, partition, known.leader_epoch))
+        self.known.get(&partition).filter(|known| is_leaderless_since(image, partition, known.leader_epoch))
     }
 }
 

@@ -3,7 +3,8 @@
 //! A heartbeat is not a record: it changes only this. A broker that is silent for the session timeout is to be fenced;
 //! one that is shown to be dead is fenced at once. Evidence of death is two refused connects, [`PROBE_AGAIN_MS`] apart, to
 //! the broker's own listener after its heartbeat connection broke, or another incarnation that answers there. A connect
-//! that times out proves nothing: the network may be cut.
+//! that times out proves nothing: the network may be cut. Refusals at an address that this controller has never reached count
+//! only once the broker has had [`RECONNECT_MS`] to send a heartbeat.
 //!
 //! Times are the controller's monotonic clock. Nothing here outlives the leadership: a new active controller starts every
 //! session anew and probes every broker at once (`BrokerHeartbeatTracker`, `BrokerHeartbeatManager`).
@@ -15,6 +16,10 @@ use std::collections::BTreeMap;
 
 /// How long after a refused connect the second one is tried.
 pub const PROBE_AGAIN_MS: u64 = 100;
+/// How long a broker that is looking for the active controller takes to find a new one.
+pub const FAILOVER_MS: u64 = 300;
+/// How long a running broker takes at most to find the active controller after its connection broke.
+pub const RECONNECT_MS: u64 = 700;
 
 /// Something to do about a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,8 +50,13 @@ pub enum ProbeAnswer {
         /// Which start of it.
         incarnation_id: IncarnationId,
     },
-    /// The machine is there, and nobody listens.
+    /// The connection was refused, at an address where this controller has reached the broker before.
     Refused,
+    /// The connection was refused, and this controller has never reached the broker.
+    NeverReached {
+        /// Whether that also happened while the broker was known to run.
+        refused_while_alive: bool,
+    },
     /// No answer in time, or another failure: nothing is known.
     Unreachable,
 }
@@ -72,7 +82,11 @@ struct Session {
     contact: MonotonicMillis,
     /// The last record that the broker said it has applied.
     metadata_offset: Option<MetadataOffset>,
+    /// The last heartbeat that this controller received.
+    heartbeat_at: Option<MonotonicMillis>,
     suspicion: Suspicion,
+    /// When the first refusal of the last suspicion came.
+    suspected_at: MonotonicMillis,
     /// Taken for dead, or let go, since the last contact.
     dead: bool,
 }
@@ -113,6 +127,8 @@ impl Sessions {
                 fenced: broker.fenced,
                 contact: now,
                 metadata_offset: None,
+                heartbeat_at: None,
+                suspected_at: now,
                 suspicion: Suspicion::None,
                 dead: false,
             });
@@ -129,6 +145,7 @@ impl Sessions {
         if let Some(session) = self.by_broker.get_mut(&broker_id).filter(|session| session.broker_epoch == broker_epoch)
         {
             session.contact = session.contact.max(now);
+            session.heartbeat_at = Some(now);
             session.metadata_offset =
                 session.metadata_offset.max(Some(MetadataOffset(request.current_metadata_offset)));
             session.suspicion = Suspicion::None;
@@ -166,10 +183,19 @@ impl Sessions {
         // A heartbeat that came meanwhile says more than the probe.
         let Suspicion::Probing { refusals } = session.suspicion else { return None };
         session.suspicion = Suspicion::None;
+        if refusals == 0 {
+            session.suspected_at = now;
+        }
         let (proven, refusals) = match answer {
             ProbeAnswer::Alive { incarnation_id } if incarnation_id == session.incarnation_id => return None,
             ProbeAnswer::Alive { .. } => (true, refusals),
-            ProbeAnswer::Refused => (refusals > 0, refusals + 1),
+            ProbeAnswer::Refused if session.heartbeat_at.is_some() => (refusals > 0, refusals + 1),
+            ProbeAnswer::Refused => (now.since(session.suspected_at) >= FAILOVER_MS, refusals + 1),
+            // Without a broken connection either, the broker may still wait for the previous controller.
+            ProbeAnswer::NeverReached { refused_while_alive: true } if session.heartbeat_at.is_none() => {
+                (false, refusals)
+            }
+            ProbeAnswer::NeverReached { .. } => (now.since(session.suspected_at) >= RECONNECT_MS, refusals + 1),
             // A process that is just ending still takes connections, and breaks them off.
             ProbeAnswer::Unreachable => (false, refusals),
         };
@@ -211,9 +237,15 @@ impl Sessions {
     /// evidence against it. A registration that is not applied yet lives.
     pub fn is_live(&self, broker_id: BrokerId, broker_epoch: BrokerEpoch, now: MonotonicMillis) -> bool {
         match self.by_broker.get(&broker_id).filter(|session| session.broker_epoch == broker_epoch) {
-            Some(session) => !session.dead && now < session.contact.plus(self.timeout_ms),
+            Some(session) => !session.dead && session.refusals() < 2 && now < session.contact.plus(self.timeout_ms),
             None => broker_epoch.0 >= self.seen.0,
         }
+    }
+
+    /// How many milliseconds ago a broker sent a heartbeat, if it has sent one and its session lasts.
+    pub fn heartbeat_age_ms(&self, broker_id: BrokerId, now: MonotonicMillis) -> Option<u64> {
+        let session = self.by_broker.get(&broker_id).filter(|session| !session.dead)?;
+        Some(now.since(session.heartbeat_at?)).filter(|age_ms| *age_ms < self.timeout_ms)
     }
 
     /// Whether every active broker has said that it applied the record at `offset`
@@ -227,6 +259,14 @@ impl Sessions {
 }
 
 impl Session {
+    /// How many connections the broker has refused since its last heartbeat.
+    fn refusals(&self) -> u32 {
+        match self.suspicion {
+            Suspicion::None => 0,
+            Suspicion::Probing { refusals } | Suspicion::Waiting { refusals, .. } => refusals,
+        }
+    }
+
     /// Takes the broker for dead, and lets another timeout run from here.
     fn die(&mut self, broker_id: BrokerId, refused: bool, now: MonotonicMillis) -> SessionEffect {
         self.dead = true;

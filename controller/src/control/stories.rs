@@ -96,7 +96,7 @@ impl Story {
         let feature = Feature::default()
             .with_name(StrBytes::from_static_str(METADATA_VERSION))
             .with_min_supported_version(7)
-            .with_max_supported_version(METADATA_VERSION_LEVEL);
+            .with_max_supported_version(metadata::image::METADATA_VERSION_RANGE.max);
         BrokerRegistrationRequest::default()
             .with_broker_id(WireBrokerId(id))
             .with_cluster_id(StrBytes::from_static_str(CLUSTER))

@@ -12,7 +12,7 @@ const MIN_2: &[(&str, &str)] = &[("min.insync.replicas", "2")];
 #[test]
 fn a_new_cluster_is_finalized_once() {
     let mut story = Story::new(&[]);
-    assert_eq!(story.image.features.level(METADATA_VERSION), Some(METADATA_VERSION_LEVEL));
+    assert_eq!(story.image.features.level(METADATA_VERSION), Some(metadata::image::METADATA_VERSION_RANGE.max));
     story.decide(ControlRequest::Bootstrap);
     assert!(story.records.is_empty());
 }

@@ -11,6 +11,7 @@ use super::configs::{self, Refusal};
 use super::directories::Loads;
 use super::draft::Draft;
 use super::placement;
+use metadata::config::Properties;
 use metadata::image::Image;
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::error_code::ErrorCode;
@@ -46,9 +47,10 @@ pub(super) fn create(
 ) -> CreateTopicsResponse {
     assert!(topic_ids.len() >= request.topics.len(), "{} ids for {} topics", topic_ids.len(), request.topics.len());
     let twice = names_given_twice(request.topics.iter().map(|topic| topic.name.as_str()));
-    let asked: usize = request.topics.iter().map(|topic| partitions_asked(draft, topic)).fold(0, usize::saturating_add);
+    let is_too_large = is_too_large(draft.properties(), request);
     let mut results = Vec::with_capacity(request.topics.len());
     let mut reported = BTreeSet::new();
+    let mut index = TopicIndex { loads: Loads::of(draft.image()), names: None };
     for (at, (topic, topic_id)) in request.topics.iter().zip(topic_ids).enumerate() {
         let name = topic.name.as_str();
         let created = if twice.contains(name) {
@@ -56,11 +58,11 @@ pub(super) fn create(
                 continue;
             }
             Err((ErrorCode::InvalidRequest, "Duplicate topic name.".to_owned()))
-        } else if asked > PARTITIONS_PER_REQUEST {
+        } else if is_too_large {
             let why = "Excessively large number of partitions per request.";
             Err((ErrorCode::PolicyViolation, why.to_owned()))
         } else {
-            create_one(draft, topic, *topic_id, placement_seed.wrapping_add(at as u64))
+            create_one(draft, &mut index, topic, *topic_id, placement_seed.wrapping_add(at as u64))
         };
         results.push(created.unwrap_or_else(|(code, message)| {
             CreatableTopicResult::default()
@@ -78,23 +80,54 @@ fn names_given_twice<'a>(names: impl Iterator<Item = &'a str>) -> BTreeSet<&'a s
     names.filter(|name| !once.insert(*name)).collect()
 }
 
+/// Whether a request asks for more partitions than one may create.
+pub(super) fn is_too_large(properties: &Properties, request: &CreateTopicsRequest) -> bool {
+    let asked = request.topics.iter().map(|topic| partitions_asked(properties, topic));
+    asked.fold(0, usize::saturating_add) > PARTITIONS_PER_REQUEST
+}
+
 /// How many partitions a topic of a request would have.
-fn partitions_asked(draft: &Draft<'_>, topic: &CreatableTopic) -> usize {
+fn partitions_asked(properties: &Properties, topic: &CreatableTopic) -> usize {
     match topic.num_partitions {
         _ if !topic.assignments.is_empty() => topic.assignments.len(),
-        DEFAULT_COUNT => usize::try_from(draft.properties().int("num.partitions")).unwrap_or(0),
+        DEFAULT_COUNT => usize::try_from(properties.int("num.partitions")).unwrap_or(0),
         partitions => usize::try_from(partitions).unwrap_or(0),
+    }
+}
+
+/// What a new topic is compared with. Built once a request, because building it visits every topic.
+struct TopicIndex {
+    loads: Loads,
+    /// Every topic by its name with underscores in place of dots; made for the first name that has either.
+    names: Option<BTreeMap<String, String>>,
+}
+
+impl TopicIndex {
+    /// The topic that would have the same names of metrics (`Topic.hasCollision`).
+    fn colliding(&mut self, image: &Image, name: &str) -> Option<&str> {
+        if !name.contains(['.', '_']) {
+            return None;
+        }
+        let all = || image.topics_by_name().map(|topic| (topic_name::in_metrics(&topic.name), topic.name.to_string()));
+        self.names.get_or_insert_with(|| all().collect()).get(&topic_name::in_metrics(name)).map(String::as_str)
+    }
+
+    fn add(&mut self, name: &str) {
+        if let Some(names) = &mut self.names {
+            names.insert(topic_name::in_metrics(name), name.to_owned());
+        }
     }
 }
 
 fn create_one(
     draft: &mut Draft<'_>,
+    index: &mut TopicIndex,
     topic: &CreatableTopic,
     topic_id: TopicId,
     placement_seed: u64,
 ) -> Result<CreatableTopicResult, Refusal> {
     let name = topic.name.as_str();
-    check_name(draft.image(), name)?;
+    check_name(draft.image(), index, name)?;
     let settings = configs::read(&topic.configs)?;
     let assignments = if topic.assignments.is_empty() {
         place(draft, topic, placement_seed)?
@@ -108,9 +141,9 @@ fn create_one(
     let replication_factor = assignments.first().map_or(0, Vec::len);
     draft.push(Record::Topic { name: name.to_owned(), topic_id });
     configs::record(draft, name, settings);
-    let mut loads = Loads::of(draft.image());
+    index.add(name);
     for (partition, (replicas, isr)) in (0..).map(PartitionIndex).zip(assignments.iter().zip(isrs)) {
-        let placed = loads.place(draft.image(), new_partition(topic_id, partition, replicas, isr));
+        let placed = index.loads.place(draft.image(), new_partition(topic_id, partition, replicas, isr));
         draft.push(placed);
     }
     Ok(CreatableTopicResult::default()
@@ -122,7 +155,7 @@ fn create_one(
         .with_configs(Some(configs::described(draft, name))))
 }
 
-fn check_name(image: &Image, name: &str) -> Result<(), Refusal> {
+fn check_name(image: &Image, index: &mut TopicIndex, name: &str) -> Result<(), Refusal> {
     if name == METADATA_TOPIC {
         let why = format!("Creation of internal topic {METADATA_TOPIC} is prohibited.");
         return Err((ErrorCode::InvalidRequest, why));
@@ -132,10 +165,8 @@ fn check_name(image: &Image, name: &str) -> Result<(), Refusal> {
     }
     topic_name::validate(name)
         .map_err(|why| (ErrorCode::InvalidTopicException, format!("Topic name is invalid: {why}")))?;
-    if name.contains(['.', '_'])
-        && let Some(other) = image.topics_by_name().find(|other| topic_name::collides(name, &other.name))
-    {
-        let why = format!("Topic '{name}' collides with existing topic: {}", other.name);
+    if let Some(other) = index.colliding(image, name) {
+        let why = format!("Topic '{name}' collides with existing topic: {other}");
         return Err((ErrorCode::InvalidTopicException, why));
     }
     Ok(())
@@ -156,7 +187,7 @@ fn place(draft: &Draft<'_>, topic: &CreatableTopic, seed: u64) -> Result<Vec<Vec
         return Err((ErrorCode::InvalidPartitions, why.to_owned()));
     }
     let brokers = placement::usable_brokers(draft.image());
-    placement::place(&brokers, seed, partitions_asked(draft, topic), replication_factor).map_err(|error| {
+    placement::place(&brokers, seed, partitions_asked(draft.properties(), topic), replication_factor).map_err(|error| {
         let why = format!("Unable to replicate the partition {replication_factor} time(s): {error}");
         (ErrorCode::InvalidReplicationFactor, why)
     })

@@ -12,6 +12,7 @@ mod segments;
 pub use contents::Identity;
 pub use segments::OpenError;
 
+use crate::raft::admission::{RaftProgress, VoterSet};
 use crate::raft::types::{Entry, LogId, Types, Vote};
 use contents::{Contents, Frame};
 use openraft::{
@@ -105,6 +106,24 @@ impl LogStore {
         Ok(Self(Arc::new(Shared { directory, segment_bytes, state: Lock::new(RANK, state) })))
     }
 
+    /// The term of the vote, and the last entry.
+    pub fn progress(&self) -> RaftProgress {
+        let contents = &self.0.state.lock().contents;
+        RaftProgress { term: contents.vote().map_or(0, |vote| vote.leader_id.term), last: contents.last() }
+    }
+
+    /// Makes readers see these voters, and returns those that the files name. Called before Raft starts.
+    pub fn replace_voters(&self, voters: &VoterSet) -> Option<VoterSet> {
+        self.0.state.lock().contents.replace_voters(voters)
+    }
+
+    /// Whether a leader has the entry `id` where another one is committed. A deposed leader may.
+    pub fn contradicts_committed(&self, leader: &Vote, id: LogId) -> bool {
+        let contents = &self.0.state.lock().contents;
+        contents.vote().is_none_or(|own| own.leader_id.term <= leader.leader_id.term)
+            && contents.contradicts_committed(id)
+    }
+
     /// Has somebody told when everything written so far is on the device.
     fn tell_when_durable(&self, state: &mut State, waiting: Waiting) {
         state.waiting.push(waiting);
@@ -117,19 +136,25 @@ impl LogStore {
     /// Syncs until nobody waits.
     async fn sync(self) {
         loop {
-            let (waiting, written_bytes, sync) = {
+            let (waiting, ordinal, written_bytes, sync) = {
                 let mut state = self.0.state.lock();
                 if state.waiting.is_empty() {
                     state.syncing = false;
                     return;
                 }
-                (std::mem::take(&mut state.waiting), state.active.written_bytes, state.active.file.sync())
+                (
+                    std::mem::take(&mut state.waiting),
+                    state.active.ordinal,
+                    state.active.written_bytes,
+                    state.active.file.sync(),
+                )
             };
             let mut result = sync.await.map_err(|error| error.to_string());
             {
                 let mut state = self.0.state.lock();
-                // No new segment is begun while somebody waits, so this is still the segment that was synced.
                 match (&result, &state.failed) {
+                    // A flush from outside openraft may end after the next segment has begun.
+                    (Ok(()), None) if ordinal != state.active.ordinal => {}
                     (Ok(()), None) => state.active.durable_bytes = written_bytes,
                     (Ok(()), Some(failed)) => result = Err(failed.clone()),
                     (Err(error), _) => state.failed = Some(error.clone()),
@@ -171,6 +196,7 @@ impl LogStore {
             (state.active.ordinal + 1, state.contents.opening())
         };
         let active = self.0.directory.begin(ordinal, &opening).await?;
+        self.0.directory.record_newest(ordinal).await?;
         let mut state = self.0.state.lock();
         let sealed = state.active.seal();
         state.sealed.push_back(sealed);

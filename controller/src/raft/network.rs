@@ -2,11 +2,18 @@
 //!
 //! A connection is opened by a task of its own, so that a caller whose patience is shorter than a handshake does not
 //! begin it again and again; it is closed when nothing has been heard on it for a while, since the peer may be gone
-//! without having said so. A snapshot travels on a connection of its own, for heartbeats must not wait behind it.
+//! without having said so. Snapshots and large entries travel in parts on a connection of their own, for heartbeats must not
+//! wait behind them. Each connection starts with an exchange of statuses, and is used only if voters and histories agree.
 
-use super::types::{Encoded, Snapshot, SnapshotMeta, Types, Vote};
+use super::{
+    admission::{RaftProgress, VoterStatus},
+    parts::{self, PART_BYTES},
+    types::{Encoded, Snapshot, SnapshotMeta, Types, Vote},
+    voter::{LocalVoter, Mismatch},
+};
 use bytes::Bytes;
 use client::{ClientError, Connection, ConnectionOptions};
+use futures_util::future::join_all;
 use openraft::{
     EmptyNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
@@ -22,6 +29,7 @@ use protocol::{
     internal::{RaftKind, RaftRequest, RaftResponse},
 };
 use runtime::{
+    rand,
     sync::{Lock, Notify},
     task,
     time::{self, Instant},
@@ -31,6 +39,13 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The rank of a link's lock. Nothing else is locked under it.
 const RANK: u8 = 43;
+/// The version of the Raft API that brought statuses and parts.
+const STATUS_SINCE: i16 = 1;
+/// The largest message on the connection of the heartbeats.
+const SHARED_BYTES_MAX: usize = 8 << 10;
+/// The slowest link and the slowest disk that timeouts allow for, in bytes a second.
+const LINK_RATE_MIN: f64 = 32_768.0;
+const DISK_RATE_MIN: f64 = 1_048_576.0;
 
 /// What every message to a peer says, and how long a silent peer is waited for.
 #[derive(Clone, Debug)]
@@ -43,15 +58,13 @@ pub struct PeerOptions {
     pub patience: Duration,
 }
 
-impl PeerOptions {
-    /// How long a snapshot of this size may take, on its way and until it is on the peer's device. A peer that lost its
-    /// power says nothing, so the time for a small one is short.
-    fn snapshot_time(&self, bytes: usize) -> Duration {
-        self.patience * 4 + Duration::from_secs(u64::try_from(bytes >> 20).unwrap_or(u64::MAX))
-    }
+/// How long so many bytes may take at this rate. Nothing for a heartbeat or a vote, which must time out here before openraft drops it.
+fn time_for(bytes: usize, rate: f64) -> Duration {
+    Duration::from_secs_f64(bytes.saturating_sub(1_024) as f64 / rate)
 }
 
 /// The ways to all peers.
+#[derive(Clone)]
 pub struct Peers {
     options: PeerOptions,
     links: BTreeMap<BrokerId, Arc<Link>>,
@@ -62,13 +75,14 @@ struct Link {
     target: BrokerId,
     address: String,
     options: PeerOptions,
+    voter: Arc<LocalVoter>,
     state: Lock<State>,
     changed: Notify,
 }
 
 enum State {
     /// Nobody has asked yet, or the last attempt failed.
-    Closed(Option<ClientError>),
+    Closed(Option<CallError>),
     Opening,
     Open {
         connection: Connection,
@@ -78,14 +92,27 @@ enum State {
 
 impl Peers {
     /// The ways to these controllers, `host:port` each; nothing is opened yet.
-    pub fn new(options: PeerOptions, addresses: &BTreeMap<BrokerId, String>) -> Self {
+    pub fn new(options: PeerOptions, addresses: &BTreeMap<BrokerId, String>, voter: &Arc<LocalVoter>) -> Self {
         let link = |(target, address): (&BrokerId, &String)| {
             let (target, address) = (*target, address.clone());
             let state = Lock::new(RANK, State::Closed(None));
-            (target, Arc::new(Link { target, address, options: options.clone(), state, changed: Notify::new() }))
+            let (options, voter) = (options.clone(), voter.clone());
+            (target, Arc::new(Link { target, address, options, voter, state, changed: Notify::new() }))
         };
         let links = addresses.iter().map(link).collect();
         Self { options, links }
+    }
+
+    /// The status of every other voter that responds, whether or not it agrees with this one.
+    pub async fn statuses(&self) -> BTreeMap<BrokerId, VoterStatus> {
+        let others = self.links.values().filter(|link| link.target != self.options.node_id);
+        let statuses = join_all(others.map(|link| async {
+            let (_, status) = link.connect().await.ok()?;
+            // It logs a mismatch, and fails this controller if that is the one to go.
+            let _ = link.voter.check_peer(&status);
+            Some((link.target, status))
+        }));
+        statuses.await.into_iter().flatten().collect()
     }
 }
 
@@ -107,19 +134,42 @@ impl Link {
         }
     }
 
-    async fn open(&self) -> Result<Connection, ClientError> {
+    /// A new connection, and the status of the peer.
+    async fn connect(&self) -> Result<(Connection, VoterStatus), CallError> {
         // Answers are small: a vote, or how far a log agrees.
-        Connection::connect(&self.address, self.connection_options(1 << 20)).await
+        let connection = Connection::connect(&self.address, self.connection_options(1 << 20)).await?;
+        let within = self.options.patience;
+        let status = if connection.version_of::<RaftRequest>()? >= STATUS_SINCE {
+            let own = encode(&self.voter.status())?;
+            postcard::from_bytes(&self.send(&connection, RaftKind::Status, own, within).await?)?
+        } else {
+            // A pre-vote changes nothing, and its response has the peer's term and log end.
+            let request = encode(&VoteRequest::<Types>::new(Vote::new(0, self.options.node_id), None))?;
+            let response = self.send(&connection, RaftKind::PreVote, request, within).await?;
+            let response: VoteResponse<Types> = postcard::from_bytes(&response)?;
+            let progress = RaftProgress { term: response.vote.leader_id.term, last: response.last_log_id };
+            self.voter.status_of_older_peer(self.target, progress)
+        };
+        Ok((connection, status))
+    }
+
+    async fn open(&self) -> Result<Connection, CallError> {
+        let (connection, status) = self.connect().await?;
+        self.voter.check_peer(&status)?;
+        Ok(connection)
     }
 
     /// The connection, opened if need be.
-    async fn connection(self: &Arc<Self>) -> Result<Connection, ClientError> {
+    async fn connection(self: &Arc<Self>) -> Result<Connection, CallError> {
         let mut asked = false;
         loop {
+            let is_trusted = !self.voter.has_mismatch(self.target);
             let changed = {
                 let mut state = self.state.lock();
                 match &*state {
-                    State::Open { connection, .. } if !connection.is_closed() => return Ok(connection.clone()),
+                    State::Open { connection, .. } if is_trusted && !connection.is_closed() => {
+                        return Ok(connection.clone());
+                    }
                     State::Closed(Some(error)) if asked => return Err(error.clone()),
                     State::Opening => {}
                     State::Open { .. } | State::Closed(_) => {
@@ -170,24 +220,50 @@ impl Link {
         }
     }
 
+    /// One request, with `within` for the peer and more time for the bytes.
+    async fn send(&self, on: &Connection, kind: RaftKind, body: Bytes, within: Duration) -> Result<Bytes, CallError> {
+        let within = within + time_for(body.len(), LINK_RATE_MIN);
+        accepted(on.call_with_timeout(&self.request(kind, body), within).await?)
+    }
+
     async fn call(self: &Arc<Self>, kind: RaftKind, body: Bytes, within: Duration) -> Result<Bytes, CallError> {
+        if kind == RaftKind::Snapshot || body.len() > SHARED_BYTES_MAX {
+            return self.call_in_parts(kind, body, within).await;
+        }
         let deadline = time::now() + within;
         let connection = time::timeout_at(deadline, self.connection()).await.map_err(|_| CallError::Late)??;
-        let response = connection.call_with_timeout(&self.request(kind, body), deadline - time::now()).await;
-        self.heard(&connection, response.is_ok());
-        accepted(response?)
+        let response = self.send(&connection, kind, body, deadline - time::now()).await;
+        self.heard(&connection, !matches!(response, Err(CallError::Client(_))));
+        response
     }
 
     /// As [`Self::call`], on a connection of its own.
-    async fn call_apart(&self, kind: RaftKind, body: Bytes, within: Duration) -> Result<Bytes, CallError> {
+    async fn call_in_parts(&self, kind: RaftKind, body: Bytes, within: Duration) -> Result<Bytes, CallError> {
         let connection = self.open().await?;
-        accepted(connection.call_with_timeout(&self.request(kind, body), within).await?)
+        let stored_within = within + time_for(body.len(), DISK_RATE_MIN);
+        if connection.version_of::<RaftRequest>()? < STATUS_SINCE {
+            return accepted(connection.call_with_timeout(&self.request(kind, body), stored_within).await?);
+        }
+        // At least two, so that the small snapshots of tests and simulated runs take the path of large ones.
+        let part_bytes = body.len().div_ceil(2).min(PART_BYTES);
+        let mut response = Bytes::new();
+        for part in parts::split((self.options.node_id, rand::next()), kind, body, part_bytes) {
+            let within = if part.completes.is_some() { stored_within } else { within };
+            response = self.send(&connection, RaftKind::Part, encode(&part)?, within).await?;
+        }
+        Ok(response)
     }
 }
 
+fn encode(message: &impl Serialize) -> Result<Bytes, CallError> {
+    Ok(postcard::to_stdvec(message)?.into())
+}
+
 /// Why a peer gave no answer that Raft can use.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 enum CallError {
+    #[error(transparent)]
+    Mismatch(#[from] Mismatch),
     #[error("no connection in time")]
     Late,
     #[error(transparent)]
@@ -208,6 +284,7 @@ impl From<CallError> for RPCError<Types> {
                 NetworkError::new(&error).into()
             }
             CallError::Late
+            | CallError::Mismatch(_)
             | CallError::Client(_)
             | CallError::Refused(_)
             | CallError::Codec(_)
@@ -238,7 +315,7 @@ impl Peer {
         within: Duration,
     ) -> Result<A, CallError> {
         let link = self.link.as_ref().ok_or(CallError::Unknown(self.target))?;
-        let answer = link.call(kind, postcard::to_stdvec(request)?.into(), within).await?;
+        let answer = link.call(kind, encode(request)?, within).await?;
         Ok(postcard::from_bytes(&answer)?)
     }
 }
@@ -278,15 +355,16 @@ impl RaftNetworkV2<Types> for Peer {
         vote: Vote,
         snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        let message = SnapshotMessage { vote, meta: snapshot.meta, image: Encoded(snapshot.snapshot) };
         let send = async {
+            // openraft reads the whole snapshot again after each failure, and applies nothing meanwhile.
             let link = self.link.as_ref().ok_or(CallError::Unknown(self.target))?;
-            let message = SnapshotMessage { vote, meta: snapshot.meta, image: Encoded(snapshot.snapshot) };
-            let body = Bytes::from(postcard::to_stdvec(&message)?);
-            let within = option.hard_ttl().min(self.options.snapshot_time(body.len()));
-            let answer = link.call_apart(RaftKind::Snapshot, body, within).await?;
-            Ok::<_, CallError>(postcard::from_bytes(&answer)?)
+            while link.open().await.is_err() {
+                time::sleep(self.options.patience / 2).await;
+            }
+            self.call(RaftKind::Snapshot, &message, self.options.patience * 4).await
         };
         runtime::select! {
             sent = send => Ok(sent.map_err(RPCError::from)?),

@@ -5,14 +5,19 @@
 //! at all when it was decided in another term or for another offset.
 
 use super::{
+    admission::VoterSet,
     applied::Applied,
     log_store::frames::{self, End},
-    types::{Batch, LogId, Outcome, Snapshot, SnapshotMeta, StoredMembership, Types},
+    types::{self, Batch, LogId, Outcome, Snapshot, SnapshotMeta, StoredMembership, Types},
 };
 use crate::event::ControllerEvent;
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt};
-use metadata::{delta, image::Image, record::Record};
+use metadata::{
+    delta,
+    image::{Image, UnsupportedMetadataVersion},
+    record::{FeatureRange, Record},
+};
 use openraft::{
     EntryPayload, OptionalSend,
     storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine},
@@ -22,6 +27,7 @@ use runtime::{
     disk::Disk,
     observe::emit,
     sync::{AsyncMutex, Lock},
+    task,
 };
 use std::{io, sync::Arc};
 
@@ -38,6 +44,7 @@ struct Shared {
     snapshots: Snapshots,
     /// How many bytes of records before the last snapshot are kept for who follows the metadata log.
     recent_bytes_max: usize,
+    metadata_versions: FeatureRange,
 }
 
 /// How far the Raft log was applied.
@@ -45,6 +52,8 @@ struct Shared {
 struct Position {
     last: Option<LogId>,
     membership: StoredMembership,
+    /// Bytes of the records that were applied since the last snapshot began.
+    bytes_since_snapshot: usize,
 }
 
 impl Position {
@@ -59,6 +68,8 @@ struct Snapshots {
     file: String,
     /// The last entry that the file covers. Held while it is replaced, so that an older one never replaces a newer.
     covered: AsyncMutex<Option<LogId>>,
+    /// The voters that readers see in the file.
+    voters: Lock<Option<VoterSet>>,
 }
 
 impl Snapshots {
@@ -72,7 +83,12 @@ impl Snapshots {
         if scan.end != End::Whole {
             return Err(self.unreadable("it is damaged"));
         }
-        let meta = postcard::from_bytes(meta).map_err(|error| self.unreadable(&error.to_string()))?;
+        let mut meta: SnapshotMeta = postcard::from_bytes(meta).map_err(|error| self.unreadable(&error.to_string()))?;
+        if let Some(voters) = &*self.voters.lock() {
+            let mut membership = meta.last_membership.membership().clone();
+            types::replace_voters(&mut membership, voters);
+            meta.last_membership = StoredMembership::new(*meta.last_membership.log_id(), membership);
+        }
         Ok(Some(Snapshot { meta, snapshot: Bytes::copy_from_slice(image) }))
     }
 
@@ -99,13 +115,47 @@ impl StateMachine {
     ///
     /// # Errors
     /// When the snapshot on the disk cannot be read.
-    pub fn open(disk: &Disk, directory: &str, recent_bytes_max: usize) -> io::Result<Self> {
+    pub fn open(
+        disk: &Disk,
+        directory: &str,
+        recent_bytes_max: usize,
+        metadata_versions: FeatureRange,
+    ) -> io::Result<Self> {
         let (disk, file) = (disk.clone(), format!("{directory}/snapshot"));
-        let mut snapshots = Snapshots { disk, file, covered: AsyncMutex::new(None) };
-        let covered = snapshots.read()?.and_then(|snapshot| snapshot.meta.last_log_id);
-        snapshots.covered = AsyncMutex::new(covered);
+        let mut snapshots = Snapshots { disk, file, covered: AsyncMutex::new(None), voters: Lock::new(RANK, None) };
+        if let Some(Snapshot { meta, .. }) = snapshots.read()? {
+            snapshots.covered = AsyncMutex::new(meta.last_log_id);
+            *snapshots.voters.lock() =
+                Some(VoterSet(meta.last_membership.voter_ids().collect())).filter(|ids| !ids.0.is_empty());
+        }
         let position = Lock::new(RANK, Position::default());
-        Ok(Self(Arc::new(Shared { applied: Applied::default(), position, snapshots, recent_bytes_max })))
+        Ok(Self(Arc::new(Shared {
+            applied: Applied::default(),
+            position,
+            snapshots,
+            recent_bytes_max,
+            metadata_versions,
+        })))
+    }
+
+    /// Makes readers of the snapshot see these voters, and returns those that its file names. Called before Raft starts.
+    pub fn replace_voters(&self, voters: &VoterSet) -> Option<VoterSet> {
+        self.0.snapshots.voters.lock().replace(voters.clone())
+    }
+
+    /// The last entry that was applied.
+    pub fn last_applied(&self) -> Option<LogId> {
+        self.0.position.lock().last
+    }
+
+    /// Waits until so many bytes of records were applied since the last snapshot began.
+    pub async fn applied_since_snapshot(&self, bytes: usize) {
+        let mut end = self.0.applied.watch_end();
+        while self.0.position.lock().bytes_since_snapshot < bytes && end.changed().await.is_ok() {}
+    }
+
+    fn check_supported(&self, metadata_version: i16) -> io::Result<()> {
+        UnsupportedMetadataVersion::check(metadata_version, self.0.metadata_versions).map_err(io::Error::other)
     }
 
     /// What has been applied.
@@ -124,11 +174,13 @@ impl StateMachine {
         let mut records = Vec::with_capacity(batch.records.len());
         for encoded in &batch.records {
             let record = Record::decode(&encoded.0).map_err(io::Error::other)?;
+            self.check_supported(record.metadata_version())?;
             let offset = image.offset();
             delta::apply(&mut image, offset, &record);
             records.push((offset, Arc::new(record)));
         }
         self.0.applied.advance(image, batch.records.iter().map(|encoded| encoded.0.clone()));
+        self.0.position.lock().bytes_since_snapshot += batch.size();
         for (offset, record) in records {
             emit(|| ControllerEvent::Applied { offset, record });
         }
@@ -185,21 +237,27 @@ impl RaftStateMachine<Types> for StateMachine {
 
     async fn get_snapshot_builder(&mut self) -> Builder {
         // Entries are applied by the task that asks this, so the image and the position belong together.
-        let meta = self.0.position.lock().meta();
+        let meta = {
+            let mut position = self.0.position.lock();
+            position.bytes_since_snapshot = 0;
+            position.meta()
+        };
         Builder { machine: self.clone(), meta, image: self.0.applied.image() }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Bytes) -> io::Result<()> {
-        let image = Image::decode(&snapshot).map_err(io::Error::other)?;
+        let bytes = snapshot.clone();
+        let image = task::blocking(move || Image::decode(&bytes)).await?.map_err(io::Error::other)?;
+        self.check_supported(image.features.metadata_version())?;
         self.0.snapshots.write(meta, &snapshot).await?;
-        let (next, digest) = (image.offset(), image.digest());
-        self.0.applied.replace(image);
+        self.0.applied.replace(image.clone());
         {
             let mut position = self.0.position.lock();
+            position.bytes_since_snapshot = 0;
             position.last = meta.last_log_id;
             position.membership = meta.last_membership.clone();
         }
-        emit(|| ControllerEvent::SnapshotInstalled { next, digest });
+        emit(|| ControllerEvent::SnapshotInstalled { next: image.offset(), digest: image.digest() });
         self.0.applied.announce();
         Ok(())
     }
@@ -220,7 +278,8 @@ impl RaftSnapshotBuilder<Types> for Builder {
     type SnapshotData = Bytes;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        let image = self.image.encode();
+        let image = self.image.clone();
+        let image = task::blocking(move || image.encode()).await?;
         self.machine.0.snapshots.write(&self.meta, &image).await?;
         self.machine.trim(self.image.offset());
         Ok(Snapshot { meta: self.meta.clone(), snapshot: image })

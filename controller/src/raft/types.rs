@@ -2,6 +2,7 @@
 //!
 //! They stand apart, and seldom change, because whatever names them compiles slowly.
 
+use super::admission::VoterSet;
 use bytes::Bytes;
 use protocol::ids::{BrokerId, MetadataOffset};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -30,6 +31,15 @@ pub type StoredMembership = openraft::alias::StoredMembershipOf<Types>;
 pub type SnapshotMeta = openraft::alias::SnapshotMetaOf<Types>;
 /// A snapshot: what it covers, and an encoded image.
 pub type Snapshot = openraft::alias::SnapshotOf<Types, Bytes>;
+
+/// Puts other voters into a membership, and returns those that it had.
+pub fn replace_voters(
+    membership: &mut openraft::Membership<BrokerId, openraft::EmptyNode>,
+    voters: &VoterSet,
+) -> VoterSet {
+    let before = std::mem::replace(membership, openraft::Membership::new_with_defaults(vec![voters.0.clone()], []));
+    VoterSet(before.voter_ids().collect())
+}
 
 /// What one log entry carries: records decided together, committed together, applied together.
 ///

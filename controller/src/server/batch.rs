@@ -1,6 +1,7 @@
 //! Requests that wait to be decided, and requests that were decided together.
 
 use crate::control::{Control, ControlRequest, ControlResponse};
+use bytes::Bytes;
 use metadata::{delta, image::Image, record::Record};
 use protocol::{error_code::ErrorCode, ids::MonotonicMillis};
 use runtime::sync::oneshot;
@@ -10,6 +11,8 @@ use std::collections::VecDeque;
 const REQUESTS_MAX: usize = 512;
 /// From how many records on no further request is decided in the same batch.
 const RECORDS_ENOUGH: usize = 10_000;
+/// The same in bytes of records.
+const BYTES_ENOUGH: usize = 512 << 10;
 
 type Answer = oneshot::Sender<Result<ControlResponse, ErrorCode>>;
 
@@ -21,9 +24,14 @@ pub struct Inbox {
 }
 
 impl Inbox {
-    /// Takes a request that somebody waits for.
+    /// Takes a request that somebody waits for. Those of brokers go before those of clients: large changes must not cost a broker
+    /// its session.
     pub fn push(&mut self, request: ControlRequest, answer: Answer) {
-        self.asked.push_back((request, answer));
+        let at = match request.is_from_broker() {
+            true => self.asked.partition_point(|(waiting, _)| waiting.is_from_broker()),
+            false => self.asked.len(),
+        };
+        self.asked.insert(at, (request, answer));
     }
 
     /// Takes a request of this controller's own.
@@ -67,8 +75,8 @@ impl Inbox {
 /// Decisions that stand or fall together.
 #[derive(Debug, Default)]
 pub struct Batch {
-    /// The records of all of them, in order.
-    pub records: Vec<Record>,
+    /// The encoded records of all of them, in order.
+    pub records: Vec<Bytes>,
     answers: Vec<(Answer, ControlResponse)>,
 }
 
@@ -76,14 +84,15 @@ impl Batch {
     /// Decides requests one after another, each against the image with the records of those before it.
     pub fn decide(control: &mut Control, mut image: Image, inbox: &mut Inbox, now: MonotonicMillis) -> Self {
         let mut batch = Self { records: Vec::new(), answers: Vec::new() };
-        while batch.records.len() < RECORDS_ENOUGH {
+        let mut bytes = 0;
+        while batch.records.len() < RECORDS_ENOUGH && bytes < BYTES_ENOUGH {
             let Some((request, answer)) = inbox.pop() else { break };
             let decision = control.handle(&image, request, now);
             for record in &decision.records {
                 let offset = image.offset();
                 delta::apply(&mut image, offset, record);
             }
-            batch.records.extend(decision.records);
+            batch.records.extend(decision.records.iter().map(Record::encode).inspect(|record| bytes += record.len()));
             batch.answers.extend(answer.map(|answer| (answer, decision.response)));
         }
         batch
@@ -187,7 +196,7 @@ mod tests {
     fn what_nobody_waits_for_is_not_decided() {
         let (mut control, mut inbox) = (control(), Inbox::default());
         drop(ask(&mut inbox, registration()));
-        assert_eq!(Batch::decide(&mut control, Image::default(), &mut inbox, NOW).records, []);
+        assert!(Batch::decide(&mut control, Image::default(), &mut inbox, NOW).records.is_empty());
     }
 
     #[test]

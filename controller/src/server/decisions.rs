@@ -7,7 +7,7 @@
 
 use super::{
     batch::{Batch, Inbox},
-    probe::{Suspect, probe},
+    probe::Prober,
 };
 use crate::{
     control::{Control, ControlRequest, ControlResponse, ProbeAnswer, SessionEffect},
@@ -16,8 +16,7 @@ use crate::{
 };
 use protocol::{
     error_code::ErrorCode,
-    ids::{BrokerEpoch, BrokerId, MetadataOffset, MonotonicMillis},
-    internal::BrokerProbeRequest,
+    ids::{BrokerEpoch, BrokerId, MetadataOffset, MonotonicMillis, TermId},
 };
 use runtime::{
     observe::emit,
@@ -26,7 +25,7 @@ use runtime::{
     task,
     time::{self, Instant},
 };
-use std::{future::Future, pin::Pin, time::Duration};
+use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
 /// How many commands may wait to be taken.
 const QUEUE: usize = 1_024;
@@ -105,10 +104,8 @@ pub struct Decider {
     pub commands: mpsc::Receiver<Command>,
     /// The way to itself, for probes.
     pub decisions: Decisions,
-    /// What a probe says.
-    pub probe_request: BrokerProbeRequest,
-    /// The listener by which brokers reach each other.
-    pub inter_broker_listener: String,
+    /// Asks brokers whether they live.
+    pub prober: Arc<Prober>,
     /// How long a leader goes on without hearing from a majority.
     pub quorum_timeout: Duration,
     /// How often preferred leaders are looked after, if at all.
@@ -147,9 +144,13 @@ impl Decider {
     /// Why Raft stopped by itself, if it did.
     pub async fn run(mut self) -> Result<(), String> {
         let mut leadership = self.raft.leadership();
+        let mut last_term = None;
         loop {
             let over = match self.become_active(&mut leadership).await {
                 Ok(term) => {
+                    if last_term.replace(term) != Some(term) {
+                        self.control.begin_term(TermId(rand::next()));
+                    }
                     tracing::info!(term, "active");
                     emit(|| ControllerEvent::Activated { term });
                     let over = self.lead(term, &mut leadership).await;
@@ -237,7 +238,17 @@ impl Decider {
                 if !self.raft.heard_from_quorum_within(self.quorum_timeout) {
                     return Over::Lost;
                 }
+                // Heartbeats that arrived during the last commit go into the next one, however much else waits.
+                while inbox.takes_more() {
+                    let Ok(command) = self.commands.try_recv() else { break };
+                    self.take(command, inbox);
+                }
                 *committing = self.decide(term, inbox);
+                // A controller that is never idle fences brokers too.
+                self.arm(&mut due);
+                if committing.is_some() && self.commands.is_empty() && due.sleep.deadline() <= time::now() {
+                    self.tick(&mut due, inbox);
+                }
             }
             self.arm(&mut due);
             let idle = committing.is_none();
@@ -253,13 +264,7 @@ impl Decider {
                         Err(over) => return over,
                     }
                 }
-                Some(command) = self.commands.recv(), if idle => {
-                    self.take(command, inbox);
-                    while inbox.takes_more() {
-                        let Ok(command) = self.commands.try_recv() else { break };
-                        self.take(command, inbox);
-                    }
-                }
+                Some(command) = self.commands.recv(), if idle => self.take(command, inbox),
                 () = &mut due.sleep, if idle => {
                     if !self.raft.heard_from_quorum_within(self.quorum_timeout) {
                         return Over::Lost;
@@ -286,7 +291,7 @@ impl Decider {
             if runtime::buggify!("controller: a decision is committed late") {
                 time::sleep(Duration::from_millis(rand::range(1..300))).await;
             }
-            raft.commit(term, first, &records).await
+            raft.commit(term, first, records).await
         });
         Some(Committing { batch, outcome })
     }
@@ -321,7 +326,13 @@ impl Decider {
 
     fn take(&mut self, command: Command, inbox: &mut Inbox) {
         match command {
-            Command::Decide { request, answer } => inbox.push(request, answer),
+            Command::Decide { request, answer } => {
+                // A heartbeat counts when it arrives, however long it waits for its decision.
+                if let ControlRequest::Heartbeat(heartbeat) = &request {
+                    self.control.sessions_mut().heartbeat(&self.raft.applied().image(), heartbeat, now());
+                }
+                inbox.push(request, answer);
+            }
             Command::Broke { broker_id } => {
                 let effect = self.control.sessions_mut().connection_broken(broker_id);
                 self.carry_out(effect, inbox);
@@ -366,13 +377,7 @@ impl Decider {
     fn carry_out(&mut self, effects: impl IntoIterator<Item = SessionEffect>, inbox: &mut Inbox) {
         for effect in effects {
             match effect {
-                SessionEffect::Probe { broker_id, broker_epoch } => {
-                    if !self.probe(broker_id, broker_epoch) {
-                        // Nothing is known of one that says nowhere to ask, so nothing follows.
-                        let found = ProbeAnswer::Unreachable;
-                        let _ = self.control.sessions_mut().probed(broker_id, broker_epoch, found, now());
-                    }
-                }
+                SessionEffect::Probe { broker_id, broker_epoch } => self.probe(broker_id, broker_epoch),
                 SessionEffect::Fence { broker_id, broker_epoch, refused } => {
                     tracing::info!(%broker_id, %broker_epoch, refused, "a broker is taken for dead");
                     emit(|| ControllerEvent::BrokerDead { broker_id, refused });
@@ -382,23 +387,21 @@ impl Decider {
         }
     }
 
-    /// Asks a broker whether it lives, beside everything else. `false` when it is not known where to ask.
-    fn probe(&self, broker_id: BrokerId, broker_epoch: BrokerEpoch) -> bool {
+    /// Asks a broker whether it lives, beside everything else.
+    fn probe(&self, broker_id: BrokerId, broker_epoch: BrokerEpoch) {
         let image = self.raft.applied().image();
-        let registered = image.broker(broker_id).filter(|broker| broker.epoch == broker_epoch);
-        let suspect = registered.and_then(|broker| Suspect::new(broker_id, broker, &self.inter_broker_listener));
-        let Some(suspect) = suspect else { return false };
-        let (request, decisions, shutdown) =
-            (self.probe_request.clone(), self.decisions.clone(), self.shutdown.clone());
+        let Some(broker) = image.broker(broker_id).filter(|broker| broker.epoch == broker_epoch).cloned() else {
+            return;
+        };
+        let (prober, decisions, shutdown) = (self.prober.clone(), self.decisions.clone(), self.shutdown.clone());
         task::spawn(async move {
             let found = runtime::select! {
                 () = shutdown.requested() => return,
-                found = probe(&suspect, &request) => found,
+                found = prober.probe(broker_id, &broker) => found,
             };
             // Without a deciding task nobody wants to know.
             let _ = decisions.0.send(Command::Probed { broker_id, broker_epoch, found }).await;
         });
-        true
     }
 }
 

@@ -16,6 +16,7 @@ use crate::{
     raft::{Quorum, Raft},
 };
 use bytes::Bytes;
+use metadata::config::Properties;
 use protocol::{
     api,
     error_code::ErrorCode,
@@ -32,8 +33,8 @@ use protocol::{
 use runtime::time;
 use std::{sync::Arc, time::Duration};
 
-/// How long Raft may take to answer another controller, which waits less: a snapshot must reach the device.
-const RAFT_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long Raft may take to answer another controller, which waits less: the largest snapshot must reach the device.
+const RAFT_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// What the handlers work with.
 pub struct Handlers {
@@ -49,6 +50,8 @@ pub struct Handlers {
     pub authorizer: Authorizer,
     /// How long a request may take that names no time of its own.
     pub request_timeout: Duration,
+    /// This node's static settings.
+    pub properties: Arc<Properties>,
 }
 
 /// A request that was begun.

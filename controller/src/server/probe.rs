@@ -3,18 +3,31 @@
 //! One attempt, and what it found. What follows from it, and whether to ask again, is [`Sessions`](crate::control::Sessions)'
 //! to say.
 
-use crate::control::ProbeAnswer;
+use crate::{ControllerConfig, control::ProbeAnswer, raft::applied::Applied};
 use client::{ClientError, Connection, ConnectionOptions};
+use futures_util::future::join_all;
 use metadata::image::BrokerImage;
-use protocol::{error_code::ErrorCode, ids::BrokerId, internal::BrokerProbeRequest};
-use std::{io, time::Duration};
+use protocol::{
+    error_code::ErrorCode,
+    ids::{BrokerEpoch, BrokerId},
+    internal::BrokerProbeRequest,
+};
+use runtime::{
+    sync::Lock,
+    time::{self, Instant},
+};
+use std::{collections::BTreeMap, io, time::Duration};
 
+/// The rank of the prober's lock. Nothing else is locked under it.
+const RANK: u8 = 46;
+/// A broker that is still unfenced so long after it refused a connection was alive then.
+const FENCED_WITHIN: Duration = Duration::from_secs(2);
 /// How long connecting may take, and asking.
 const PATIENCE: Duration = Duration::from_millis(1_000);
 
 /// Whom to ask, and where.
 #[derive(Clone, Debug)]
-pub struct Suspect {
+struct Suspect {
     broker_id: BrokerId,
     /// Its own listener, `host:port`.
     address: String,
@@ -22,7 +35,7 @@ pub struct Suspect {
 
 impl Suspect {
     /// A registered broker, at the listener that brokers reach each other by, or its first; none if it has no listener.
-    pub fn new(broker_id: BrokerId, broker: &BrokerImage, inter_broker_listener: &str) -> Option<Self> {
+    fn new(broker_id: BrokerId, broker: &BrokerImage, inter_broker_listener: &str) -> Option<Self> {
         let named = broker.listeners.iter().find(|endpoint| endpoint.name == inter_broker_listener);
         let endpoint = named.or(broker.listeners.first())?;
         let address = if endpoint.host.contains(':') {
@@ -34,8 +47,80 @@ impl Suspect {
     }
 }
 
-/// Asks.
-pub async fn probe(suspect: &Suspect, request: &BrokerProbeRequest) -> ProbeAnswer {
+/// What this controller's probes have found of one registration.
+#[derive(Clone, Copy, Debug)]
+enum Reachability {
+    Unknown,
+    RefusingSince(Instant),
+    Reached,
+}
+
+/// Probes brokers, and remembers which of them this controller can connect to: a firewall or a wrong advertised address refuses
+/// connections too.
+pub struct Prober {
+    request: BrokerProbeRequest,
+    inter_broker_listener: String,
+    found: Lock<BTreeMap<(BrokerId, BrokerEpoch), Reachability>>,
+}
+
+impl Prober {
+    /// One that has probed no broker yet.
+    pub fn new(config: &ControllerConfig) -> Self {
+        let request = BrokerProbeRequest {
+            principal: format!("User:controller-{}", config.node_id),
+            cluster_id: config.cluster_id.clone(),
+            controller_id: config.node_id,
+        };
+        Self {
+            request,
+            inter_broker_listener: config.inter_broker_listener.clone(),
+            found: Lock::new(RANK, BTreeMap::new()),
+        }
+    }
+
+    /// Probes each registration once, also on a standby controller, so that a refusal is evidence as soon as it becomes active.
+    pub async fn probe_new_brokers(&self, applied: &Applied) {
+        let mut end = applied.watch_end();
+        loop {
+            let image = applied.image();
+            self.found.lock().retain(|(id, epoch), _| image.broker(*id).is_some_and(|broker| broker.epoch == *epoch));
+            let new: Vec<_> =
+                image.brokers().filter(|(id, broker)| !self.found.lock().contains_key(&(*id, broker.epoch))).collect();
+            let probes: Vec<_> = new.into_iter().map(|(id, broker)| self.probe(id, broker)).collect();
+            join_all(probes).await;
+            if end.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Connects to a broker and asks which incarnation it is.
+    pub async fn probe(&self, broker_id: BrokerId, broker: &BrokerImage) -> ProbeAnswer {
+        let answer = match Suspect::new(broker_id, broker, &self.inter_broker_listener) {
+            Some(suspect) => probe(&suspect, &self.request).await,
+            None => ProbeAnswer::Unreachable,
+        };
+        let mut found = self.found.lock();
+        let known = found.entry((broker_id, broker.epoch)).or_insert(Reachability::Unknown);
+        match (answer, *known) {
+            (ProbeAnswer::Alive { .. }, _) => {
+                *known = Reachability::Reached;
+                answer
+            }
+            (ProbeAnswer::Refused, Reachability::Unknown) => {
+                *known = Reachability::RefusingSince(time::now());
+                ProbeAnswer::NeverReached { refused_while_alive: false }
+            }
+            (ProbeAnswer::Refused, Reachability::RefusingSince(since)) => {
+                ProbeAnswer::NeverReached { refused_while_alive: since.elapsed() >= FENCED_WITHIN }
+            }
+            (ProbeAnswer::Refused, Reachability::Reached)
+            | (ProbeAnswer::Unreachable | ProbeAnswer::NeverReached { .. }, _) => answer,
+        }
+    }
+}
+
+async fn probe(suspect: &Suspect, request: &BrokerProbeRequest) -> ProbeAnswer {
     match ask(suspect, request).await {
         Ok(answer) => answer,
         Err(ClientError::Connect { kind: io::ErrorKind::ConnectionRefused, .. }) => ProbeAnswer::Refused,

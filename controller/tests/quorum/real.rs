@@ -132,7 +132,7 @@ fn brokers_follow_the_metadata_log_of_any_controller() {
 
         let mut image = Image::default();
         eventually("the registration", async || {
-            let part = fetch_metadata(&connection, CLUSTER, image.offset().0, 1_000).await;
+            let part = fetch_metadata(&connection, CLUSTER, image.history().position(), 1_000).await;
             assert_eq!((part.error_code, part.snapshot), (0, None));
             assert_eq!(part.first, image.offset());
             for bytes in part.records {
@@ -147,11 +147,11 @@ fn brokers_follow_the_metadata_log_of_any_controller() {
 
         // Nothing new: the answer waits as long as it may.
         let begun = time::now();
-        let part = fetch_metadata(&connection, CLUSTER, image.offset().0, 200).await;
+        let part = fetch_metadata(&connection, CLUSTER, image.history().position(), 200).await;
         assert!(part.records.is_empty() && begun.elapsed() >= Duration::from_millis(200));
         assert_eq!(part.leader_id, active);
 
-        let refused = fetch_metadata(&connection, "another cluster", 0, 0).await;
+        let refused = fetch_metadata(&connection, "another cluster", image.history().position(), 0).await;
         assert_eq!(refused.error_code, ErrorCode::InconsistentClusterId.code());
         for controller in controllers.into_values() {
             controller.stop().await;

@@ -50,7 +50,7 @@ impl Ledger {
                 let leader = *self.leaders.entry(*term).or_insert(node);
                 assert_eq!(leader, node, "two leaders in term {term}");
             }
-            ControllerEvent::Resigned { .. } | ControllerEvent::BrokerDead { .. } => {}
+            ControllerEvent::Voting | ControllerEvent::Resigned { .. } | ControllerEvent::BrokerDead { .. } => {}
         }
     }
 }

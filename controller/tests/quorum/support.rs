@@ -5,8 +5,8 @@ use client::{Connection, ConnectionOptions};
 use protocol::{
     error_code::ErrorCode,
     frame::{LENGTH_BYTES, decode_response, encode_request},
-    ids::{BrokerEpoch, BrokerId, IncarnationId, MetadataOffset},
-    internal::{MetadataFetchRequest, MetadataFetchResponse},
+    ids::{BrokerEpoch, BrokerId, IncarnationId},
+    internal::{MetadataFetchRequest, MetadataFetchResponse, MetadataPosition},
     messages::{
         BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, CreateTopicsRequest,
         DeleteTopicsRequest, DescribeClusterRequest, EnvelopeRequest, Request, StrBytes,
@@ -227,14 +227,15 @@ fn outcome(code: i16) -> Outcome {
 pub async fn fetch_metadata(
     connection: &Connection,
     cluster_id: &str,
-    from: i64,
+    from: MetadataPosition,
     max_wait_ms: i32,
 ) -> MetadataFetchResponse {
     let request = MetadataFetchRequest {
         principal: "User:test".to_owned(),
         cluster_id: cluster_id.to_owned(),
         broker_id: BrokerId(101),
-        from: MetadataOffset(from),
+        from: from.offset,
+        term_id: from.term_id,
         max_wait_ms,
         max_bytes: 1 << 20,
     };

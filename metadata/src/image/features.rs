@@ -1,16 +1,44 @@
 //! Pure. The feature levels that the cluster has finalized (KIP-584): what every node may rely on.
 
+use crate::config::Properties;
 use crate::record::FeatureRange;
 use imbl::OrdMap;
 
 /// The feature that says how far the metadata's own format has come (KIP-778).
 pub const METADATA_VERSION: &str = "metadata.version";
-/// The level of [`METADATA_VERSION`] that a new cluster is finalized at: Kafka's number for 4.1 (`MetadataVersion.IBP_4_1_IV1`).
-pub const METADATA_VERSION_LEVEL: i16 = 27;
-/// The levels of [`METADATA_VERSION`] that a node of this build can run at, broker or controller: one, for no record that a
-/// newer level brought is left out at an older one.
-pub const METADATA_VERSION_RANGE: FeatureRange =
-    FeatureRange { min: METADATA_VERSION_LEVEL, max: METADATA_VERSION_LEVEL };
+/// The levels of [`METADATA_VERSION`] that a node of this build can run at, broker or controller. The numbers are Kafka's, so that
+/// its tools can name them (27 is 4.1-IV1, 28 is 4.2-IV0); which records each level adds is in [`crate::record`].
+pub const METADATA_VERSION_RANGE: FeatureRange = FeatureRange { min: 27, max: 28 };
+
+/// The levels that a node with these settings supports: those of its build, up to `gregor.metadata.version.max`. A new cluster
+/// starts at the highest of them.
+pub fn supported_metadata_versions(properties: &Properties) -> FeatureRange {
+    let FeatureRange { min, max } = METADATA_VERSION_RANGE;
+    let limit = i16::try_from(properties.int("gregor.metadata.version.max")).unwrap_or(max);
+    FeatureRange { min, max: limit.clamp(min, max) }
+}
+
+/// The metadata log needs a level of [`METADATA_VERSION`] that this node does not support.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the cluster's metadata needs metadata.version {needed}, and this node supports {supported}: upgrade this node"
+)]
+pub struct UnsupportedMetadataVersion {
+    /// The level of a record or a snapshot.
+    pub needed: i16,
+    /// The node's levels.
+    pub supported: FeatureRange,
+}
+
+impl UnsupportedMetadataVersion {
+    /// Whether a node can apply metadata of the level `needed`.
+    ///
+    /// # Errors
+    /// When that is above what the node supports.
+    pub fn check(needed: i16, supported: FeatureRange) -> Result<(), Self> {
+        if needed <= supported.max { Ok(()) } else { Err(Self { needed, supported }) }
+    }
+}
 
 /// The finalized levels. A feature that is not here is not finalized.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -22,6 +50,11 @@ impl FeaturesImage {
     /// The finalized level of a feature.
     pub fn level(&self, name: &str) -> Option<i16> {
         self.levels.get(name).copied()
+    }
+
+    /// The finalized level of [`METADATA_VERSION`]; the lowest one before the first record.
+    pub fn metadata_version(&self) -> i16 {
+        self.level(METADATA_VERSION).unwrap_or(METADATA_VERSION_RANGE.min)
     }
 
     /// Every finalized feature, in the order of names.

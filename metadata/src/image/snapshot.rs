@@ -2,18 +2,18 @@
 //!
 //! The layout is `version: u16` in network order, then postcard. Maps are written in the order of their keys, so equal
 //! images give equal bytes on every node, whatever records they came from. What is being moved comes after the rest, as
-//! version 1, and after that, as version 2, the last unclean elections. What is not needed is not written, so that
-//! older nodes read it.
+//! version 1, and after that, as version 2, the last unclean elections. Version 3 adds the controllers' terms, which exist from
+//! `metadata.version` 28 on. What is not needed is not written, so that older nodes read it.
 
-use super::{BrokerImage, Image, PartitionImage, ProducerIdsImage, TopicImage};
+use super::{BrokerImage, Image, PartitionImage, ProducerIdsImage, TopicImage, history::Terms};
 use crate::record::ConfigResource;
 use bytes::Bytes;
 use protocol::ids::{BrokerId, LeaderEpoch, MetadataOffset, PartitionIndex, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// The newest version: with what is being moved, and the last unclean elections.
-const VERSION: u16 = 2;
+/// The newest version.
+const VERSION: u16 = 3;
 
 /// Why bytes are not an image.
 #[derive(Debug, thiserror::Error)]
@@ -94,9 +94,10 @@ impl Image {
         let unclean: Vec<(TopicPartition, LeaderEpoch)> =
             self.partitions().filter_map(|(of, state)| Some((of, state.unclean_epoch?))).collect();
         let version: u16 = match (moves.is_empty(), unclean.is_empty()) {
+            _ if !self.terms.is_empty() => 3,
             (true, true) => 0,
             (false, true) => 1,
-            (_, false) => VERSION,
+            (_, false) => 2,
         };
         let mut bytes = postcard::to_extend(&body, version.to_be_bytes().to_vec());
         if version > 0 {
@@ -104,6 +105,9 @@ impl Image {
         }
         if version > 1 {
             bytes = bytes.and_then(|bytes| postcard::to_extend(&unclean, bytes));
+        }
+        if version > 2 {
+            bytes = bytes.and_then(|bytes| postcard::to_extend(&*self.terms, bytes));
         }
         Bytes::from(bytes.expect("a growing buffer takes every field, and each has a length"))
     }
@@ -130,10 +134,14 @@ impl Image {
             0 | 1 => (Vec::new(), rest),
             _ => postcard::take_from_bytes::<Vec<(TopicPartition, LeaderEpoch)>>(rest).map_err(malformed)?,
         };
+        let (terms, rest) = match version {
+            0..=2 => (Terms::default(), rest),
+            _ => postcard::take_from_bytes(rest).map_err(malformed)?,
+        };
         if !rest.is_empty() {
             return Err(SnapshotError::LeftOver { version, extra: rest.len() });
         }
-        let mut image = body.into_image();
+        let mut image = Image { terms: Arc::new(terms), ..body.into_image() };
         for (topic_id, partition, adding_replicas, removing_replicas) in moves {
             let state = image.named_partition(TopicPartition { topic_id, partition }).map_err(malformed)?;
             state.adding_replicas = adding_replicas;

@@ -66,7 +66,7 @@ pub(crate) fn partition_record(topic_id: TopicId, partition: i32, replicas: &[i3
 
 fn whole() -> Image {
     Story::default()
-        .record(Record::FeatureLevel { name: METADATA_VERSION.into(), level: METADATA_VERSION_LEVEL })
+        .record(Record::FeatureLevel { name: METADATA_VERSION.into(), level: METADATA_VERSION_RANGE.min })
         .broker(1, 11)
         .broker(2, 12)
         .topic("orders", 7, 3)
@@ -204,7 +204,7 @@ fn an_unclean_election_is_remembered_by_its_leader_epoch() {
 #[test]
 fn an_unknown_snapshot_version_is_an_error_that_names_it() {
     let error = Image::decode(&[0, 9]).expect_err("no such version");
-    insta::assert_snapshot!(error, @"metadata snapshot of unknown version 9, the newest known is 2");
+    insta::assert_snapshot!(error, @"metadata snapshot of unknown version 9, the newest known is 3");
 }
 
 proptest! {

@@ -231,4 +231,5 @@ fn the_bytes_of_a_record_do_not_change_from_build_to_build() {
     insta::assert_snapshot!(hex(moved), @"000800011000000000000000000000000000000007060000000000010204020101040100");
     insta::assert_snapshot!(hex(Record::Topic { name: "orders".into(), topic_id }), @"00050000066f72646572731000000000000000000000000000000007");
     insta::assert_snapshot!(hex(Record::NoOp), @"000c0000");
+    insta::assert_snapshot!(hex(Record::LeaderChange { term_id: TermId(300) }), @"00150000ac02");
 }

@@ -74,6 +74,7 @@ proptest! {
         first: i64, records in proptest::collection::vec(some_bytes(), 0..200),
     ) {
         request_survives(Plane::Controller, &MetadataFetchRequest {
+            term_id: Some(TermId(u64::MAX - 7)),
             principal: names.0,
             cluster_id: names.1,
             broker_id: BrokerId(ids.0),

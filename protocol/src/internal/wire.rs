@@ -64,3 +64,27 @@ pub fn skip_tagged_fields(buf: &mut impl ByteBuf) -> anyhow::Result<()> {
     }
     Ok(())
 }
+
+/// The tagged fields of a struct whose only one is a number with tag 0.
+pub fn put_tagged_u64(buf: &mut impl ByteBufMut, value: Option<u64>) {
+    let Some(value) = value else { return end_of_struct(buf) };
+    let (count, tag, length) = (1, 0, 8);
+    buf.put_slice(&[count, tag, length]);
+    buf.put_u64(value);
+}
+
+pub fn tagged_u64_size(is_present: bool) -> usize {
+    if is_present { 11 } else { 1 }
+}
+
+pub fn take_tagged_u64(buf: &mut impl ByteBuf) -> anyhow::Result<Option<u64>> {
+    let mut value = None;
+    for _ in 0..take_unsigned(buf)? {
+        let (tag, length) = (take_unsigned(buf)?, take_unsigned(buf)?);
+        let field = buf.try_get_bytes(length as usize)?;
+        if tag == 0 {
+            value = Some(u64::from_be_bytes(field[..].try_into()?));
+        }
+    }
+    Ok(value)
+}

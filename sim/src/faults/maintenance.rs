@@ -53,6 +53,20 @@ pub const RESTORE_METADATA_DISK: Kind = Kind {
     lasts_ms_max: 10_000,
 };
 
+/// A node gets the newest build.
+pub const UPGRADE: Kind = Kind {
+    name: "upgrade",
+    about: "the node is stopped cleanly, and starts again without its gregor.metadata.version.max, as a newer build",
+    make: |target| {
+        Box::new(Maintenance::new(target, |world, id| {
+            world.upgrade(id);
+            Ok(())
+        }))
+    },
+    strength: None,
+    lasts_ms_max: 2_000,
+};
+
 /// How often a stop is waited for, where the node may be killed: 50 ms each time.
 const PATIENCE: u32 = 100;
 

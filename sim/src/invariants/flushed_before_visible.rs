@@ -7,15 +7,18 @@ use crate::{
     ledger::Ledger,
     observed::{Fact, Kinds, Observed},
 };
+use broker::event::ReplicaEvent;
 use metadata::record::{ConfigResource, Record};
-use protocol::ids::{Offset, TopicId};
-use std::collections::BTreeSet;
+use protocol::ids::{BrokerId, Offset, TopicId, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// See the module.
 #[derive(Default)]
 pub struct FlushedBeforeVisible {
     /// The topics that have flushed every record from the first one on.
     flushes: BTreeSet<TopicId>,
+    /// The broker that last began to lead each partition. Restored metadata may name one that led long before.
+    last_leaders: BTreeMap<TopicPartition, BrokerId>,
 }
 
 impl FlushedBeforeVisible {
@@ -51,13 +54,20 @@ impl Invariant for FlushedBeforeVisible {
 
     fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
         self.configured(ledger);
+        if let Fact::Replica(ReplicaEvent::BecameLeader { partition, .. }) = observed.fact {
+            self.last_leaders.insert(*partition, observed.broker);
+        }
         let Fact::Client(ClientEvent::Polled { from, offset, .. }) = observed.fact else { return Ok(()) };
         let of = from.by_id();
         // Where faults may destroy what was flushed, its next leader does not have it.
         if !self.flushes.contains(&of.topic_id) || ledger.budget == Budget::Beyond {
             return Ok(());
         }
-        let Some(leader) = ledger.image.partition(of).and_then(|state| state.leader) else { return Ok(()) };
+        let leader = match ledger.is_quorum_restored() {
+            true => self.last_leaders.get(&of).copied(),
+            false => ledger.image.partition(of).and_then(|state| state.leader),
+        };
+        let Some(leader) = leader else { return Ok(()) };
         let synced = ledger.replica(leader, of).map_or(Offset::ZERO, |replica| replica.synced);
         if *offset < synced {
             return Ok(());

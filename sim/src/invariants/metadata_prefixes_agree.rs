@@ -1,8 +1,10 @@
 //! Pure. No. 5: every node applies the same metadata record at the same offset, and every image, by snapshot or by records, is
-//! what the records before it make.
+//! what the records before it make. After a restore of the quorum a broker may have an image of the lost history, never a mix of
+//! the two.
 
 use super::Invariant;
 use crate::{
+    event::WorldEvent,
     ledger::Ledger,
     observed::{Fact, Kinds, Observed},
 };
@@ -28,12 +30,18 @@ impl Invariant for MetadataPrefixesAgree {
     }
 
     fn judges(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::CONTROLLER
+        Kinds::REPLICA | Kinds::CONTROLLER | Kinds::WORLD
     }
 
     fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
         let broker = observed.broker;
         match observed.fact {
+            Fact::World(WorldEvent::QuorumRestored { offset }) => {
+                self.records.split_off(offset);
+                Ok(())
+            }
+            // The image that follows says to which history the record belongs.
+            Fact::Replica(ReplicaEvent::MetadataApplied { .. }) if ledger.is_quorum_restored() => Ok(()),
             Fact::Controller(ControllerEvent::Applied { offset, record })
             | Fact::Replica(ReplicaEvent::MetadataApplied { offset, record }) => {
                 let (first, known) = self.records.entry(*offset).or_insert_with(|| (broker, Arc::clone(record)));
@@ -46,7 +54,7 @@ impl Invariant for MetadataPrefixesAgree {
             | Fact::Replica(
                 ReplicaEvent::MetadataSnapshot { next, digest } | ReplicaEvent::MetadataImage { next, digest },
             ) => match ledger.image_at(*next) {
-                Some(image) if image.digest() != *digest => {
+                Some(image) if image.digest() != *digest && !ledger.is_lost_image(*next, *digest) => {
                     Err(format!("the image before metadata offset {next} on {broker} is not what the records make"))
                 }
                 _ => Ok(()),
@@ -69,6 +77,23 @@ mod tests {
         let story = || Story::new(MetadataPrefixesAgree::default()).replica(1, applied(1));
         assert!(story().replica(2, applied(1)).verdict.is_ok());
         assert!(story().replica(2, applied(2)).verdict.is_err());
+    }
+
+    #[test]
+    fn image_that_mixes_a_lost_and_a_restored_history_is_found() {
+        let term = |id| Record::LeaderChange { term_id: protocol::ids::TermId(id) };
+        let backup = || Story::new(MetadataPrefixesAgree::default()).cluster();
+        let holds = |image: metadata::image::Image| {
+            let restore = WorldEvent::QuorumRestored { offset: backup().ledger.image.offset() };
+            let restored = backup().record(term(1)).world(restore).record(term(2)).record(term(3));
+            restored
+                .replica(2, ReplicaEvent::MetadataImage { next: image.offset(), digest: image.digest() })
+                .verdict
+                .is_ok()
+        };
+        assert!(holds(backup().record(term(1)).ledger.image));
+        assert!(holds(backup().record(term(2)).record(term(3)).ledger.image));
+        assert!(!holds(backup().record(term(1)).record(term(3)).ledger.image));
     }
 
     #[test]

@@ -10,6 +10,8 @@
 //!   replication is throttled. One that stays outside for longer is no excuse.
 //! - Its leader is under a fault that leaves it its session ([`KEEPS_SESSION`]): the controllers hear of it, and elect no other.
 //!   Kafka's do neither.
+//! - A controller that catches up after it lost its disk, or after the voters changed, counts as impaired while any fault lasts: it
+//!   may need every other voter for that.
 //! - The producer itself is under a fault.
 //! - Its leader's process ended a moment ago ([`RETRIES`]): a client that failed often waits before it connects, and again before it
 //!   sends, as Kafka's do. A leader that lives for less than that may never hear of it.
@@ -136,7 +138,9 @@ impl ProgressUnderMinorityFault {
         let replicas: BTreeSet<BrokerId> =
             state.replicas.iter().filter(|id| !state.adding_replicas.contains(id)).copied().collect();
         let catches_up = |id: &&BrokerId| !state.isr.contains(id) && self.may_catch_up(ledger, of, state, **id, now);
-        let left_out = impaired.nodes.iter().chain(replicas.iter().filter(catches_up)).copied().collect();
+        let not_voting = ledger.catching_up.iter().filter(|_| !self.faults.is_empty());
+        let left_out =
+            impaired.nodes.iter().chain(replicas.iter().filter(catches_up)).chain(not_voting).copied().collect();
         let needs = Needs {
             sets: [
                 (&replicas, replicas.len().saturating_sub(min_isr(ledger, of))),
@@ -333,6 +337,9 @@ impl Invariant for ProgressUnderMinorityFault {
             self.partition_changed(ledger, TopicPartition { topic_id: *topic_id, partition: *partition }, at);
         }
         match observed.fact {
+            Fact::World(WorldEvent::VotersChanged { voters }) => {
+                self.controllers = voters.iter().copied().map(BrokerId).collect()
+            }
             Fact::World(WorldEvent::FaultBegan { id, kind, impairs, .. }) => {
                 self.faults.insert(*id, (kind, impairs.clone()));
                 return self.look(ledger, at);

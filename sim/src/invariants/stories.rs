@@ -30,7 +30,6 @@ pub struct Story<I> {
     /// What is true so far.
     pub ledger: Ledger,
     at: u64,
-    offset: i64,
     /// What the invariant said first.
     pub verdict: Result<(), String>,
 }
@@ -70,7 +69,7 @@ pub fn set(ids: &[i32]) -> BTreeSet<BrokerId> {
 
 impl<I: Invariant> Story<I> {
     pub fn new(invariant: I) -> Self {
-        Self { invariant, ledger: Ledger::default(), at: 0, offset: 0, verdict: Ok(()) }
+        Self { invariant, ledger: Ledger::default(), at: 0, verdict: Ok(()) }
     }
 
     /// One event of one node.
@@ -131,9 +130,8 @@ impl<I: Invariant> Story<I> {
     }
 
     /// A metadata record, applied by a controller.
-    pub fn record(mut self, record: Record) -> Self {
-        let offset = MetadataOffset(self.offset);
-        self.offset += 1;
+    pub fn record(self, record: Record) -> Self {
+        let offset = self.ledger.image.offset();
         self.tell(1, Fact::Controller(&ControllerEvent::Applied { offset, record: Arc::new(record) }))
     }
 
@@ -210,7 +208,7 @@ impl<I: Invariant> Story<I> {
     pub fn cluster(mut self) -> Self {
         self = self.world(WorldEvent::Built { controllers: 3, budget: Budget::Within, replica_lag_ms: 2_000 });
         for id in 1..=3 {
-            let epoch = BrokerEpoch(self.offset);
+            let epoch = BrokerEpoch(self.ledger.image.offset().0);
             self = self
                 .world(WorldEvent::Started { broker: id })
                 .record(register(id))

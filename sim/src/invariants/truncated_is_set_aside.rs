@@ -85,9 +85,7 @@ impl Invariant for TruncatedIsSetAside {
             Fact::Log(LogEvent::Truncated { partition, to, .. }) => {
                 self.removes(ledger, (observed.broker, *partition), Some(*to))
             }
-            Fact::Log(LogEvent::Deleted { partition }) => {
-                self.removes(ledger, (observed.broker, *partition), None)
-            }
+            Fact::Log(LogEvent::Deleted { partition }) => self.removes(ledger, (observed.broker, *partition), None),
             // The ledger forgets with the election what the leader lacks.
             Fact::Replica(ReplicaEvent::BecameLeader { partition, .. }) => {
                 let state = ledger.image.partition(*partition).map(|state| state.leader_recovery_state);

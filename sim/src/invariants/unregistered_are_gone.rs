@@ -27,7 +27,7 @@ impl Invariant for UnregisteredAreGone {
     fn check(&mut self, ledger: &mut Ledger, _observed: &Observed<'_>) -> Result<(), String> {
         let Some((_, Record::UnregisterBroker { broker_id, .. }, before)) = &ledger.new_record else { return Ok(()) };
         let is_active = before.broker(*broker_id).is_some_and(|broker| !broker.fenced);
-        if is_active && ledger.strict.has("unregistered-broker") {
+        if is_active {
             return Err(format!("broker {broker_id} is unregistered while it runs"));
         }
         Ok(())
@@ -37,17 +37,12 @@ impl Invariant for UnregisteredAreGone {
 #[cfg(test)]
 mod tests {
     use super::{super::stories::Story, *};
-    use crate::strict::Strict;
     use protocol::ids::{BrokerEpoch, BrokerId};
 
     #[test]
     fn broker_that_is_unregistered_while_it_runs_is_found() {
         let (broker_id, broker_epoch) = (BrokerId(3), BrokerEpoch(2));
-        let story = || {
-            let mut story = Story::new(UnregisteredAreGone).cluster();
-            story.ledger.strict = Strict::parse("unregistered-broker").expect("a known bug");
-            story
-        };
+        let story = || Story::new(UnregisteredAreGone).cluster();
         let unregister = || Record::UnregisterBroker { broker_id, broker_epoch };
         assert!(story().record(unregister()).verdict.is_err());
         assert!(story().record(Record::FenceBroker { broker_id, broker_epoch }).record(unregister()).verdict.is_ok());

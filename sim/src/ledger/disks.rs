@@ -51,7 +51,8 @@ impl Ledger {
                 self.rot_is_lost(broker);
             }
             // Who has the disk of another node does not start.
-            DiskChange::SwappedWith(_) | DiskChange::MetadataLost | DiskChange::MetadataRestored => {}
+            DiskChange::SwappedWith(_) => {}
+            DiskChange::MetadataLost | DiskChange::MetadataRestored => drop(self.catching_up.insert(broker)),
         }
     }
 

@@ -165,6 +165,7 @@ fn acknowledged(base_offset: Offset, last_offset: Offset, acks: i16, high_waterm
 fn controller(event: &ControllerEvent) -> Telling {
     let told = |notable, what| Telling { event: event.kind(), partition: None, what, notable };
     match event {
+        ControllerEvent::Voting => told(false, "votes in the quorum".into()),
         ControllerEvent::Activated { term } => told(true, format!("is the active controller, in term {term}")),
         ControllerEvent::Resigned { term } => told(true, format!("is no longer the active controller of term {term}")),
         ControllerEvent::Applied { offset, .. } => told(false, format!("has committed metadata {offset}")),

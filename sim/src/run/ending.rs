@@ -285,6 +285,9 @@ impl Play {
         if let Some(id) = absent.next() {
             return Some(format!("broker {id} does not serve: it is fenced, or not registered"));
         }
+        if let Some(id) = self.world.voter_catching_up() {
+            return Some(format!("controller {id} does not vote"));
+        }
         let mut nodes = self.world.nodes().into_iter().filter(|id| is_left(id) && self.world.has_work(*id));
         let behind = nodes.find(|id| !ledger.has_all_metadata(BrokerId(*id)));
         behind.map(|id| format!("node {id} does not have all of the metadata"))

@@ -11,6 +11,7 @@ use crate::{
 };
 
 mod bugs;
+mod quorum;
 mod returns;
 
 /// What operators do to the disks of brokers that they have stopped.
@@ -19,17 +20,10 @@ const MAINTENANCE: [&str; 3] = ["stop-and-replace-disk", "restore-disk", "disks-
 const OF_DIRECTORIES: [&str; 2] = ["directory-offline", "stop-and-remove-directory"];
 /// What happens to the disks of controllers.
 const OF_METADATA: [&str; 2] = ["replace-metadata-disk", "restore-metadata-disk"];
-/// What changes the quorum of controllers.
-const VOTERS_CHANGED: &str = "voters-changed";
-
-/// Whether a kind of fault is drawn only where a run looks for known bugs.
-pub fn is_of_known_bugs(kind: &str) -> bool {
-    OF_METADATA.contains(&kind) || kind == VOTERS_CHANGED
-}
 
 /// Whether a kind of fault is drawn here, and not with the others.
 pub fn draws(kind: &str) -> bool {
-    is_of_known_bugs(kind) || MAINTENANCE.contains(&kind) || OF_DIRECTORIES.contains(&kind)
+    quorum::draws(kind) || MAINTENANCE.contains(&kind) || OF_DIRECTORIES.contains(&kind)
 }
 
 /// Adds the changes that the seed draws; those that show a known bug only where the run looks for it.
@@ -56,12 +50,10 @@ pub fn add(draws: &Draws, strict: &Strict, scenario: &mut Scenario) {
     }
     returns::add(draws, scenario);
     bugs::add(draws, strict, scenario);
-    if strict.has("other-history") && draws.chance("other-history", 0, 50) {
-        steps(draws, scenario, "other-history", &OF_METADATA);
-    }
     if draws.chance("uneven-min-isr", 0, 5) {
         uneven_min_isr(draws, scenario);
     }
+    quorum::add(draws, scenario);
 }
 
 /// A fault on a node.

@@ -8,6 +8,7 @@ use runtime::{
     simulation::disk::{self, Damage, Faults},
 };
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 
 /// The checkpoints whose loss costs work and nothing else. In a checkpoint that is scrambled nobody can tell.
 const MADE_ANEW: [&str; 2] = ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"];
@@ -125,8 +126,15 @@ impl World {
             .iter()
             .filter(|(_, machine)| machine.running && machine.stop.is_some() && !simulation::is_running(machine.node));
         for id in ended.map(|(id, _)| *id).collect::<Vec<_>>() {
-            let has_wrong_disks = self.disks.swapped.contains(&id) || self.metadata_lost.contains(&id);
-            let explained = has_wrong_disks || self.struck(id).is_some();
+            if self.machines[&id].restarts.load(Ordering::Relaxed) {
+                let explained = self.shared.borrow().judge.ledger.is_quorum_restored();
+                observe::emit(|| WorldEvent::EndedItself { broker: id, explained });
+                self.stop(id);
+                self.crash(id, false);
+                self.start(id);
+                continue;
+            }
+            let explained = self.disks.swapped.contains(&id) || self.struck(id).is_some();
             observe::emit(|| WorldEvent::EndedItself { broker: id, explained });
             self.crash(id, false);
         }

@@ -49,8 +49,8 @@ impl World {
 
     /// Whether a majority of the controllers is there without this machine.
     fn leaves_a_quorum(&self, id: i32) -> bool {
-        let controllers: Vec<i32> = self.controllers().into_keys().map(|id| id.0).collect();
+        let controllers = self.voters();
         let left = controllers.iter().filter(|other| **other != id && !self.is_gone(**other)).count();
-        left > controllers.len() / 2
+        left > controllers.len() / 2 && self.voter_catching_up().is_none()
     }
 }

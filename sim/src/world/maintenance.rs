@@ -95,50 +95,6 @@ impl World {
         }
     }
 
-    /// A copy of a controller's disk.
-    ///
-    /// # Errors
-    /// Where the node is no controller.
-    pub fn copy_metadata(&self, id: i32) -> Result<disk::Disk, &'static str> {
-        let machine = self.machines.get(&id).filter(|machine| machine.is_controller).ok_or("it is no controller")?;
-        Ok(machine.metadata_disk.copy())
-    }
-
-    /// Gives a controller that is down an earlier copy of its disk, or an empty one.
-    ///
-    /// # Errors
-    /// Where a minority of the controllers have lost something already.
-    pub fn lose_metadata(&mut self, id: i32, copy: Option<disk::Disk>) -> Result<(), &'static str> {
-        let controllers = self.controllers().len();
-        self.metadata_lost.insert(id);
-        if self.metadata_lost.len() > (controllers - 1) / 2 {
-            self.metadata_lost.remove(&id);
-            return Err("a majority of the controllers must keep what it has");
-        }
-        let machine = self.machines.get_mut(&id).expect("it is a controller");
-        machine.replaced += 1;
-        machine.refusals += machine.metadata_disk.refusals();
-        let empty = || disk::Disk::new((machine.replaced << 32) + 2 * id as u64);
-        let change = if copy.is_some() { DiskChange::MetadataRestored } else { DiskChange::MetadataLost };
-        machine.metadata_disk = copy.unwrap_or_else(empty);
-        changed(id, change);
-        self.set_disks(id);
-        Ok(())
-    }
-
-    /// Whether a node can be taken out of the quorum, or back into it.
-    pub fn may_change_voter(&self, id: i32) -> bool {
-        let is_controller = self.machines.get(&id).is_some_and(|machine| machine.is_controller);
-        is_controller && (self.retired.contains(&id) || self.controllers().len() > 1)
-    }
-
-    /// Takes a controller out of `controller.quorum.voters` of all nodes, or puts it back: those that start from now on know.
-    pub fn change_voter(&mut self, id: i32) {
-        if !self.retired.remove(&id) {
-            self.retired.insert(id);
-        }
-    }
-
     /// Whether a node has anything to do: a controller of its own has not once it was taken out of the quorum.
     pub fn has_work(&self, id: i32) -> bool {
         let machine = self.machines.get(&id);

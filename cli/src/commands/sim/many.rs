@@ -9,7 +9,6 @@ use sim::{
     reach::{self, Reached},
     scenario::Span,
     strict::Strict,
-    swarm,
     token::{Job, SCENARIOS, SWARM, Token},
 };
 use std::{
@@ -368,10 +367,9 @@ fn say(how: &How, line: String) {
     }
 }
 
-/// How often each kind of fault was injected. One that is drawn only where a known bug is looked for counts once it was.
+/// How often each kind of fault was injected.
 fn injected(all: &[Done]) -> BTreeMap<&str, u64> {
-    let drawn = faults::all().iter().filter(|kind| !swarm::is_of_known_bugs(kind.name));
-    let mut injected: BTreeMap<&str, u64> = drawn.map(|kind| (kind.name, 0)).collect();
+    let mut injected: BTreeMap<&str, u64> = faults::all().iter().map(|kind| (kind.name, 0)).collect();
     for (kind, count) in all.iter().flat_map(|done| &done.outcome.faults) {
         *injected.entry(kind.as_str()).or_default() += count;
     }

@@ -502,6 +502,11 @@ fn an_unregistered_broker_is_nowhere_in_sync_nor_eligible() {
     let mut story = Story::with_brokers(&[("min.insync.replicas", "2")], 2);
     story.topic("orders", &[&[1, 2]], &[]);
     let unregister = |story: &mut Story, id| story.decide(ControlRequest::UnregisterBroker { broker_id: BrokerId(id) });
+    let running = ControlResponse::UnregisterBroker(ErrorCode::InvalidRequest);
+    assert_eq!(unregister(&mut story, 2), running);
+    story.fence(2);
+    assert_eq!(unregister(&mut story, 2), running, "its session lasts");
+    story.wait(TIMEOUT);
     assert_eq!(unregister(&mut story, 2), ControlResponse::UnregisterBroker(ErrorCode::None));
     insta::assert_snapshot!(story.show(), @"
     broker 1  unfenced

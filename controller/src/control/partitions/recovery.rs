@@ -36,11 +36,14 @@ pub(in crate::control) fn recover(
         let (topic, state) = image.topic(of.topic_id).zip(image.partition(of)).expect("something is known of it");
         let strategy =
             *strategies.entry(topic.id).or_insert_with(|| draft.election_config(&topic.name).unclean_recovery_strategy);
+        let waits_for_all = strategy == RecoveryStrategy::Aggressive && recoveries.are_brokers_restarting(now);
+        let strategy = if waits_for_all { RecoveryStrategy::Balanced } else { strategy };
         if let Some(leader) = decide(&image, state, known, strategy, now) {
             runtime::reachable!("controller: the most complete replica is elected");
             elect(draft, of, leader);
         }
     }
+    super::restore::pass_logged_epochs(draft, told);
     ReplicaLogInfoResponse { error_code: ErrorCode::None.code() }
 }
 

@@ -187,3 +187,30 @@ fn all_passed_asks_active_brokers_only() {
     story.fence(2);
     assert!(all_passed(&story));
 }
+
+/// After how many milliseconds of such probes broker 1 is fenced.
+fn fenced_after(fixture: &mut Story, answer: ProbeAnswer) -> u64 {
+    let began = fixture.now;
+    while probed(fixture, 1, answer).is_none() && fixture.wait(PROBE_AGAIN_MS) == [probe(fixture, 1)] {}
+    fixture.now.since(began)
+}
+
+#[test]
+fn broker_that_the_controller_never_reached_gets_time_for_a_heartbeat() {
+    for (refused_while_alive, after_failover) in [(false, RECONNECT_MS), (true, TIMEOUT)] {
+        let answer = ProbeAnswer::NeverReached { refused_while_alive };
+        let mut fixture = Story::with_brokers(&[], 1);
+        fixture.reconfigured(&[]);
+        assert_eq!(fenced_after(&mut fixture, answer), after_failover);
+        fixture.beat(1);
+        broke(&mut fixture, 1);
+        assert_eq!(fenced_after(&mut fixture, answer), RECONNECT_MS, "it was killed");
+    }
+}
+
+#[test]
+fn new_active_controller_lets_a_refusing_broker_find_it_first() {
+    let mut fixture = Story::with_brokers(&[], 1);
+    fixture.reconfigured(&[]);
+    assert_eq!(fenced_after(&mut fixture, ProbeAnswer::Refused), FAILOVER_MS);
+}

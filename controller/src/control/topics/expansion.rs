@@ -30,6 +30,7 @@ pub(in crate::control) fn expand(
     let asked = request.topics.iter().map(|topic| additional(draft.image(), topic)).fold(0, usize::saturating_add);
     let mut results = Vec::with_capacity(request.topics.len());
     let mut reported = BTreeSet::new();
+    let mut loads = Loads::of(draft.image());
     for (at, topic) in request.topics.iter().enumerate() {
         let expanded = if twice.contains(topic.name.as_str()) {
             if !reported.insert(topic.name.as_str()) {
@@ -40,7 +41,7 @@ pub(in crate::control) fn expand(
             let why = "Excessively large number of partitions per request.";
             Err((ErrorCode::PolicyViolation, why.to_owned()))
         } else {
-            expand_one(draft, topic, placement_seed.wrapping_add(at as u64))
+            expand_one(draft, &mut loads, topic, placement_seed.wrapping_add(at as u64))
         };
         let result = CreatePartitionsTopicResult::default().with_name(topic.name.clone());
         results.push(match expanded {
@@ -62,7 +63,12 @@ fn additional(image: &Image, asked: &CreatePartitionsTopic) -> usize {
     usize::try_from(asked.count).unwrap_or(0).saturating_sub(there)
 }
 
-fn expand_one(draft: &mut Draft<'_>, asked: &CreatePartitionsTopic, placement_seed: u64) -> Result<(), Refusal> {
+fn expand_one(
+    draft: &mut Draft<'_>,
+    loads: &mut Loads,
+    asked: &CreatePartitionsTopic,
+    placement_seed: u64,
+) -> Result<(), Refusal> {
     let image = draft.image().clone();
     let unknown = ErrorCode::UnknownTopicOrPartition;
     let topic = image.topic_by_name(asked.name.as_str()).ok_or_else(|| (unknown, unknown.message().to_owned()))?;
@@ -85,7 +91,6 @@ fn expand_one(draft: &mut Draft<'_>, asked: &CreatePartitionsTopic, placement_se
     if let Some(at) = isrs.iter().position(Vec::is_empty) {
         return Err(nobody_leads(asked.assignments.is_some(), there + at, &assignments[at]));
     }
-    let mut loads = Loads::of(&image);
     for (partition, (replicas, isr)) in (there as i32..).map(PartitionIndex).zip(assignments.iter().zip(isrs)) {
         draft.push(loads.place(&image, new_partition(topic.id, partition, replicas, isr)));
     }

@@ -3,7 +3,8 @@
 //! The log is a history: truncating and purging are frames too, so that no order of writes on the device can contradict
 //! the order in which openraft asked for them. Contiguity is checked here, since openraft's own stores do not.
 
-use crate::raft::types::{Entry, LogId, Vote};
+use crate::raft::admission::VoterSet;
+use crate::raft::types::{self, Entry, LogId, Vote};
 use protocol::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -145,6 +146,20 @@ impl Contents {
     /// The last entry, or the last one purged.
     pub fn last(&self) -> Option<LogId> {
         self.entries.back().map(|entry| entry.log_id).or(self.base)
+    }
+
+    /// Replaces the voters in entry 0, the only one that names any, and returns those that it had; `None` if the log lacks it.
+    pub fn replace_voters(&mut self, voters: &VoterSet) -> Option<VoterSet> {
+        let openraft::EntryPayload::Membership(membership) = &mut self.entries.front_mut()?.payload else {
+            return None;
+        };
+        Some(types::replace_voters(membership, voters))
+    }
+
+    /// Whether another entry than `id` is committed at its index.
+    pub fn contradicts_committed(&self, id: LogId) -> bool {
+        let Some(committed) = self.committed.filter(|committed| id.index <= committed.index) else { return false };
+        id > committed || self.entries(id.index..=id.index).any(|entry| entry.log_id != id)
     }
 
     /// What a segment that begins here says in its first frame.

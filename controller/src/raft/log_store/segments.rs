@@ -11,6 +11,9 @@ use runtime::disk::{Disk, File, Open};
 use std::{collections::VecDeque, io};
 use thiserror::Error;
 
+/// The file with the number of the newest segment, from the second one on.
+const NEWEST_SEGMENT: &str = "newest-segment";
+
 /// Why a log could not be opened. None of it is repaired by itself: that could lose what was promised.
 #[derive(Debug, Error)]
 pub enum OpenError {
@@ -18,12 +21,22 @@ pub enum OpenError {
     #[error("the disk of the metadata log")]
     Io(#[from] io::Error),
     /// Bytes that were on the device are not what was written.
-    #[error("{file} is damaged at byte {position}; restore it, or this directory, from a healthy controller")]
+    #[error(
+        "{file} is damaged at byte {position}; if other controllers run, move its directory away, else restore a backup"
+    )]
     Damaged {
         /// The segment.
         file: String,
         /// Where its first broken frame begins.
         position: usize,
+    },
+    /// The end of the log is gone, with votes and entries that were promised.
+    #[error(
+        "the newest segment in {directory} is missing; if other controllers run, move the directory away, else restore a backup"
+    )]
+    EndMissing {
+        /// The log's directory.
+        directory: String,
     },
     /// A frame with a right checksum that this version cannot read.
     #[error("{file} holds a frame that this version cannot read: {reason}")]
@@ -110,6 +123,9 @@ impl Directory {
     /// [`OpenError`].
     pub async fn open(&self, identity: &Identity) -> Result<Opened, OpenError> {
         let (purged, ordinals) = self.ordinals()?;
+        if ordinals.last().copied() < self.newest_at_least()? {
+            return Err(OpenError::EndMissing { directory: self.path.clone() });
+        }
         let mut contents = Contents::new(identity.clone());
         let mut sealed = VecDeque::new();
         let Some((last, earlier)) = ordinals.split_last() else {
@@ -151,6 +167,24 @@ impl Directory {
         // Not before: with a segment missing between them, they are all that there is of their entries.
         self.remove(purged).await?;
         Ok(Opened { contents, active, sealed })
+    }
+
+    /// Records that a segment exists, before anything is promised in it: no other segment shows that the newest one is gone.
+    ///
+    /// # Errors
+    /// When the disk does not work.
+    pub async fn record_newest(&self, ordinal: u64) -> io::Result<()> {
+        self.disk.write_atomically(&format!("{}/{NEWEST_SEGMENT}", self.path), ordinal.to_string().as_bytes()).await
+    }
+
+    /// The number of a segment that is known to have existed. A snapshot proves the first one.
+    fn newest_at_least(&self) -> io::Result<Option<u64>> {
+        match self.disk.read(&format!("{}/{NEWEST_SEGMENT}", self.path)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                Ok(self.disk.exists(&format!("{}/snapshot", self.path)).then_some(1))
+            }
+            digits => Ok(String::from_utf8_lossy(&digits?).parse().ok()),
+        }
     }
 
     /// The numbers of the segments that make up the log, and before them those of segments that must have been purged, though a power

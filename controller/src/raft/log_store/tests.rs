@@ -312,6 +312,24 @@ fn a_missing_segment_is_found_and_costs_no_other() {
 }
 
 #[test]
+fn log_without_its_newest_or_only_segment_does_not_open() {
+    run(1, || async {
+        for entries in [0, 20] {
+            let disk = disk::Disk::new(1);
+            let mut log = open(&disk).await.unwrap();
+            for index in 0..entries {
+                append(&mut log, vec![entry(1, index)]).await.unwrap();
+            }
+            drop(log);
+            Disk::simulated(disk.clone()).write_atomically(&format!("{PATH}/snapshot"), b"any").await.unwrap();
+            let newest = disk.files().into_iter().rfind(|name| name.ends_with(".raft")).unwrap();
+            assert!(disk.damage(&newest, Damage::Remove));
+            assert!(matches!(open(&disk).await, Err(OpenError::EndMissing { .. })), "{entries}");
+        }
+    });
+}
+
+#[test]
 fn a_purge_removes_files() {
     run(1, || async {
         let disk = disk::Disk::new(1);

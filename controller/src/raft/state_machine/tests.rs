@@ -21,7 +21,7 @@ fn run<F: Future<Output = ()> + 'static>(scenario: impl FnOnce() -> F + Send + '
 fn machine(disk: &disk::Disk) -> StateMachine {
     let disk = Disk::simulated(disk.clone());
     disk.create_directory(DIRECTORY).unwrap();
-    StateMachine::open(&disk, DIRECTORY, 0).unwrap()
+    StateMachine::open(&disk, DIRECTORY, 0, metadata::image::METADATA_VERSION_RANGE).unwrap()
 }
 
 fn topic(number: u128) -> Record {
@@ -141,7 +141,9 @@ fn a_damaged_snapshot_is_refused() {
         let file = format!("{DIRECTORY}/snapshot");
         assert!(disk.damage(&file, disk::Damage::FlipBit { position: 60, bit: 1 }));
         assert!(machine.get_current_snapshot().await.is_err());
-        assert!(StateMachine::open(&Disk::simulated(disk), DIRECTORY, 0).is_err());
+        assert!(
+            StateMachine::open(&Disk::simulated(disk), DIRECTORY, 0, metadata::image::METADATA_VERSION_RANGE).is_err()
+        );
     });
 }
 

@@ -95,11 +95,21 @@ async fn decide(
         return Ok(Err(ErrorCode::TopicAuthorizationFailed));
     }
     let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
-    let deadline = (time::now() + timeout).min(context.deadline);
-    match handlers.decisions.decide(request, deadline).await {
-        Err(ErrorCode::NotController) => Err(ErrorCode::NotController),
-        decided => Ok(decided),
+    let deadline = time::now() + timeout;
+    let (mut slice_deadline, mut merged) = (context.deadline, None::<ControlResponse>);
+    // One slice at a time, so that the requests of others are decided in between.
+    for slice in request.into_slices(&handlers.properties) {
+        match (handlers.decisions.decide(slice, deadline.min(slice_deadline)).await, &mut merged) {
+            (Ok(response), Some(merged)) => merged.append(response),
+            (Ok(response), None) => merged = Some(response),
+            (Err(ErrorCode::NotController), None) => return Err(ErrorCode::NotController),
+            (Err(code), None) => return Ok(Err(code)),
+            // A part is done: the broker must not send the request again.
+            (Err(_), Some(_)) => return Ok(Err(ErrorCode::RequestTimedOut)),
+        }
+        slice_deadline = time::now() + handlers.request_timeout;
     }
+    Ok(Ok(merged.expect("a request has at least one slice")))
 }
 
 async fn create_topics(

@@ -2,12 +2,12 @@
 
 use super::Handlers;
 use crate::server::context::RequestContext;
-use metadata::image::{METADATA_VERSION, METADATA_VERSION_RANGE};
+use metadata::{image::METADATA_VERSION, record::FeatureRange};
 use protocol::{
     api::{self, FinalizedFeatures, Plane, SupportedFeature},
     error_code::ErrorCode,
     ids::{BrokerId, MetadataOffset},
-    internal::{MetadataFetchRequest, MetadataFetchResponse},
+    internal::{MetadataFetchRequest, MetadataFetchResponse, MetadataPosition},
     messages::{
         ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse, StrBytes,
         describe_cluster_response::DescribeClusterBroker,
@@ -38,8 +38,8 @@ pub(super) fn api_versions(
     let image = handlers.raft.applied().image();
     let levels = image.features.iter().map(|(name, level)| (name.to_owned(), level)).collect();
     let finalized = FinalizedFeatures { epoch: image.offset().0 - 1, levels };
-    let supported =
-        [SupportedFeature { name: METADATA_VERSION, min: METADATA_VERSION_RANGE.min, max: METADATA_VERSION_RANGE.max }];
+    let FeatureRange { min, max } = handlers.quorum.metadata_versions;
+    let supported = [SupportedFeature { name: METADATA_VERSION, min, max }];
     api::api_versions_response(context.api_version, Plane::Controller, &finalized, &supported)
         .with_throttle_time_ms(context.throttle_time_ms())
 }
@@ -86,22 +86,24 @@ pub(super) fn describe_cluster(
 }
 
 /// MetadataFetch (20001): committed records from an offset on, or a snapshot where they are gone. Waits for news: records,
-/// or another leader.
+/// or another leader. A broker gets records only if it has a prefix of this controller's history; the leader answers any other one
+/// with `OFFSET_OUT_OF_RANGE`.
 pub(super) async fn metadata_fetch(
     handlers: &Handlers,
     context: &RequestContext,
     request: &MetadataFetchRequest,
     authorized: Result<(), ErrorCode>,
 ) -> MetadataFetchResponse {
+    let empty = |code: ErrorCode, leader: Option<BrokerId>| MetadataFetchResponse {
+        error_code: code.code(),
+        leader_id: leader.unwrap_or(BrokerId::NONE),
+        end: MetadataOffset(0),
+        snapshot: None,
+        first: request.from,
+        records: Vec::new(),
+    };
     if let Err(code) = authorized.and_then(|()| handlers.same_cluster(&request.cluster_id)) {
-        return MetadataFetchResponse {
-            error_code: code.code(),
-            leader_id: BrokerId::NONE,
-            end: MetadataOffset(0),
-            snapshot: None,
-            first: request.from,
-            records: Vec::new(),
-        };
+        return empty(code, None);
     }
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     let until = (time::now() + wait).min(context.deadline);
@@ -110,9 +112,17 @@ pub(super) async fn metadata_fetch(
     let applied = handlers.raft.applied();
     let (mut end, mut leadership) = (applied.watch_end(), handlers.raft.leadership());
     let leader = leadership.current().leader;
+    let is_prefix = || has_prefix(handlers, MetadataPosition { offset: from, term_id: request.term_id });
+    // Only a commit proves that no other leader has written what the broker has.
+    if !is_prefix() && leadership.current().leads {
+        let barrier = time::timeout_at(context.deadline, handlers.raft.barrier()).await;
+        if matches!(barrier, Ok(Ok(_))) && !is_prefix() {
+            return empty(ErrorCode::OffsetOutOfRange, leader);
+        }
+    }
     let news = async {
         // Both watches were made before the first look, so nothing is missed between looking and waiting.
-        while applied.end() <= from && leadership.current().leader == leader {
+        while (applied.end() <= from || !is_prefix()) && leadership.current().leader == leader {
             runtime::select! {
                 told = end.changed() => if told.is_err() { return },
                 told = leadership.changed() => if !told { return },
@@ -121,6 +131,9 @@ pub(super) async fn metadata_fetch(
     };
     // No news in time is an answer too.
     let _ = time::timeout_at(until, news).await;
+    if !is_prefix() {
+        return MetadataFetchResponse { end: applied.end(), ..empty(ErrorCode::None, leadership.current().leader) };
+    }
     let part = applied.read(from, bytes_max);
     MetadataFetchResponse {
         error_code: ErrorCode::None.code(),
@@ -130,4 +143,13 @@ pub(super) async fn metadata_fetch(
         first: part.first,
         records: part.records,
     }
+}
+
+fn has_prefix(handlers: &Handlers, position: MetadataPosition) -> bool {
+    let is_prefix = handlers.raft.applied().image().history().contains(position);
+    if !is_prefix && runtime::mutant!("S48") {
+        runtime::mutant_diverged!("S48");
+        return true;
+    }
+    is_prefix
 }

@@ -58,6 +58,8 @@ keys! { KEYS
         "Where metrics and health are served over HTTP, as host:port; empty for none. A key of gregor's own.";
     internal honoured "gregor.log.format", Text, Some("text"), OneOf(&["text", "json"]),
         "How the log is written: lines for people, or a JSON object a line. A key of gregor's own.";
+    internal honoured "gregor.metadata.version.max", Int, Some("32767"), AtLeast(27),
+        "The highest metadata.version that this node supports, if below its build's: a new cluster starts at that level.";
     public honoured "group.consumer.assignors", List, Some("uniform,range"), EachOf(&["uniform", "range"]),
         "Which assignors members of consumer groups (KIP-848) may choose; the first is used where they choose none.";
     public honoured "group.consumer.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1),
@@ -158,6 +160,8 @@ keys! { KEYS
     public honoured "message.max.bytes", Int, Some("1048588"), AtLeast(0), "The largest record batch that is accepted.";
     public honoured "metadata.log.dir", Text, None, Any,
         "Where the metadata log is kept, if not in the first of log.dirs.";
+    public honoured "metadata.log.max.record.bytes.between.snapshots", Long, Some("20971520"), AtLeast(1),
+        "After how many bytes of metadata records a controller writes a snapshot.";
     public mapped "metric.reporters", List, Some("org.apache.kafka.common.metrics.JmxReporter"), Any,
         "Has no effect: metrics are served over HTTP.";
     public honoured "min.insync.replicas", Int, Some("1"), AtLeast(1),

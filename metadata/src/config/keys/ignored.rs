@@ -72,7 +72,6 @@ keys! { KEYS
     public ignored "log.local.retention.ms", Long, Some("-2"), Any, "";
     public ignored "max.connection.creation.rate", Int, Some("2147483647"), Any, "";
     public ignored "max.connections.per.ip.overrides", Text, Some(""), Any, "";
-    public ignored "metadata.log.max.record.bytes.between.snapshots", Long, Some("20971520"), Any, "";
     public ignored "metadata.log.max.snapshot.interval.ms", Long, Some("3600000"), Any, "";
     public ignored "metadata.log.segment.bytes", Int, Some("1073741824"), Any, "";
     public ignored "metadata.log.segment.ms", Long, Some("604800000"), Any, "";

@@ -2,13 +2,13 @@
 
 use super::{Kind, Schema, array, bytes, int8, int16, int32, int64, one, string, structs, uuid};
 
-/// RaftRequest, version 0.
+/// RaftRequest, versions 0 and 1.
 pub const RAFT_REQUEST: Schema = Schema {
     flexible_since: 0,
     fields: &[string("principal"), string("cluster_id"), int8("kind"), int32("target"), bytes("body")],
 };
 
-/// RaftResponse, version 0.
+/// RaftResponse, versions 0 and 1.
 pub const RAFT_RESPONSE: Schema = Schema { flexible_since: 0, fields: &[int16("error_code"), bytes("body")] };
 
 /// MetadataFetchRequest, version 0.

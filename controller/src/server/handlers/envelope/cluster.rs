@@ -37,7 +37,13 @@ pub(super) async fn unregister_broker(
         Ok(ControlResponse::UnregisterBroker(code)) => code,
         other => super::super::refusal(other),
     };
-    let message = (code != ErrorCode::None).then(|| StrBytes::from_static_str(code.message()));
+    let message = match code {
+        ErrorCode::None => None,
+        ErrorCode::InvalidRequest => {
+            Some(format!("Broker {} is running: stop the broker first.", request.broker_id.0).into())
+        }
+        _ => Some(StrBytes::from_static_str(code.message())),
+    };
     let response = UnregisterBrokerResponse::default().with_error_code(code.code()).with_error_message(message);
     wrap(head, &response.with_throttle_time_ms(context.throttle_time_ms()))
 }
@@ -51,7 +57,8 @@ pub(super) async fn update_features(
 ) -> Result<Bytes, ErrorCode> {
     let request: UpdateFeaturesRequest = decode_body(head).map_err(invalid)?;
     let timeout_ms = request.timeout_ms;
-    let control = ControlRequest::UpdateFeatures { request, version: head.api_version };
+    let controllers = handlers.raft.metadata_versions_of_peers().await;
+    let control = ControlRequest::UpdateFeatures { request, version: head.api_version, controllers };
     let response = match decide_for_cluster(handlers, context, authorized, timeout_ms, control).await? {
         Ok(ControlResponse::UpdateFeatures(response)) => response,
         other => {

@@ -1,0 +1,54 @@
+//! Why a running broker cannot go on.
+
+use protocol::{error_code::ErrorCode, ids::BrokerId, internal::MetadataPosition};
+
+/// The file in each log directory that says which metadata the broker has followed.
+pub(crate) const METADATA_CHECKPOINT: &str = "metadata-checkpoint";
+
+/// What [`Broker::failed`](crate::Broker::failed) returns. The message says what an operator can do.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BrokerFailure {
+    /// No log directory is left (KIP-112).
+    #[error("every log directory has failed: see the log for the first error of each")]
+    LogDirectories,
+    /// The controllers have lost records that the broker has applied. It must be stopped and started again, without an operator.
+    #[error(
+        "the metadata log has diverged: this broker is at {0}, which the active controller does not have; the controllers were \
+         restored from a backup, or lost their metadata"
+    )]
+    MetadataDiverged(MetadataPosition),
+    /// A committed record or snapshot is of a newer version. The broker would serve stale metadata for ever.
+    #[error("this broker cannot apply the metadata log: {0}")]
+    UnknownMetadata(String),
+    /// The task that follows the metadata, or the one that sends heartbeats, has panicked.
+    #[error("a task that the broker cannot do without has panicked: see the log")]
+    Panicked,
+    /// The controller has refused the registration for two session timeouts.
+    #[error("the controller refuses the registration of broker {broker_id} with {code}: {}", advice(*code))]
+    RegistrationRefused {
+        /// `node.id`.
+        broker_id: BrokerId,
+        /// The last refusal.
+        code: ErrorCode,
+    },
+}
+
+fn advice(code: ErrorCode) -> String {
+    match code {
+        ErrorCode::DuplicateBrokerRegistration => {
+            "another running broker has this node.id; stop it, or choose another id".into()
+        }
+        ErrorCode::UnsupportedVersion => {
+            "this broker does not support the cluster's metadata.version; upgrade it".into()
+        }
+        ErrorCode::InconsistentClusterId => format!(
+            "the controllers belong to another cluster, or started with empty metadata. Check controller.quorum.voters, or restore \
+             their metadata; to join them anyway, and set aside every log that they do not know, delete the file \
+             {METADATA_CHECKPOINT} in each log directory"
+        ),
+        ErrorCode::InvalidRegistration => {
+            "a log directory has the directory.id of another one, or two listeners have one name".into()
+        }
+        other => other.message().into(),
+    }
+}

@@ -1,0 +1,43 @@
+//! `gregor cluster upgrade`: the last step of a rolling upgrade (KIP-778).
+
+use crate::{
+    commands::{ADMIN_TIMEOUT, Bootstrap},
+    output::{self, Failure, Format},
+};
+use client::{admin::Admin, cluster::Cluster};
+use metadata::image::METADATA_VERSION;
+
+/// The options of the command.
+#[derive(clap::Args)]
+#[command(
+    after_help = "No older build can join the cluster afterwards.\n\nExamples:\n  gregor cluster upgrade --dry-run\n  gregor cluster upgrade --bootstrap broker-1:9092"
+)]
+pub struct Upgrade {
+    #[command(flatten)]
+    bootstrap: Bootstrap,
+    /// The level; the highest of this build by default
+    #[arg(long, value_name = "LEVEL", default_value_t = metadata::image::METADATA_VERSION_RANGE.max)]
+    to: i16,
+    /// Only checks that every node supports the level
+    #[arg(long)]
+    dry_run: bool,
+    /// How to print the result
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: Format,
+}
+
+impl Upgrade {
+    /// Runs the command.
+    pub async fn run(self) -> Result<(), Failure> {
+        let admin = Admin::new(Cluster::new(self.bootstrap.options()?), ADMIN_TIMEOUT);
+        let from = admin.finalized_level(METADATA_VERSION).await?;
+        admin.upgrade_feature(METADATA_VERSION, self.to, self.dry_run).await?;
+        let result = match (from == self.to, self.dry_run) {
+            (true, _) => "unchanged",
+            (false, true) => "possible",
+            (false, false) => "finalized",
+        };
+        let row = vec![METADATA_VERSION.to_owned(), from.to_string(), self.to.to_string(), result.to_owned()];
+        output::print_rows(self.output, &["FEATURE", "FROM", "TO", "RESULT"], &[row])
+    }
+}

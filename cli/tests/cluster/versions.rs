@@ -1,0 +1,71 @@
+//! Data directories that earlier builds wrote, and metadata from a backup, on real processes.
+
+use super::Nodes;
+use metadata::image::METADATA_VERSION_RANGE;
+use std::{fs, process::Command, time::Duration};
+
+fn stdout(command: &mut Command) -> String {
+    let out = command.output().expect("the program runs");
+    assert!(out.status.success(), "{command:?}: {}", String::from_utf8_lossy(&out.stderr));
+    String::from_utf8_lossy(&out.stdout).into_owned()
+}
+
+fn cluster(nodes: &Nodes, arguments: &[&str]) -> String {
+    stdout(nodes.gregor(&["cluster", "--dir"]).arg(&nodes.folder).args(arguments))
+}
+
+fn read_orders(nodes: &Nodes) -> String {
+    stdout(&mut nodes.gregor(&["consume", "orders", "--from-beginning", "--exit"]))
+}
+
+#[test]
+fn node_serves_and_upgrades_a_data_directory_of_each_metadata_version() {
+    for level in METADATA_VERSION_RANGE.min..=METADATA_VERSION_RANGE.max {
+        let nodes = Nodes::start(&format!("version-{level}"), 1);
+        cluster(&nodes, &["stop"]);
+        let (folder, state) = (nodes.folder.join("node-1"), nodes.folder.join("cluster.json"));
+        let cluster_id = || {
+            let meta = fs::read_to_string(folder.join("data/meta.properties")).unwrap();
+            meta.lines().find_map(|line| line.strip_prefix("cluster.id=")).unwrap().to_owned()
+        };
+        let fresh_id = cluster_id();
+        fs::remove_dir_all(folder.join("data")).unwrap();
+        let archive = format!("{}/tests/data/metadata-version-{level}.tgz", env!("CARGO_MANIFEST_DIR"));
+        stdout(Command::new("tar").args(["-xzf", &archive, "-C"]).arg(&folder));
+        fs::write(&state, fs::read_to_string(&state).unwrap().replace(&fresh_id, &cluster_id())).unwrap();
+        for from in [level, METADATA_VERSION_RANGE.max] {
+            cluster(&nodes, &["restart", "1"]);
+            assert_eq!(read_orders(&nodes), "one\ntwo\nthree\nfour\n");
+            let table = cluster(&nodes, &["upgrade"]);
+            assert!(table.contains(&format!("metadata.version  {from} ")), "{table}");
+        }
+    }
+}
+
+#[test]
+fn broker_restarts_itself_and_keeps_its_records_when_the_controller_is_restored() {
+    let nodes = Nodes::start_with("restore", 1, &["--controllers", "1"]);
+    let (log, backup) = (nodes.folder.join("node-101/data/__cluster_metadata-0"), nodes.folder.join("backup"));
+    let produce = |line: &str| {
+        let input = nodes.folder.join("input");
+        fs::write(&input, line).unwrap();
+        stdout(nodes.gregor(&["produce", "orders"]).stdin(fs::File::open(input).unwrap()));
+    };
+    stdout(&mut nodes.gregor(&["topic", "create", "orders"]));
+    stdout(Command::new("cp").arg("-r").args([&log, &backup]));
+    stdout(&mut nodes.gregor(&["topic", "create", "lost"]));
+    produce("before\n");
+    cluster(&nodes, &["stop", "101"]);
+    fs::remove_dir_all(&log).unwrap();
+    fs::rename(&backup, &log).unwrap();
+    cluster(&nodes, &["restart", "101"]);
+    let has_restarted = (0..600).any(|_| {
+        std::thread::sleep(Duration::from_millis(100));
+        nodes.first().0.matches("is ready").count() == 2
+    });
+    assert!(has_restarted, "{}", nodes.first().0);
+    // With the same producer id and sequence as before, it would be dropped as a duplicate.
+    produce("after\n");
+    assert_eq!(read_orders(&nodes), "before\nafter\n");
+    assert!(!stdout(&mut nodes.gregor(&["topic", "list"])).contains("lost"));
+}

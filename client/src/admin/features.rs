@@ -1,0 +1,40 @@
+//! The levels of the cluster's features, such as `metadata.version` (KIP-584).
+
+use super::Admin;
+use crate::error::ClientError;
+use protocol::messages::update_features_request::FeatureUpdateKey;
+use protocol::messages::{ApiVersionsRequest, StrBytes, UpdateFeaturesRequest};
+use runtime::time;
+
+impl Admin {
+    /// Asks any broker for the finalized level of a feature (ApiVersions); 0 if there is none.
+    ///
+    /// # Errors
+    /// When no broker answers.
+    pub async fn finalized_level(&self, name: &str) -> Result<i16, ClientError> {
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name(StrBytes::from_static_str("gregor"))
+            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
+        let response = self.call(&request, time::now() + self.timeout).await?;
+        let finalized = response.finalized_features.iter().find(|feature| feature.name.as_str() == name);
+        Ok(finalized.map_or(0, |feature| feature.max_version_level))
+    }
+
+    /// Finalizes a higher level of a feature, or only checks that it could be (UpdateFeatures).
+    ///
+    /// # Errors
+    /// `INVALID_UPDATE_VERSION` with the node that does not support the level, or when no broker answers.
+    pub async fn upgrade_feature(&self, name: &str, level: i16, validate_only: bool) -> Result<(), ClientError> {
+        let update = FeatureUpdateKey::default().with_feature(name.to_owned().into()).with_max_version_level(level);
+        let request = UpdateFeaturesRequest::default()
+            .with_feature_updates(vec![update])
+            .with_validate_only(validate_only)
+            .with_timeout_ms(i32::try_from(self.timeout.as_millis()).unwrap_or(i32::MAX));
+        let response = self.call(&request, time::now() + self.timeout).await?;
+        let each = response.results.into_iter().map(|result| (result.error_code, result.error_message));
+        let mut outcomes = std::iter::once((response.error_code, response.error_message)).chain(each);
+        let refusal =
+            outcomes.find_map(|(code, message)| ClientError::from_code(code, message.map(|text| text.to_string())));
+        refusal.map_or(Ok(()), Err)
+    }
+}

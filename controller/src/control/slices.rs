@@ -1,0 +1,118 @@
+//! Pure. Large requests of clients as several small ones, so that neither one decision nor one log entry holds up the controller.
+//!
+//! Each topic or resource succeeds or fails alone, so the slices together have the result of the whole. Those that could conflict,
+//! such as a name that is given twice, stay in one slice. Requests that are not sliced cost a few dozen bytes an element.
+
+use super::{ControlRequest, ControlResponse, topics};
+use metadata::config::Properties;
+use protocol::messages::Encodable;
+use protocol::topic_name;
+use std::collections::BTreeMap;
+
+/// A slice is full with so many topics or resources, or with so many bytes.
+const ELEMENTS_ENOUGH: usize = 500;
+const BYTES_ENOUGH: usize = 256 << 10;
+
+impl ControlRequest {
+    /// The requests to decide in place of this one, in order; at least one.
+    pub fn into_slices(self, properties: &Properties) -> Vec<Self> {
+        match self {
+            Self::CreateTopics { mut request, topic_ids, placement_seed }
+                if !topics::is_too_large(properties, &request) =>
+            {
+                let topics = std::mem::take(&mut request.topics).into_iter().zip(topic_ids);
+                let slices = slice(topics, |(topic, _)| (topic_name::in_metrics(&topic.name), size(topic, 2)));
+                let mut next_seed = placement_seed;
+                let create = |slice: Vec<_>| {
+                    let placement_seed = next_seed;
+                    next_seed = next_seed.wrapping_add(slice.len() as u64);
+                    let (topics, topic_ids) = slice.into_iter().unzip();
+                    Self::CreateTopics { request: request.clone().with_topics(topics), topic_ids, placement_seed }
+                };
+                slices.into_iter().map(create).collect()
+            }
+            Self::AlterConfigs(mut request) => {
+                let slices = slice(request.resources.drain(..), |one| (one.resource_name.to_string(), size(one, 1)));
+                slices.into_iter().map(|slice| Self::AlterConfigs(request.clone().with_resources(slice))).collect()
+            }
+            Self::IncrementalAlterConfigs(mut request) => {
+                let slices = slice(request.resources.drain(..), |one| (one.resource_name.to_string(), size(one, 1)));
+                slices
+                    .into_iter()
+                    .map(|slice| Self::IncrementalAlterConfigs(request.clone().with_resources(slice)))
+                    .collect()
+            }
+            whole => vec![whole],
+        }
+    }
+}
+
+impl ControlResponse {
+    /// Adds the response to the next slice of the same request.
+    ///
+    /// # Panics
+    /// When the two do not answer slices of one request.
+    pub fn append(&mut self, next: Self) {
+        match (self, next) {
+            (Self::CreateTopics(all), Self::CreateTopics(next)) => all.topics.extend(next.topics),
+            (Self::AlterConfigs(all), Self::AlterConfigs(next)) => all.responses.extend(next.responses),
+            (Self::IncrementalAlterConfigs(all), Self::IncrementalAlterConfigs(next)) => {
+                all.responses.extend(next.responses)
+            }
+            (all, next) => unreachable!("{next:?} does not continue {all:?}"),
+        }
+    }
+}
+
+/// About how many bytes of records an element of a request makes: as many as it has in this version of its API.
+fn size(element: &impl Encodable, version: i16) -> usize {
+    element.compute_size(version).unwrap_or(BYTES_ENOUGH)
+}
+
+/// Distributes elements by their names and sizes.
+fn slice<T>(elements: impl Iterator<Item = T>, describe: impl Fn(&T) -> (String, usize)) -> Vec<Vec<T>> {
+    let (mut slices, mut slice_of, mut bytes) = (vec![Vec::new()], BTreeMap::new(), 0);
+    for element in elements {
+        let (name, size) = describe(&element);
+        let at = *slice_of.entry(name).or_insert_with(|| {
+            if bytes >= BYTES_ENOUGH || slices[slices.len() - 1].len() >= ELEMENTS_ENOUGH {
+                slices.push(Vec::new());
+                bytes = 0;
+            }
+            bytes += size;
+            slices.len() - 1
+        });
+        slices[at].push(element);
+    }
+    slices
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::ids::TopicId;
+    use protocol::messages::{CreateTopicsRequest, create_topics_request::CreatableTopic, topic_name};
+
+    fn sizes(names: impl Iterator<Item = String>, partitions: i32) -> Vec<usize> {
+        let topic =
+            |name: String| CreatableTopic::default().with_name(topic_name(&name)).with_num_partitions(partitions);
+        let request = CreateTopicsRequest::default().with_topics(names.map(topic).collect());
+        let topic_ids = vec![TopicId::ZERO; request.topics.len()];
+        let slices =
+            ControlRequest::CreateTopics { request, topic_ids, placement_seed: 0 }.into_slices(&Properties::new());
+        let size = |slice| match slice {
+            ControlRequest::CreateTopics { request, .. } => request.topics.len(),
+            other => panic!("{other:?}"),
+        };
+        slices.into_iter().map(size).collect()
+    }
+
+    #[test]
+    fn slices_keep_the_checks_of_the_whole_request() {
+        let names = || (0..1_200).map(|number| format!("topic.{number}"));
+        assert_eq!(sizes(names(), 1), [500, 500, 200]);
+        assert_eq!(sizes(names().chain(["topic.1".into(), "topic_2".into()]), 1), [502, 500, 200]);
+        assert_eq!(sizes(names(), 10), [1_200], "too many partitions: it is refused as a whole");
+        assert_eq!(sizes(names().take(0), 1), [0]);
+    }
+}

@@ -1,0 +1,190 @@
+//! Pure. When a controller may vote whose disk is empty, or whose `controller.quorum.voters` changed.
+//!
+//! Raft is safe only while every voter remembers its vote and its log, and all count the same majorities. A voter for which that
+//! may not hold first asks the others for their terms and log ends. It then votes for no candidate with less, and does not stand for
+//! election, until its own log has caught up (the recovery protocol of Liskov and Cowling, "Viewstamped Replication Revisited",
+//! 4.3; Kafka's static quorum has no such protection, see the motivation of KIP-853).
+
+use super::types::LogId;
+use metadata::{
+    image::{History, METADATA_VERSION_RANGE},
+    record::FeatureRange,
+};
+use protocol::ids::BrokerId;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+/// The ids in `controller.quorum.voters`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VoterSet(pub BTreeSet<BrokerId>);
+
+impl VoterSet {
+    /// How many voters commit an entry.
+    pub fn majority(&self) -> usize {
+        self.0.len() / 2 + 1
+    }
+
+    /// Whether the quorum can become `next`: the voters that leave are no majority, so they hold no committed entry alone and cannot
+    /// go on as a second quorum.
+    pub fn may_become(&self, next: &Self) -> bool {
+        self.0.difference(&next.0).count() < self.majority()
+    }
+}
+
+impl fmt::Display for VoterSet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
+    }
+}
+
+/// What two controllers exchange before any message of Raft's. Later versions may append fields.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VoterStatus {
+    /// `node.id`.
+    pub node_id: BrokerId,
+    /// The voters in its configuration.
+    pub voters: VoterSet,
+    /// Its term and its log end.
+    pub progress: RaftProgress,
+    /// Whether it is [`Participation::Voting`].
+    pub is_voting: bool,
+    /// Whether it knows that the quorum has had a leader.
+    pub knows_history: bool,
+    /// The metadata that it has applied.
+    pub history: History,
+    /// The levels of `metadata.version` that it supports.
+    pub metadata_versions: FeatureRange,
+}
+
+/// What a voter has promised.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RaftProgress {
+    /// The term of its vote.
+    pub term: u64,
+    /// The last entry of its log.
+    pub last: Option<LogId>,
+}
+
+impl RaftProgress {
+    /// Whether a leader has written to the log. Entry 0 names the voters, and every controller may write it.
+    pub fn has_history(&self) -> bool {
+        self.last.is_some_and(|last| last.index > 0)
+    }
+}
+
+/// How far a controller takes part in the quorum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Participation {
+    /// It asks the other voters for their status, and refuses all messages of Raft.
+    Discovering,
+    /// It replicates from a leader, and votes only for candidates that have this entry or a later one.
+    CatchingUp(Option<LogId>),
+    /// It is an ordinary voter.
+    Voting,
+}
+
+impl Participation {
+    /// Whether Raft may consider a candidate whose log ends at `last`.
+    pub fn may_vote_for(self, last: Option<LogId>) -> bool {
+        match self {
+            Self::Discovering => false,
+            Self::CatchingUp(floor) => last >= floor,
+            Self::Voting => true,
+        }
+    }
+}
+
+/// What a discovering controller does next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// A majority is as empty as this controller, and none that responds knows of a history: the cluster is new.
+    Bootstrap,
+    /// Whatever it may have promised, it was no more than this.
+    CatchUp(RaftProgress),
+    /// It asks again: these voters have not responded, or have other voters in their configuration.
+    WaitFor(VoterSet),
+}
+
+/// Decides from this controller's status and the last one of each other voter.
+pub fn admit(own: &VoterStatus, others: &BTreeMap<BrokerId, VoterStatus>) -> Admission {
+    let agreeing: Vec<&VoterStatus> = others.values().filter(|other| other.voters == own.voters).collect();
+    let is_new = !own.knows_history && others.values().all(|other| !other.knows_history);
+    if is_new && agreeing.len() + 1 >= own.voters.majority() {
+        return Admission::Bootstrap;
+    }
+    let has_responded = |id: &BrokerId| *id == own.node_id || agreeing.iter().any(|other| other.node_id == *id);
+    let missing: BTreeSet<BrokerId> = own.voters.0.iter().copied().filter(|id| !has_responded(id)).collect();
+    // So many have one in common with every majority. Where too few remember anything, the best log of all is all that there is.
+    let witnesses = own.voters.0.len() - own.voters.majority() + 1;
+    if agreeing.iter().filter(|other| other.is_voting).count() < witnesses && !missing.is_empty() {
+        return Admission::WaitFor(VoterSet(missing));
+    }
+    Admission::CatchUp(agreeing.iter().fold(own.progress, |floor, other| RaftProgress {
+        // A leader of the oldest build never sends an entry twice in one term: a higher term makes it start again.
+        term:
+            floor.term.max(other.progress.term + u64::from(other.metadata_versions.max == METADATA_VERSION_RANGE.min)),
+        last: floor.last.max(other.progress.last),
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft::types::log_id;
+
+    fn set(ids: &[i32]) -> VoterSet {
+        VoterSet(ids.iter().copied().map(BrokerId).collect())
+    }
+
+    fn empty(id: i32, voters: &[i32]) -> VoterStatus {
+        VoterStatus {
+            node_id: BrokerId(id),
+            voters: set(voters),
+            progress: RaftProgress::default(),
+            is_voting: false,
+            knows_history: false,
+            history: History::default(),
+            metadata_versions: METADATA_VERSION_RANGE,
+        }
+    }
+
+    fn voter(id: i32, voters: &[i32], term: u64, index: u64) -> VoterStatus {
+        let progress = RaftProgress { term, last: Some(log_id(2, index)) };
+        VoterStatus { progress, is_voting: true, knows_history: true, ..empty(id, voters) }
+    }
+
+    fn admit_first(voters: &[i32], others: &[VoterStatus]) -> Admission {
+        admit(&empty(1, voters), &others.iter().map(|other| (other.node_id, other.clone())).collect())
+    }
+
+    const THREE: &[i32] = &[1, 2, 3];
+
+    #[test]
+    fn empty_majority_bootstraps_unless_a_voter_has_a_history() {
+        assert_eq!(admit_first(&[1], &[]), Admission::Bootstrap);
+        assert_eq!(admit_first(THREE, &[]), Admission::WaitFor(set(&[2, 3])));
+        assert_eq!(admit_first(THREE, &[empty(2, THREE)]), Admission::Bootstrap);
+        assert_eq!(admit_first(THREE, &[empty(2, THREE), voter(3, &[3], 2, 9)]), Admission::WaitFor(set(&[3])));
+        let survivor = voter(3, THREE, 2, 9);
+        assert_eq!(admit_first(THREE, &[empty(2, THREE), survivor.clone()]), Admission::CatchUp(survivor.progress));
+    }
+
+    #[test]
+    fn empty_voter_waits_for_a_member_of_every_majority() {
+        assert_eq!(admit_first(THREE, &[voter(2, THREE, 5, 3)]), Admission::WaitFor(set(&[3])));
+        let floor = Admission::CatchUp(RaftProgress { term: 5, last: Some(log_id(2, 9)) });
+        assert_eq!(admit_first(THREE, &[voter(2, THREE, 5, 3), voter(3, THREE, 2, 9)]), floor);
+        let five = &[1, 2, 3, 4, 5];
+        let with = |third| admit_first(five, &[voter(2, five, 5, 3), voter(3, five, 2, 9), third]);
+        assert_eq!(with(empty(4, five)), Admission::WaitFor(set(&[5])));
+        assert_eq!(with(voter(4, five, 2, 1)), floor);
+    }
+
+    #[test]
+    fn quorum_loses_less_than_a_majority_in_one_change() {
+        assert!(set(&[1]).may_become(&set(THREE)) && set(&[1, 2]).may_become(&set(&[1])));
+        assert!(set(THREE).may_become(&set(&[1, 2, 4])));
+        assert!(!set(THREE).may_become(&set(&[1])) && !set(THREE).may_become(&set(&[1, 4, 5])));
+    }
+}

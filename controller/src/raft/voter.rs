@@ -1,0 +1,283 @@
+//! This controller as a voter: its status, which peers it may talk to, and the file that says whether it has caught up.
+//!
+//! The rules are in [`super::admission`]. The voters of the configuration replace those in the Raft log, so the quorum changes by
+//! restarts and never by an entry.
+
+use super::{
+    DIRECTORY, Quorum, StartError,
+    admission::{Participation, RaftProgress, VoterSet, VoterStatus},
+    applied::Applied,
+    log_store::LogStore,
+    types::{LogId, Vote},
+};
+use metadata::{
+    image::{History, METADATA_VERSION, METADATA_VERSION_RANGE},
+    record::FeatureRange,
+};
+use protocol::ids::BrokerId;
+use runtime::{
+    disk::Disk,
+    sync::{Lock, watch},
+};
+use std::{collections::BTreeMap, io};
+
+/// The rank of the lock of the mismatches. Nothing else is locked under it.
+const RANK: u8 = 44;
+/// The `metadata.version` from which the voters may change. Older builds know only the voters in the log.
+const VOTERS_CHANGE_SINCE: i16 = 28;
+
+/// Why two controllers must not exchange messages of Raft.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Mismatch {
+    /// They count different majorities.
+    #[error("its controller.quorum.voters has the ids {0}")]
+    Voters(VoterSet),
+    /// They have committed different records.
+    #[error("its metadata log has diverged from this controller's")]
+    History,
+}
+
+/// The file `voters` beside the Raft log. It exists once the controller has had to catch up.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct VotersFile {
+    /// The last quorum in which the controller took part.
+    voters: VoterSet,
+    stage: Stage,
+}
+
+/// Where the controller stands in that quorum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// It may lack committed entries that it is counted for.
+    CatchingUp,
+    /// It is an ordinary voter.
+    Voting,
+    /// It was one, and has started with other voters since.
+    Changing,
+}
+
+impl Stage {
+    fn name(self) -> &'static str {
+        match self {
+            Self::CatchingUp => "catching-up",
+            Self::Voting => "voting",
+            Self::Changing => "changing",
+        }
+    }
+}
+
+impl VotersFile {
+    fn path() -> String {
+        format!("{DIRECTORY}/voters")
+    }
+
+    fn read(disk: &Disk) -> io::Result<Option<Self>> {
+        let text = match disk.read(&Self::path()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            bytes => String::from_utf8(bytes?).unwrap_or_default(),
+        };
+        let value = |key| text.lines().find_map(|line| line.strip_prefix(key));
+        let parse = || {
+            let ids = value("voters=")?.split(',').map(|id| id.parse().ok().map(BrokerId));
+            Some(Self {
+                voters: VoterSet(ids.collect::<Option<_>>()?),
+                stage: [Stage::CatchingUp, Stage::Voting, Stage::Changing]
+                    .into_iter()
+                    .find(|stage| value("stage=") == Some(stage.name()))?,
+            })
+        };
+        parse().map(Some).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it is corrupt"))
+    }
+
+    async fn write(&self, disk: &Disk) -> io::Result<()> {
+        let text = format!("voters={}\nstage={}\n", self.voters, self.stage.name());
+        disk.write_atomically(&Self::path(), text.as_bytes()).await
+    }
+}
+
+/// This controller's side of the quorum, shared by Raft's handlers and its connections.
+pub struct LocalVoter {
+    node_id: BrokerId,
+    voters: VoterSet,
+    /// What the disk said when the controller started.
+    stored: VotersFile,
+    had_voters_file: bool,
+    metadata_versions: FeatureRange,
+    disk: Disk,
+    log: LogStore,
+    applied: Applied,
+    mismatches: Lock<BTreeMap<BrokerId, Mismatch>>,
+    /// How far it takes part.
+    pub participation: watch::Sender<Participation>,
+    /// Why it must stop, if it must.
+    pub failure: watch::Sender<Option<String>>,
+}
+
+impl LocalVoter {
+    /// Compares the configuration with the disk. `logged` are the voters that the log or the snapshot names.
+    ///
+    /// # Errors
+    /// When the voters cannot change so, or their file cannot be read.
+    pub fn open(
+        disk: &Disk,
+        quorum: &Quorum,
+        (log, applied): (LogStore, Applied),
+        logged: Option<VoterSet>,
+    ) -> Result<Self, StartError> {
+        let voters = quorum.voter_set();
+        let file = VotersFile::read(disk).map_err(StartError::VotersFile)?;
+        let progress = log.progress();
+        let had_voters_file = file.is_some();
+        let stored = file
+            .unwrap_or_else(|| VotersFile { voters: logged.unwrap_or_else(|| voters.clone()), stage: Stage::Voting });
+        if stored.stage == Stage::CatchingUp && !stored.voters.0.is_subset(&voters.0) {
+            return Err(StartError::VotersRemovedEarly { stored: stored.voters });
+        }
+        // A quorum that never had a leader has nothing to lose.
+        if progress.has_history() && !stored.voters.may_become(&voters) {
+            return Err(StartError::VotersRemoved { stored: stored.voters, configured: voters });
+        }
+        let is_empty = progress == RaftProgress::default();
+        let mut is_voting = !is_empty && stored.voters == voters && stored.stage == Stage::Voting;
+        if is_empty && runtime::mutant!("S47") {
+            runtime::mutant_diverged!("S47");
+            is_voting = true;
+        }
+        Ok(Self {
+            node_id: quorum.node_id,
+            voters,
+            stored,
+            had_voters_file,
+            metadata_versions: quorum.metadata_versions,
+            disk: disk.clone(),
+            log,
+            applied,
+            mismatches: Lock::new(RANK, BTreeMap::new()),
+            participation: watch::channel(if is_voting { Participation::Voting } else { Participation::Discovering }).0,
+            failure: watch::channel(None).0,
+        })
+    }
+
+    /// Records that the voters changed, if they did. Called once the log is replayed, and before any peer gets this controller's
+    /// status: peers rely on that, also if the configuration is changed back.
+    ///
+    /// # Errors
+    /// [`StartError::VotersChangedBeforeUpgrade`], [`StartError::VotersFile`].
+    pub async fn begin_change(&self) -> Result<(), StartError> {
+        let VotersFile { voters: stored, stage } = self.stored.clone();
+        if stored == self.voters {
+            return Ok(());
+        }
+        runtime::reachable!("controller: the voters changed");
+        if self.applied.image().features.level(METADATA_VERSION).is_some_and(|level| level < VOTERS_CHANGE_SINCE) {
+            return Err(StartError::VotersChangedBeforeUpgrade { stored });
+        }
+        tracing::warn!(from = %stored, to = %self.voters, "controller.quorum.voters changed");
+        let file = match stage {
+            Stage::CatchingUp => return Ok(()),
+            _ if !self.log.progress().has_history() => VotersFile { voters: self.voters.clone(), stage },
+            _ => VotersFile { voters: stored, stage: Stage::Changing },
+        };
+        file.write(&self.disk).await.map_err(StartError::VotersFile)
+    }
+
+    /// Whether the last status of a peer did not fit this controller's.
+    pub fn has_mismatch(&self, peer: BrokerId) -> bool {
+        self.mismatches.lock().contains_key(&peer)
+    }
+
+    /// Whether it is an ordinary voter.
+    pub fn is_voting(&self) -> bool {
+        *self.participation.borrow() == Participation::Voting
+    }
+
+    /// Its status now.
+    pub fn status(&self) -> VoterStatus {
+        let progress = self.log.progress();
+        let is_catching_up = matches!(*self.participation.borrow(), Participation::CatchingUp(_));
+        VoterStatus {
+            node_id: self.node_id,
+            voters: self.voters.clone(),
+            progress,
+            is_voting: self.is_voting(),
+            knows_history: progress.has_history() || self.had_voters_file || is_catching_up,
+            history: self.applied.image().history(),
+            metadata_versions: self.metadata_versions,
+        }
+    }
+
+    /// The status of a peer that speaks version 0 of the Raft API: such a build has one metadata version, and its voters never change.
+    pub fn status_of_older_peer(&self, node_id: BrokerId, progress: RaftProgress) -> VoterStatus {
+        VoterStatus {
+            node_id,
+            voters: self.stored.voters.clone(),
+            progress,
+            is_voting: true,
+            knows_history: progress.has_history(),
+            history: History::default(),
+            metadata_versions: FeatureRange { max: METADATA_VERSION_RANGE.min, ..METADATA_VERSION_RANGE },
+        }
+    }
+
+    /// Writes the file, after everything that is in the log.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub async fn store(&self, stage: Stage) -> io::Result<()> {
+        self.log.flush().await?;
+        VotersFile { voters: self.voters.clone(), stage }.write(&self.disk).await
+    }
+
+    /// Compares a peer with this controller, which fails once no majority can have its history.
+    ///
+    /// # Errors
+    /// Why the two must not talk.
+    pub fn check_peer(&self, peer: &VoterStatus) -> Result<(), Mismatch> {
+        let mismatch = if self.applied.image().history().diverges_from(&peer.history) {
+            Mismatch::History
+        } else if peer.voters != self.voters {
+            Mismatch::Voters(peer.voters.clone())
+        } else {
+            self.mismatches.lock().remove(&peer.node_id);
+            return Ok(());
+        };
+        if !self.voters.0.contains(&peer.node_id) {
+            return Err(mismatch);
+        }
+        let (is_news, diverged) = {
+            let mut mismatches = self.mismatches.lock();
+            let is_news = mismatches.insert(peer.node_id, mismatch.clone()).as_ref() != Some(&mismatch);
+            let diverged = mismatches.iter().filter(|(_, mismatch)| **mismatch == Mismatch::History);
+            (is_news, VoterSet(diverged.map(|(id, _)| *id).collect()))
+        };
+        if is_news {
+            tracing::warn!(voters = %self.voters, "controller {} is left out of the quorum: {mismatch}", peer.node_id);
+        }
+        if mismatch == Mismatch::History && self.voters.0.len() - diverged.0.len() < self.voters.majority() {
+            self.fail_as_diverged(&format!("controllers {diverged} are at {}", peer.history.position()));
+        }
+        Err(mismatch)
+    }
+
+    /// Compares entries of a leader with what this controller knows to be committed. It fails if they differ: Raft would truncate
+    /// records that are applied.
+    ///
+    /// # Errors
+    /// [`Mismatch::History`].
+    pub fn check_entries(&self, leader: &Vote, mut ids: impl Iterator<Item = LogId>) -> Result<(), Mismatch> {
+        let Some(conflict) = ids.find(|id| self.log.contradicts_committed(leader, *id)) else { return Ok(()) };
+        self.fail_as_diverged(&format!("the leader of the quorum has another Raft entry {}", conflict.index));
+        Err(Mismatch::History)
+    }
+
+    fn fail_as_diverged(&self, others: &str) {
+        let own = self.applied.image().history().position();
+        self.failure.send_replace(Some(format!(
+            "the metadata log has diverged from the quorum's: controller {} is at {own}, and {others}. A majority of the controllers \
+             lost its metadata, or was restored from a backup. To keep this controller's metadata, stop the others, move their {DIRECTORY} \
+             away, and start this controller before them. To keep theirs, move {}/{DIRECTORY} away and start this controller again",
+            self.node_id,
+            self.disk.root(),
+        )));
+    }
+}

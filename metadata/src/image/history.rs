@@ -1,0 +1,131 @@
+//! Pure. Which history of the metadata log an image belongs to.
+//!
+//! Controllers that are restored from a backup write other records at offsets that were used before. So each active controller
+//! starts its term with a record that holds a random id, and the image keeps the first offset of each term, as a partition's log
+//! keeps that of each leader epoch (KIP-101). Two logs with the same term id at an offset are equal up to that offset.
+
+use super::Image;
+use protocol::ids::{MetadataOffset, TermId};
+use protocol::internal::{MetadataCheckpoint, MetadataPosition};
+use serde::{Deserialize, Serialize};
+
+/// How many terms an image keeps.
+const TERMS_MAX: usize = 1_024;
+
+/// The terms of the active controllers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Terms {
+    /// The first one ever.
+    quorum_id: Option<TermId>,
+    /// The newest ones with their first offsets, in order.
+    starts: Vec<(MetadataOffset, TermId)>,
+}
+
+impl Terms {
+    pub(crate) fn push(&mut self, start: MetadataOffset, term_id: TermId) {
+        self.quorum_id.get_or_insert(term_id);
+        let starts = &mut self.starts;
+        if starts.len() >= TERMS_MAX {
+            starts.remove(0);
+        }
+        starts.push((start, term_id));
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.quorum_id.is_none()
+    }
+
+    /// The term of the record before `end`, if it is known.
+    fn before(&self, end: MetadataOffset) -> Option<TermId> {
+        self.starts.iter().rev().find(|(start, _)| *start < end).map(|(_, term_id)| *term_id)
+    }
+}
+
+/// What identifies the records that a node has applied.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct History {
+    end: MetadataOffset,
+    terms: Terms,
+}
+
+impl History {
+    /// Where it ends.
+    pub fn position(&self) -> MetadataPosition {
+        MetadataPosition { offset: self.end, term_id: self.terms.before(self.end) }
+    }
+
+    /// The id of its first term.
+    pub fn quorum_id(&self) -> Option<TermId> {
+        self.terms.quorum_id
+    }
+
+    /// Whether a node at `position` has applied a prefix of this history. Where the term of that offset is not known any more, or
+    /// the metadata version had no term ids, the offset alone decides.
+    pub fn contains(&self, position: MetadataPosition) -> bool {
+        let is_same_term = match self.terms.before(position.offset) {
+            Some(term_id) => position.term_id == Some(term_id),
+            None => position.term_id.is_none() || self.terms.starts.len() >= TERMS_MAX,
+        };
+        position.offset <= self.end && is_same_term
+    }
+
+    /// Whether neither history is a prefix of the other.
+    pub fn diverges_from(&self, other: &Self) -> bool {
+        !self.contains(other.position()) && !other.contains(self.position())
+    }
+}
+
+impl Image {
+    /// The history that led to this image.
+    pub fn history(&self) -> History {
+        History { end: self.offset, terms: Terms::clone(&self.terms) }
+    }
+
+    /// What a broker keeps of this image across a restart. Visits every partition.
+    pub fn checkpoint(&self) -> MetadataCheckpoint {
+        MetadataCheckpoint {
+            position: self.history().position(),
+            quorum_id: self.terms.quorum_id,
+            leader_epoch_max: self.partitions().map(|(_, state)| state.leader_epoch).max().unwrap_or_default(),
+            next_producer_id: self.producer_ids.next_producer_id,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{delta::Delta, record::Record};
+
+    /// The image after one more term with so many records.
+    fn term(image: &Image, id: u64, records: usize) -> Image {
+        let mut delta = Delta::new(image);
+        delta.apply(&Record::LeaderChange { term_id: TermId(id) });
+        (0..records).for_each(|_| delta.apply(&Record::NoOp));
+        delta.finish().0
+    }
+
+    #[test]
+    fn restored_history_contains_the_backup_and_no_lost_record_however_long_it_grows() {
+        let (backup, lost) = (term(&Image::default(), 1, 5), term(&Image::default(), 1, 6));
+        assert!(!backup.history().diverges_from(&lost.history()), "it only lags");
+        for records in [0, 1, 50] {
+            let restored = term(&backup, 2, records).history();
+            assert!(restored.contains(backup.history().position()));
+            assert!(restored.contains(MetadataPosition::default()));
+            for lost in [lost.history(), term(&backup, 3, 1).history()] {
+                assert!(!restored.contains(lost.position()));
+                assert!(restored.diverges_from(&lost) && lost.diverges_from(&restored));
+            }
+        }
+    }
+
+    #[test]
+    fn history_keeps_its_quorum_id_and_old_positions_after_many_terms() {
+        let first = term(&Image::default(), 1, 2);
+        let image = (2..2 * TERMS_MAX as u64).fold(first.clone(), |image, id| term(&image, id, 0));
+        assert_eq!((image.terms.starts.len(), image.history().quorum_id()), (TERMS_MAX, Some(TermId(1))));
+        assert!(image.history().contains(first.history().position()));
+        assert_eq!(Image::decode(&image.encode()).unwrap(), image);
+    }
+}

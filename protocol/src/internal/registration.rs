@@ -1,0 +1,118 @@
+//! Pure. gregor's tagged fields of BrokerRegistration: which metadata the broker followed before, and whether another process has its id.
+
+use crate::ids::{LeaderEpoch, MetadataOffset, ProducerId, TermId};
+use crate::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
+use crate::record_batch::crc32c;
+use bytes::{Buf, BufMut, Bytes};
+use std::{fmt, time::Duration};
+
+/// The request's field with a [`MetadataCheckpoint`].
+const CHECKPOINT_TAG: i32 = 20_001;
+/// The response's field with the age of a heartbeat.
+const HEARTBEAT_AGE_TAG: i32 = 20_000;
+
+/// The end of a prefix of the metadata log. Two nodes at equal positions have applied the same records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MetadataPosition {
+    /// One past the last record.
+    pub offset: MetadataOffset,
+    /// The term in which that record was written; `None` below `metadata.version` 28.
+    pub term_id: Option<TermId>,
+}
+
+impl fmt::Display for MetadataPosition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "offset {}", self.offset)?;
+        self.term_id.map_or(Ok(()), |id| write!(f, " (term id {:016x})", id.0))
+    }
+}
+
+/// What a broker keeps of the metadata across a restart: enough for a controller to notice that it has lost records, and not to
+/// give out the same epochs and ids again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MetadataCheckpoint {
+    /// How far the broker had applied the metadata log.
+    pub position: MetadataPosition,
+    /// The first term of that log. A backup has the same one, a quorum that started with empty disks another.
+    pub quorum_id: Option<TermId>,
+    /// The highest leader epoch of any partition.
+    pub leader_epoch_max: LeaderEpoch,
+    /// The first producer id that was not allocated.
+    pub next_producer_id: ProducerId,
+}
+
+impl MetadataCheckpoint {
+    /// The bytes for the file and for the wire: a CRC-32C, then the fields. Later versions may append fields.
+    pub fn encode(&self) -> Bytes {
+        let mut fields = Vec::new();
+        fields.put_i64(self.position.offset.0);
+        for id in [self.position.term_id, self.quorum_id] {
+            fields.put_u8(id.is_some().into());
+            fields.put_u64(id.unwrap_or_default().0);
+        }
+        fields.put_i32(self.leader_epoch_max.0);
+        fields.put_i64(self.next_producer_id.0);
+        [&crc32c(&fields).to_be_bytes(), &fields[..]].concat().into()
+    }
+
+    /// Reads what [`Self::encode`] wrote; `None` if the bytes are corrupt.
+    pub fn decode(mut bytes: &[u8]) -> Option<Self> {
+        if bytes.try_get_u32().ok()? != crc32c(bytes) {
+            return None;
+        }
+        let offset = MetadataOffset(bytes.try_get_i64().ok()?);
+        let mut id = || Some((bytes.try_get_u8().ok()? != 0).then_some(TermId(bytes.try_get_u64().ok()?)));
+        let (term_id, quorum_id) = (id()?, id()?);
+        Some(Self {
+            position: MetadataPosition { offset, term_id },
+            quorum_id,
+            leader_epoch_max: LeaderEpoch(bytes.try_get_i32().ok()?),
+            next_producer_id: ProducerId(bytes.try_get_i64().ok()?),
+        })
+    }
+
+    /// Adds the checkpoint to a registration.
+    pub fn put_into(&self, request: &mut BrokerRegistrationRequest) {
+        request.unknown_tagged_fields.insert(CHECKPOINT_TAG, self.encode());
+    }
+
+    /// The checkpoint of a registration, if it has one.
+    pub fn of(request: &BrokerRegistrationRequest) -> Option<Self> {
+        Self::decode(request.unknown_tagged_fields.get(&CHECKPOINT_TAG)?)
+    }
+}
+
+/// Adds to a `DUPLICATE_BROKER_REGISTRATION` how many milliseconds ago the registered process sent a heartbeat. A broker can then
+/// distinguish a second process with its id from the session of its own predecessor, which a controller failover extends.
+pub fn with_heartbeat_age(response: BrokerRegistrationResponse, age_ms: u64) -> BrokerRegistrationResponse {
+    response.with_unknown_tagged_field(HEARTBEAT_AGE_TAG, Bytes::copy_from_slice(&age_ms.to_be_bytes()))
+}
+
+/// What [`with_heartbeat_age`] added.
+pub fn heartbeat_age(response: &BrokerRegistrationResponse) -> Option<Duration> {
+    let field = response.unknown_tagged_fields.get(&HEARTBEAT_AGE_TAG)?;
+    Some(Duration::from_millis(u64::from_be_bytes(field[..].try_into().ok()?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn checkpoint_is_read_back_unless_a_bit_flipped() {
+        let checkpoint = MetadataCheckpoint {
+            position: MetadataPosition { offset: MetadataOffset(77), term_id: Some(TermId(5)) },
+            quorum_id: None,
+            leader_epoch_max: LeaderEpoch(9),
+            next_producer_id: ProducerId(3_000),
+        };
+        let bytes = checkpoint.encode();
+        assert_eq!(MetadataCheckpoint::decode(&bytes), Some(checkpoint));
+        for at in 0..bytes.len() {
+            let mut flipped = bytes.to_vec();
+            flipped[at] ^= 1;
+            assert_eq!(MetadataCheckpoint::decode(&flipped), None);
+            assert_eq!(MetadataCheckpoint::decode(&bytes[..at]), None);
+        }
+    }
+}
