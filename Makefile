@@ -7,10 +7,10 @@ GREGOR = target/debug/gregor
 STATIC = $(shell uname -m)-unknown-linux-gnu
 
 .DEFAULT_GOAL := help
-.PHONY: help build simulator release static image cluster test check scenarios sweep selftest interop deb sim-bench fix bless verify clean
+.PHONY: help build simulator release static image cluster test check scenarios sweep selftest interop upgrade-test deb sim-bench fix bless verify clean
 
 help: ## Lists these targets
-	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-10s %s\n", $$1, $$2}'
+	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
 
 build: ## The gregor binary with the simulator in it, at target/debug/gregor
 	$(CARGO) build -p cli
@@ -59,6 +59,9 @@ selftest: build ## The bug zoo: is every planted bug caught, by what, after how 
 
 interop: release ## Real clients and Kafka's own tools against a real three-node cluster
 	interop/run
+
+upgrade-test: release ## Builds an earlier version, upgrades a real cluster from it under load, and goes back; FROM=commit
+	interop/upgrade
 
 deb: release ## A Debian package of the release build, into target/
 	packaging/deb/build
