@@ -2,6 +2,7 @@
 //!
 //! An empty file for each gap says so (`<first offset>-<offset after it>.missing`). A follower copies them again from its leader. Where the
 //! leader has none either, or the replica is elected without them, the gap is accepted (`….accepted`): the log counts as whole.
+//! Gaps may overlap: recovery notes one for each damaged segment, from the last record before it.
 
 use super::Log;
 use crate::{
@@ -70,8 +71,14 @@ impl Log {
     /// How many offsets are missing whose records another replica may have.
     pub fn missing_offsets(&self) -> i64 {
         let (start, end) = (self.log_start_offset, self.log_end_offset());
-        let missing = self.missing.iter().filter(|gap| !gap.is_accepted);
-        missing.map(|gap| (gap.to.min(end).0 - gap.from.max(start).0).max(0)).sum()
+        let mut missing: Vec<&Gap> = self.missing.iter().filter(|gap| !gap.is_accepted).collect();
+        missing.sort_by_key(|gap| gap.from);
+        let (mut count, mut counted_to) = (0, start);
+        for gap in missing {
+            count += (gap.to.min(end).0 - gap.from.max(counted_to).0).max(0);
+            counted_to = counted_to.max(gap.to);
+        }
+        count
     }
 
     /// One past the last record before the first that another replica may have.
@@ -111,7 +118,8 @@ impl Log {
         }
         let end = self.log_end_offset();
         let accepted = self.change_gaps(|disk, directory, gap| {
-            if gap.from >= before {
+            // The leader may have the rest of a gap that ends later.
+            if gap.to > before {
                 return Ok(Some(gap));
             }
             // Nothing is there behind it, and what is appended follows what is there.

@@ -260,6 +260,23 @@ fn a_segment_that_does_not_belong_there_is_set_aside() {
 }
 
 #[test]
+fn overlapping_gaps_count_once_and_are_accepted_separately() {
+    simulated(1, |disk, platter| async move {
+        written(&disk).await;
+        platter.damage(&segments(&platter)[0], Damage::FlipBit { position: 80, bit: 1 });
+        drop(open(&disk, tiny(), CHECK_ALL).await.expect("it opens"));
+        disk.open(&format!("{DIRECTORY}/{:020}-{:020}.missing", 0, 1), Open::CreateNew).expect("a healthy disk");
+        let mut log = open(&disk, tiny(), CHECK_ALL).await.expect("it opens");
+        assert_eq!((log.gaps().len(), log.missing_offsets()), (2, 2));
+        for (before, still_missing) in [(1, Some(Offset(0))), (2, None)] {
+            let accepted = log.accept_missing(Offset(before)).expect("a healthy disk");
+            accepted.expect("records are missing").await.expect("a healthy disk");
+            assert_eq!(missing_from(&log), still_missing);
+        }
+    });
+}
+
+#[test]
 fn a_leader_that_accepts_what_is_missing_goes_on() {
     simulated(1, |disk, platter| async move {
         let model = written(&disk).await;
