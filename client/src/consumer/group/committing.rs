@@ -56,6 +56,10 @@ pub enum CommitError {
     /// The consumer is no member of the group any more: others may have read on from the last commit (`CommitFailedException`).
     #[error("the consumer is no member of its group any more")]
     NotMember,
+    /// A later commit of this consumer for one of the partitions was sent first, and is not known to have succeeded. That
+    /// partition's offset may or may not be committed; the others are. Commit the current positions, not the same offsets.
+    #[error("a later commit was sent first and has not succeeded")]
+    Superseded,
     /// The coordinator refuses, and would again.
     #[error("{}: {code}", partition.as_ref().map_or_else(|| "the group".to_owned(), ToString::to_string))]
     Refused {
@@ -74,7 +78,7 @@ impl CommitError {
     fn is_retriable(&self) -> bool {
         match self {
             Self::StaleMemberEpoch => true,
-            Self::NoGroup | Self::RebalanceInProgress | Self::NotMember => false,
+            Self::NoGroup | Self::RebalanceInProgress | Self::NotMember | Self::Superseded => false,
             Self::Refused { code, .. } => code.is_retriable(),
             Self::Client(error) => error.is_retriable(),
         }
@@ -87,9 +91,32 @@ pub(super) struct Commits {
     number_last: u64,
     /// The newest commit of each partition that was sent.
     sent: BTreeMap<PartitionName, u64>,
+    /// The newest commit of each partition that the coordinator acknowledged.
+    acknowledged: BTreeMap<PartitionName, u64>,
     /// When polls commit next; nothing before the first one.
     due_at: Option<MonotonicMillis>,
     is_automatic_under_way: bool,
+}
+
+impl Commits {
+    /// Returns the offsets of `commit` that no later commit has replaced, and records them as sent. Also returns the outcome
+    /// for the offsets that it leaves out.
+    fn start(&mut self, commit: &Commit) -> (Offsets, Result<(), CommitError>) {
+        let has_later = |newest: &BTreeMap<PartitionName, u64>, partition: &PartitionName| {
+            newest.get(partition).is_some_and(|number| *number > commit.number)
+        };
+        let mut offsets = commit.offsets.clone();
+        offsets.retain(|partition, _| !has_later(&self.acknowledged, partition));
+        let unacknowledged = offsets.len();
+        offsets.retain(|partition, _| !has_later(&self.sent, partition));
+        let left_out = if offsets.len() < unacknowledged { Err(CommitError::Superseded) } else { Ok(()) };
+        self.sent.extend(offsets.keys().map(|partition| (partition.clone(), commit.number)));
+        (offsets, left_out)
+    }
+
+    fn acknowledge(&mut self, commit: &Commit, sent: Offsets) {
+        self.acknowledged.extend(sent.into_keys().map(|partition| (partition, commit.number)));
+    }
 }
 
 /// One commit, and its place among the others of the consumer.
@@ -255,27 +282,22 @@ impl Shared {
     async fn commit_once(&self, commit: &Commit) -> Result<(), CommitError> {
         let _turn = self.committing.lock().await;
         let broker = coordinator::known_or_found(self).await?;
-        let (sender, offsets) = {
+        let (sender, (offsets, left_out)) = {
             let mut state = self.state.lock();
             let group = state.group();
-            let sender = sender(group, commit)?;
-            let sent = &mut group.commits.sent;
-            let is_newest =
-                |partition: &PartitionName| sent.get(partition).is_none_or(|newest| *newest <= commit.number);
-            let offsets: Offsets =
-                commit.offsets.iter().filter(|(partition, _)| is_newest(partition)).map(clone_pair).collect();
-            sent.extend(offsets.keys().map(|partition| (partition.clone(), commit.number)));
-            (sender, offsets)
+            (sender(group, commit)?, group.commits.start(commit))
         };
         if offsets.is_empty() {
-            return Ok(());
+            return left_out;
         }
         let request = request(&sender, &offsets);
         let timeout = self.options.request_timeout;
         let answer = coordinator::ask(&self.cluster, broker, NAMES_UNTIL, &request, timeout).await;
         let response =
             answer.inspect_err(|_| self.state.lock().group().membership.contact_mut().lost_coordinator(broker))?;
-        self.judge(broker, &sender, &response)
+        self.judge(broker, &sender, &response)?;
+        self.state.lock().group().commits.acknowledge(commit, offsets);
+        left_out
     }
 
     /// The first thing that is wrong with a commit, after the machine has heard of all.
@@ -341,10 +363,6 @@ fn sender(group: &super::Group, commit: &Commit) -> Result<GroupMetadata, Commit
     Err(if membership.is_joining() { CommitError::RebalanceInProgress } else { CommitError::NotMember })
 }
 
-fn clone_pair((partition, offset): (&PartitionName, &OffsetAndMetadata)) -> (PartitionName, OffsetAndMetadata) {
-    (partition.clone(), offset.clone())
-}
-
 fn request(sender: &GroupMetadata, offsets: &Offsets) -> OffsetCommitRequest {
     let text = |text: &str| StrBytes::from_string(text.to_owned());
     let mut topics: BTreeMap<&str, OffsetCommitRequestTopic> = BTreeMap::new();
@@ -380,6 +398,25 @@ mod tests {
     use protocol::frame::encode_request;
     use protocol::ids::PartitionIndex;
     use protocol::messages::Message;
+
+    #[test]
+    fn an_overtaken_commit_succeeds_only_if_the_later_one_did() {
+        let offsets = |partitions: &[i32]| -> Offsets {
+            let committed = OffsetAndMetadata { offset: Offset(7), leader_epoch: None, metadata: String::new() };
+            partitions
+                .iter()
+                .map(|index| (PartitionName::new("t", PartitionIndex(*index)), committed.clone()))
+                .collect()
+        };
+        let earlier = Commit { number: 1, offsets: offsets(&[0, 1]), is_members: true };
+        let later = Commit { number: 2, offsets: offsets(&[0]), is_members: true };
+        let mut commits = Commits::default();
+        assert_eq!(commits.start(&later), (offsets(&[0]), Ok(())));
+        assert_eq!(commits.start(&earlier), (offsets(&[1]), Err(CommitError::Superseded)));
+        assert_eq!(commits.start(&later), (offsets(&[0]), Ok(())), "the later one may be retried");
+        commits.acknowledge(&later, offsets(&[0]));
+        assert_eq!(commits.start(&earlier), (offsets(&[1]), Ok(())));
+    }
 
     #[test]
     fn a_commit_fits_every_version() {
