@@ -59,6 +59,14 @@ fn has(ledger: &Ledger, broker: BrokerId, of: TopicPartition, batch: &Batch) -> 
     held.is_some_and(|held| held.crc == batch.crc && held.leader_epoch == batch.leader_epoch) && !is_rotten
 }
 
+/// Whether a replica has recovered a batch with its records intact and another leader epoch, which is not under the CRC. A follower
+/// that truncates there copies the same records again.
+fn has_under_corrupt_epoch(ledger: &Ledger, broker: BrokerId, tp: TopicPartition, batch: &Batch) -> bool {
+    let held = ledger.replica(broker, tp).and_then(|replica| replica.log.at(batch.base_offset));
+    held.is_some_and(|held| held.crc == batch.crc && held.leader_epoch != batch.leader_epoch)
+        && ledger.all_rot(broker, tp).any(|rot| rot == batch.base_offset)
+}
+
 /// Of what a replica is about to give up from an offset on, the first batch that was committed and that nobody asked to delete.
 fn first_committed(
     ledger: &Ledger,
@@ -91,7 +99,12 @@ impl CommittedCopiesSurvive {
             return Ok(());
         };
         // A replica that follows a leader of the past gives up what the present one has.
-        let is_lacking = |batch: &Batch| !leads_now.into_iter().chain([leader]).any(|id| has(ledger, id, of, batch));
+        let is_lacking = |batch: &Batch| {
+            !leads_now
+                .into_iter()
+                .chain([leader])
+                .any(|id| has(ledger, id, of, batch) || has_under_corrupt_epoch(ledger, id, of, batch))
+        };
         let deleted = self.deleted(ledger, of);
         let lost = first_committed(ledger, (broker, of), deleted, from).find(is_lacking);
         let Some(lost) = lost else { return Ok(()) };
@@ -314,6 +327,12 @@ mod tests {
         assert!(truncates(lacking()).is_ok(), "broker 1 leads by now, and has it");
         let complete = lacking().append(2, 1, 0, 8, Origin::Follower).record(elected(2, None));
         assert!(truncates(complete).is_ok());
+        let corrupt = |leader_epoch| {
+            let rotted = WorldEvent::Rotted { broker: 2, partition: orders(), offset: Offset(1) };
+            lacking().append(2, 1, leader_epoch, 8, Origin::Follower).world(rotted).record(elected(2, None))
+        };
+        assert!(truncates(corrupt(1)).is_ok(), "only its leader epoch changed");
+        assert!(truncates(corrupt(0)).is_err());
     }
 
     #[test]

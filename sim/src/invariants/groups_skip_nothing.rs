@@ -3,21 +3,23 @@
 //!
 //! Partitions that an operator has added count like those that were there from the beginning. What excuses a group, and why it
 //! must: its members commit first what they process then, and so may leave records out by design. Of a topic that was deleted
-//! and created again, what the group is to read in the end is the known bug `recreated-topic-offsets`.
+//! and created again, what the group is to read in the end is the known bug `recreated-topic-offsets`. And a request of a
+//! producer that was killed may arrive after the last owner has left: such a record was never acknowledged, and need not be read.
 
 use super::{End, Invariant};
 use crate::{
-    event::{ClientEvent, MemberDid, MemberEvent, NamedPartition, PartitionName, Tag},
+    event::{ClientEvent, Member, MemberDid, MemberEvent, NamedPartition, PartitionName, Tag},
     ledger::Ledger,
     observed::{Fact, Kinds, Observed},
 };
 use broker::event::ReplicaEvent;
 use groups::record::Record;
-use protocol::ids::Offset;
+use protocol::ids::{Offset, TopicPartition};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
+use storage::event::{LogEvent, Origin};
 
 /// See the module.
 #[derive(Default)]
@@ -26,6 +28,12 @@ pub struct GroupsSkipNothing {
     topics: BTreeMap<String, BTreeSet<Arc<str>>>,
     /// The last record of each partition: it was written after the groups had ended.
     last: BTreeMap<NamedPartition, Offset>,
+    /// One past the last record before that which was acknowledged.
+    acknowledged_end: BTreeMap<TopicPartition, Offset>,
+    /// The member that took each partition last, until it gives the partition up.
+    owners: BTreeMap<TopicPartition, Member>,
+    /// The first record that was appended to a partition since it has no owner.
+    first_late: BTreeMap<TopicPartition, Offset>,
 }
 
 impl Invariant for GroupsSkipNothing {
@@ -38,11 +46,28 @@ impl Invariant for GroupsSkipNothing {
     }
 
     fn judges(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::CLIENT | Kinds::MEMBER
+        Kinds::REPLICA | Kinds::CLIENT | Kinds::MEMBER | Kinds::LOG
     }
 
     fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
+        if let Fact::Member(MemberEvent { member, what }) = observed.fact
+            && let MemberDid::Took { partitions, .. } | MemberDid::GaveUp { partitions, .. } = what
+        {
+            for of in partitions.iter().filter_map(|of| ledger.current(&of.topic, of.partition)) {
+                if let MemberDid::Took { .. } = what {
+                    self.first_late.remove(&of.by_id());
+                    self.owners.insert(of.by_id(), member.clone());
+                } else if self.owners.get(&of.by_id()) == Some(member) {
+                    self.owners.remove(&of.by_id());
+                }
+            }
+        }
         match observed.fact {
+            Fact::Log(LogEvent::Appended { partition, base_offset, origin: Origin::Leader, .. })
+                if !self.owners.contains_key(partition) =>
+            {
+                self.first_late.entry(*partition).or_insert(*base_offset);
+            }
             Fact::Member(MemberEvent { member, what: MemberDid::Took { partitions, .. } }) => {
                 let topics = self.topics.entry(member.group.clone()).or_default();
                 topics.extend(partitions.iter().map(|of| of.topic.clone()));
@@ -51,6 +76,10 @@ impl Invariant for GroupsSkipNothing {
                 if tag.writer == Tag::DRAIN_WRITER =>
             {
                 self.last.insert(to.clone(), *offset);
+            }
+            Fact::Client(ClientEvent::SendAcknowledged { to, offset: Some(offset), .. }) => {
+                let end = self.acknowledged_end.entry(to.by_id()).or_default();
+                *end = offset.plus(1).max(*end);
             }
             Fact::Replica(ReplicaEvent::GroupsWritten { records, .. }) => {
                 for record in records.iter() {
@@ -77,6 +106,8 @@ impl Invariant for GroupsSkipNothing {
                 topics.iter().filter(is_judged).flat_map(|topic| partitions_of(ledger, topic)).collect();
             for of in all {
                 let Some(last) = self.last.get(&of).copied() else { continue };
+                let late = self.first_late.get(&of.by_id()).copied().unwrap_or(last);
+                let last = last.min(late.max(self.acknowledged_end.get(&of.by_id()).copied().unwrap_or_default()));
                 if let Some(read) = ledger.group_has_read(group, &of).filter(|read| *read < last) {
                     return Err(format!("{group} never read {read} of {of}, which ends at {last}"));
                 }
@@ -97,7 +128,7 @@ mod tests {
         super::stories::{Story, commit, member, named, named_partition, orders, partition_of, tag},
         *,
     };
-    use protocol::ids::{PartitionIndex, TopicPartition};
+    use protocol::ids::PartitionIndex;
 
     fn began() -> Story<GroupsSkipNothing> {
         let took = MemberDid::Took { id: "a".into(), generation: 1, partitions: vec![named()] };
@@ -132,6 +163,14 @@ mod tests {
         };
         assert!(ends(reads(reads(began(), 1), 0)).is_ok());
         assert!(ends(reads(began(), 0)).is_err());
+        assert!(ends(reads(began(), 0).append(1, 1, 0, 7, Origin::Leader)).is_err());
+        let left =
+            || MemberEvent { member: member(1), what: MemberDid::GaveUp { partitions: vec![named()], lost: false } };
+        let late = || reads(began(), 0).member(left()).append(1, 1, 0, 7, Origin::Leader);
+        assert!(ends(late()).is_ok(), "it arrived after the members had left");
+        assert!(ends(late().acknowledged(1, 1)).is_err());
+        let took = MemberDid::Took { id: "a".into(), generation: 2, partitions: vec![named()] };
+        assert!(ends(late().member(MemberEvent { member: member(1), what: took })).is_err());
     }
 
     #[test]
