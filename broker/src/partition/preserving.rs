@@ -87,7 +87,7 @@ impl Partition {
         unclean_epoch.is_some_and(|unclean| replica.log.latest_epoch().max(replica.agreed_epoch) < Some(unclean))
     }
 
-    /// Whether the log is to be kept when the replica leaves its partition: see [`Self::may_be_last_copy`].
+    /// Whether the log is to be kept when the replica leaves its partition: see `may_be_last_copy`.
     pub fn is_worth_keeping(&self) -> bool {
         let replica = self.replica.lock();
         replica.log.size() > 0 && self.may_be_last_copy(&replica)
