@@ -19,7 +19,7 @@ pub struct CommitsAreFenced {
     /// The group's generation or the member's epoch when the commit was invoked, what the member thought that it is, and by which
     /// id its group knew it.
     then: BTreeMap<(Member, u64), (i32, i32, String)>,
-    /// The latest generation or epoch in which each member was given partitions, or none: a commit may have waited until then.
+    /// The latest generation or epoch in which each member took partitions or invoked a commit: a commit may have waited until then.
     reached: BTreeMap<Member, i32>,
 }
 
@@ -44,6 +44,8 @@ impl Invariant for CommitsAreFenced {
                 let epoch = || ledger.committed_member_epoch(&member.group, id).map(|epoch| epoch.0);
                 let then = classic.or_else(epoch).unwrap_or(-1);
                 self.then.insert((member.clone(), *attempt), (then, *generation, id.clone()));
+                let reached = self.reached.entry(member.clone()).or_insert(*generation);
+                *reached = (*reached).max(*generation);
             }
             MemberDid::CommitAcknowledged { attempt, generation } => {
                 let Some((then, invoked_in, id)) = self.then.remove(&(member.clone(), *attempt)) else { return Ok(()) };
@@ -119,6 +121,19 @@ mod tests {
         };
         assert!(told(4, "a").is_ok() && told(3, "b").is_ok());
         assert!(told(3, "a").is_err());
+    }
+
+    #[test]
+    fn a_queued_commit_may_be_sent_in_the_epoch_of_a_later_one() {
+        let told = |generation| {
+            let story = Story::new(CommitsAreFenced::default()).cluster().groups(0, 1, vec![given("a", 4, &[], &[])]);
+            let story = story.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]);
+            let [invoked, acknowledged] = commits(3, -1);
+            let what = MemberDid::CommitInvoked { attempt: 1, id: "a".into(), generation, offsets: BTreeMap::new() };
+            story.member(invoked).member(MemberEvent { member: member(1), what }).member(acknowledged).verdict
+        };
+        assert!(told(4).is_ok());
+        assert!(told(3).is_err());
     }
 
     #[test]
