@@ -394,7 +394,7 @@ impl CleanedSegment {
     pub async fn sync(&self) -> Result<(), LogError> {
         let io = |error| LogError::io("sync", &self.directory, error);
         if self.log.check().is_ok() {
-            self.log.durability.task(Plan { epochs: true, ..Plan::default() }).await?;
+            self.log.durability.task(Plan { epochs: true, may_lack_space: true, ..Plan::default() }).await?;
         }
         let marked = recovery::mark_gaps(&self.disk, &self.directory)?;
         for file in [&self.segment.file, &marked].into_iter().chain(&self.indexes) {

@@ -112,6 +112,8 @@ pub(crate) struct Plan {
     pub target: Option<Offset>,
     /// Whether nothing is written afterwards: then it ends after all others, and fails if one of them did.
     pub is_last: bool,
+    /// Whether the log stays online if there is no space for the leader epochs: their old file is intact, and they stay pending.
+    pub may_lack_space: bool,
 }
 
 /// Shared by a log and its tasks.
@@ -329,7 +331,7 @@ impl Durability {
 
     /// Begins a task. The syncs of its files cover what was written until now.
     pub fn task(self: &Arc<Self>, plan: Plan) -> SyncTask {
-        let Plan { mut files, others, epochs, names, target, is_last } = plan;
+        let Plan { mut files, others, epochs, names, target, is_last, may_lack_space } = plan;
         let (epochs, names, running, others) = {
             let state = &mut *self.state.lock();
             if others {
@@ -355,6 +357,12 @@ impl Durability {
         let begun = Begun { shared: self.clone(), running };
         let work = async move {
             let done = begun.shared.carry_out(syncs, epochs, names).await;
+            if let Err(error @ LogError::Io { action: "write", .. }) = &done
+                && may_lack_space
+                && error.is_for_lack_of_space()
+            {
+                return done;
+            }
             if is_last {
                 begun.shared.tasks_end(1).await;
             }

@@ -88,8 +88,10 @@ pub struct Log {
     pub(crate) gaps: bool,
     /// Which records are missing that were in it, as its directory says.
     pub(crate) missing: Vec<Gap>,
-    /// Whether the directory says that the log was truncated to below its checkpointed recovery point.
+    /// Whether the directory says that the log was truncated since its recovery point was checkpointed.
     pub(crate) is_truncated: bool,
+    /// The base offset of the segment that was truncated last. Its new length is durable once the recovery point is there again.
+    pub(crate) truncated_segment: Option<Offset>,
     /// Below it the log was cleaned, as far as is known.
     pub(crate) first_dirty_offset: Offset,
     /// How often something was cut off its end: whoever cleans it meanwhile begins anew.
@@ -471,7 +473,9 @@ impl Log {
 
     /// Begins a new segment at the log's end, and keeps a snapshot of the producers with it. Does nothing while the active
     /// segment is empty, or the checkpointed recovery point may say of some of it that it is on the device, and it is not
-    /// (after a truncation): recovery would not look there, or take what it finds for damage. Answers whether it did.
+    /// (after a truncation): recovery would not look there, or take what it finds for damage. Nor while a power loss could undo a
+    /// truncation of it: the truncated records would return in the middle of the log, where no leader epoch shows the divergence.
+    /// Answers whether it did.
     ///
     /// A segment that cannot be closed grows to twice `segment.bytes`, or 32 MiB; then appends are refused until a flush has ended.
     ///
@@ -479,7 +483,7 @@ impl Log {
     /// When the disk refuses; the log is then offline.
     pub fn roll(&mut self, now: WallMillis) -> Result<bool, LogError> {
         self.check_online()?;
-        if self.active().size == 0 || self.is_overstated() {
+        if self.active().size == 0 || self.is_overstated() || self.has_unsynced_truncation() {
             return Ok(false);
         }
         let rolled = self.begin_segment(now);
@@ -561,7 +565,8 @@ impl Log {
             .filter(|segment| segment.end_offset > from || segment.end_offset == self.log_end_offset());
         let files = segments.map(|segment| &segment.file).chain(&indexes).cloned().collect();
         let target = Some(self.log_end_offset());
-        Ok(self.durability.task(Plan { files, others: true, epochs: true, names: true, target, is_last: true }))
+        let plan = Plan { files, others: true, epochs: true, names: true, target, is_last: true, ..Plan::default() };
+        Ok(self.durability.task(plan))
     }
 }
 

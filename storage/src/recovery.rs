@@ -103,6 +103,7 @@ pub(crate) async fn create(
         gaps: false,
         missing: Vec::new(),
         is_truncated: false,
+        truncated_segment: None,
         first_dirty_offset: Offset::ZERO,
         cuts: Arc::new(AtomicU64::new(0)),
     };
@@ -345,6 +346,7 @@ impl Loading {
             // After a truncation the checkpoint may say too much of the last segment: the next flush includes it.
             durability.truncated(segments[segments.len() - 1].base_offset);
         }
+        let truncated_segment = self.is_truncated.then(|| segments[segments.len() - 1].base_offset);
         let producers = ProducerState::new(log_start_offset);
         let mut log = Log {
             disk,
@@ -360,6 +362,7 @@ impl Loading {
             gaps,
             missing,
             is_truncated: self.is_truncated,
+            truncated_segment,
             first_dirty_offset: log_start_offset,
             cuts: Arc::new(AtomicU64::new(0)),
         };

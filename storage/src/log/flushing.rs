@@ -19,7 +19,8 @@ impl Log {
         {
             tracing::warn!(%error, "a truncation is not noted");
         }
-        if self.is_truncated && self.durability.recovery_point() >= self.durability.recovery_point_max() {
+        let is_checkpoint_true = self.durability.recovery_point() >= self.durability.recovery_point_max();
+        if self.is_truncated && is_checkpoint_true && !self.has_unsynced_truncation() {
             match recovery::forget_truncated(&self.disk, &self.directory) {
                 Ok(()) => self.is_truncated = false,
                 Err(error) => tracing::warn!(%error, "the next start writes the last segment again"),
@@ -36,7 +37,12 @@ impl Log {
         }
     }
 
-    fn mark_truncated(&mut self) -> Result<(), LogError> {
+    /// Whether a power loss could undo the last truncation.
+    pub(super) fn has_unsynced_truncation(&self) -> bool {
+        self.truncated_segment.is_some_and(|base_offset| self.durability.recovery_point() < base_offset)
+    }
+
+    pub(super) fn mark_truncated(&mut self) -> Result<(), LogError> {
         if self.is_truncated {
             return Ok(());
         }
@@ -68,6 +74,6 @@ impl Log {
         let segments = self.segments.iter().filter(|segment| segment.end_offset > from);
         let files = segments.map(|segment| segment.file.clone()).collect();
         let target = Some(end);
-        self.durability.task(Plan { files, others: true, epochs: true, names: true, target, is_last: false })
+        self.durability.task(Plan { files, others: true, epochs: true, names: true, target, ..Plan::default() })
     }
 }

@@ -47,7 +47,8 @@ impl Log {
         // The file's new length is not on the device before its next sync: until then a crash may bring the cut bytes back,
         // so recovery has to look into the whole segment, and it is not rolled.
         self.durability.truncated(self.active().base_offset.min(to));
-        let noted = self.note_truncation();
+        self.truncated_segment = Some(self.active().base_offset.min(to));
+        let noted = self.mark_truncated();
         self.guarded(noted)?;
         let rebuilt = self.rebuild_producers(now);
         let removed = self.guarded(rebuilt)? || removed;
@@ -158,6 +159,7 @@ impl Log {
         self.durability.set_epochs(&self.epochs);
         self.durability.restarted(offset);
         self.durability.names_must_last(None);
+        self.truncated_segment = None;
         self.note_truncation()
     }
 

@@ -40,8 +40,8 @@ pub(super) fn forget_unrecovered(disk: &Disk, directory: &str) -> Result<(), Log
     remove_if_present(disk, &format!("{directory}/{UNRECOVERED}"))
 }
 
-/// The file that says that the log was truncated to below the recovery point that the checkpoint file has, which therefore says
-/// nothing of what was written to the last segment since.
+/// The file that says that the log was truncated: the last segment's new length may not be durable, and the checkpointed recovery
+/// point may say nothing of what was written to that segment since.
 const TRUNCATED: &str = "truncated";
 
 /// Creates it. It need not be on the device: after a power loss nothing can be read that is not there too.

@@ -41,6 +41,10 @@ pub(super) fn fits(header: &BatchHeader, expected: &Expected) -> Result<(), Stri
     if header.last_offset_delta < 0 || header.last_offset().0 - first.0 > i64::from(i32::MAX) {
         return Err(format!("last offset {} in a segment that begins at {first}", header.last_offset()));
     }
+    // Kafka writes -1 for a batch without a leader epoch, and nothing lower.
+    if header.leader_epoch.0 < -1 {
+        return Err(format!("leader epoch {}", header.leader_epoch));
+    }
     if let Some(last) = last_epoch.filter(|last| header.leader_epoch < *last) {
         return Err(format!("leader epoch {} after {last}", header.leader_epoch));
     }

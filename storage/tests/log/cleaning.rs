@@ -9,7 +9,11 @@ use protocol::{
 };
 use runtime::{
     disk::{Disk, Open},
-    simulation::{self, disk::Damage, now_ns, sleep_until_ns},
+    simulation::{
+        self,
+        disk::{Damage, Faults},
+        now_ns, sleep_until_ns,
+    },
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -683,6 +687,24 @@ fn a_cut_within_a_gap_takes_nothing_before_it() {
         assert_eq!(log.log_end_offset(), Offset(3));
         let left = contents(&log);
         assert_eq!(left.iter().map(|batch| batch.header.last_offset()).collect::<Vec<_>>(), [Offset(2)]);
+    });
+}
+
+#[test]
+fn log_stays_online_when_the_cleaner_has_no_space_for_the_leader_epochs() {
+    simulated(1, |disk, platter| async move {
+        let mut log = create(&disk, compacted()).await;
+        let batch = |at| keyed(Compression::None, (-1, -1, -1), false, &[(0, true)], at);
+        (0..60).for_each(|at| follow(&mut log, batch(at)));
+        let cleaning = log.begin_cleaning(CleanerConfig::default(), log.log_end_offset(), WallMillis(100));
+        let mut cleaning = cleaning.expect("it is compacted");
+        cleaning.prepare().expect("it can be read");
+        let segment = cleaning.clean_next().expect("it can be written").expect("it is dirty");
+        platter.set_faults(Faults { no_space: true, ..Faults::default() });
+        let error = segment.sync().await.expect_err("the disk is full");
+        assert!(error.is_for_lack_of_space() && error.to_string().contains("leader-epoch"), "{error}");
+        platter.set_faults(Faults::default());
+        follow(&mut log, batch(60));
     });
 }
 

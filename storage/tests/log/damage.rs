@@ -135,6 +135,18 @@ fn a_damaged_last_batch_of_a_segment_costs_nothing_of_the_next_one() {
 }
 
 #[test]
+fn recovery_rejects_a_first_batch_whose_leader_epoch_became_negative() {
+    simulated(1, |disk, platter| async move {
+        let mut model = written(&disk).await;
+        assert!(platter.damage(&segments(&platter)[0], Damage::FlipBit { position: 12, bit: 7 }));
+        model.batches.remove(0);
+        let log = open(&disk, tiny(), CHECK_ALL).await.expect("it opens");
+        assert_eq!(held(&log), offsets(&model));
+        assert!(log.lacks_records());
+    });
+}
+
+#[test]
 fn a_leader_epoch_that_rotted_before_a_gap_costs_nothing_behind_it() {
     for is_repaired_first in [false, true] {
         simulated(1, move |disk, platter| async move {

@@ -421,6 +421,38 @@ fn records_without_a_timestamp_are_as_old_as_their_file() {
 }
 
 #[test]
+fn truncated_records_do_not_return_before_newer_ones_after_a_power_loss() {
+    for seed in 0..60 {
+        simulated(seed, move |disk, platter| async move {
+            let recovery = Recovery::Unclean { recovery_point: Offset::ZERO };
+            let mut log = create(&disk, tiny()).await;
+            for at in 0..10 {
+                lead(&mut log, anonymous(2, at), 0).expect("a healthy disk");
+            }
+            // The kernel has written everything back, which the log does not know.
+            for path in platter.files() {
+                disk.open(&path, Open::Existing).expect("a file").sync().await.expect("a healthy disk");
+            }
+            log.truncate_to(Offset(18)).expect("a healthy disk").await.expect("a healthy disk");
+            lead(&mut log, anonymous(2, 10), 1).expect("a healthy disk");
+            if seed % 2 == 0 {
+                drop(log);
+                log = open(&disk, tiny(), recovery).await.expect("it opens");
+            }
+            log.roll(WallMillis(0)).expect("a healthy disk");
+            lead(&mut log, anonymous(2, 11), 1).expect("a healthy disk");
+            disk.sync_directory(DIRECTORY).await.expect("a healthy disk");
+            drop(log);
+            platter.power_loss();
+            let log = open(&disk, tiny(), recovery).await.expect("it opens");
+            let epochs: Vec<i32> =
+                Model::of(&log).batches.iter().skip(9).map(|(header, _)| header.leader_epoch.0).collect();
+            assert_ne!(epochs, [0, 1], "seed {seed}");
+        });
+    }
+}
+
+#[test]
 fn batches_appended_after_a_truncation_survive_an_earlier_sync_that_failed() {
     simulated(1, |disk, platter| async move {
         let mut log = overstated(&disk).await;
