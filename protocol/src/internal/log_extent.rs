@@ -26,8 +26,8 @@ impl LogExtent {
     /// leader epoch: then the ends say it.
     pub fn is_more_complete_than(&self, other: &Self) -> bool {
         match (self.last_epoch, other.last_epoch) {
-            (Some(own), Some(others)) if own > others => self.missing <= self.added_since(others) + other.missing,
-            (Some(own), Some(others)) if own < others => other.missing > other.added_since(own) + self.missing,
+            (Some(own), Some(others)) if own > others => self.missing <= self.added_to(other) + other.missing,
+            (Some(own), Some(others)) if own < others => other.missing > other.added_to(self) + self.missing,
             _ => self.held() > other.held(),
         }
     }
@@ -37,10 +37,11 @@ impl LogExtent {
         self.end.0.saturating_sub(self.missing)
     }
 
-    /// How many offsets it has from leader epochs after this one.
-    fn added_since(&self, leader_epoch: LeaderEpoch) -> i64 {
-        let first = self.epochs.iter().find(|(epoch, _)| *epoch > leader_epoch);
-        first.map_or(0, |(_, start)| self.end.0.saturating_sub(start.0))
+    /// How many offsets it has beyond the prefix that it shares with a log of an older leader epoch.
+    fn added_to(&self, older: &Self) -> i64 {
+        let first_newer = self.epochs.iter().find(|(epoch, _)| Some(*epoch) > older.last_epoch);
+        let shared = first_newer.map_or(self.end, |(_, start)| *start).min(older.end);
+        self.end.0.saturating_sub(shared.0)
     }
 }
 
@@ -67,6 +68,12 @@ mod tests {
         assert!(adds(10, 5).is_more_complete_than(&whole) && !whole.is_more_complete_than(&adds(10, 5)));
         let also_lacks = log(&[(2, 0)], 1_000, 950);
         assert!(adds(10, 900).is_more_complete_than(&also_lacks));
+    }
+
+    #[test]
+    fn log_that_ends_early_in_an_old_epoch_loses_to_a_long_one_with_a_small_gap() {
+        let (stale, long) = (log(&[(2, 0)], 5, 0), log(&[(2, 0), (3, 1_000)], 1_010, 11));
+        assert!(long.is_more_complete_than(&stale) && !stale.is_more_complete_than(&long));
     }
 
     #[test]

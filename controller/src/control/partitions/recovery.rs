@@ -161,6 +161,17 @@ fn most_complete(
         Report::Log { extent, is_damaged } => Some((replica, extent, *is_damaged)),
         Report::NoLog | Report::Unrepaired => None,
     });
+    // A batch's leader epoch is not under its CRC. One that never had a leader is corrupt, unless a second log has one too, as after
+    // a restore of the metadata: the log is then compared by its length.
+    let is_ahead = |extent: &LogExtent| extent.last_epoch >= Some(state.leader_epoch);
+    let is_confirmed = reported.clone().filter(|(_, extent, _)| is_ahead(extent)).count() > 1;
+    let believed: Vec<_> = reported
+        .map(|(replica, extent, is_damaged)| match is_ahead(extent) && !is_confirmed {
+            true => (replica, LogExtent { last_epoch: None, ..extent.clone() }, true),
+            false => (replica, extent.clone(), is_damaged),
+        })
+        .collect();
+    let reported = believed.iter().map(|(replica, extent, is_damaged)| (*replica, extent, *is_damaged));
     let emptied = reported.clone().find(|(_, extent, _)| extent.end == Offset::ZERO);
     let most_complete = reported.reduce(|best, next| {
         // A sound one, and who led last, come before others that are as complete.
@@ -230,6 +241,8 @@ mod tests {
             [None, None, Some(1)],
             "a later epoch has all of an earlier one"
         );
+        assert_eq!(leaders([(18, 10), (2, 30), (2, 20)]), [None, None, Some(2)], "epoch 18 is corrupt");
+        assert_eq!(leaders([(18, 10), (2, 30), (18, 20)]), [None, None, Some(3)], "the metadata is behind");
         assert_eq!(leaders([(0, 10), (0, 10), (0, 10)]), [None, None, Some(3)], "it led last");
         assert_eq!(leaders([(0, 10), (-1, 30), (-1, 0)]), [None, None, Some(2)], "its records have expired");
     }
