@@ -112,6 +112,7 @@ struct State {
     active: Option<Active>,
     /// The controller that failed us last. Others may still name it out of habit: only its own word counts.
     suspect: Option<BrokerId>,
+    round_trip: Duration,
 }
 
 #[derive(Clone)]
@@ -151,6 +152,11 @@ impl ControllerLink {
     /// The controller that the link is connected to, if it is to any.
     pub fn active_controller(&self) -> Option<BrokerId> {
         self.state.lock().active.as_ref().map(|active| active.id)
+    }
+
+    /// How long the active controller's last response took; zero before the first one.
+    pub fn round_trip(&self) -> Duration {
+        self.state.lock().round_trip
     }
 
     /// Waits until the present connection breaks; for ever if there is none.
@@ -203,7 +209,8 @@ impl ControllerLink {
         let mut pause = PAUSE_MIN;
         loop {
             let active = self.active(deadline).await?;
-            let left = deadline - time::now();
+            let sent_at = time::now();
+            let left = deadline - sent_at;
             let attempt = if repeat == Repeat::Always { left.min(ATTEMPT_TIMEOUT) } else { left };
             let answer = runtime::select! {
                 answer = active.connection.call_with_timeout(request, attempt) => answer,
@@ -213,7 +220,8 @@ impl ControllerLink {
             };
             let cause = match answer {
                 Ok(answer) if answer.error_code() != ErrorCode::NotController.code() => {
-                    self.state.lock().suspect = None;
+                    let mut state = self.state.lock();
+                    (state.suspect, state.round_trip) = (None, time::now() - sent_at);
                     return Ok(answer);
                 }
                 Ok(_) => None,

@@ -140,17 +140,18 @@ impl Broker {
         let unused_proof = previous_broker_epoch.filter(|_| damaged.is_empty());
         registration.damaged = damaged;
         let fetching = fetcher_config(&config, inter_broker.endpoint().name.clone());
+        let (principal, cluster_id) = (metadata_cache::principal(config.node_id), config.cluster_id.clone());
+        let link = |name| ControllerLink::new(config.controllers.clone(), format!("broker-{}{name}", config.node_id));
+        // Responses keep their order on a connection: a client's large request must not hold up an ISR change.
+        let (controllers, forwarding) = (Arc::new(link("")), Arc::new(link("-forwarding")));
+        let heartbeat_link = Arc::new(link("-heartbeat").telling(controllers.clone()).telling(forwarding.clone()));
         let source = MetadataSource {
             node_id: config.node_id,
             cluster_id: config.cluster_id.clone(),
             controllers: config.controllers.clone(),
             metadata_versions: supported_metadata_versions(&config.properties),
+            heartbeats: heartbeat_link.clone(),
         };
-        let (principal, cluster_id) = (metadata_cache::principal(config.node_id), config.cluster_id.clone());
-        let link = |name| ControllerLink::new(config.controllers.clone(), format!("broker-{}{name}", config.node_id));
-        // Responses keep their order on a connection: a client's large request must not hold up an ISR change.
-        let (controllers, forwarding) = (Arc::new(link("")), Arc::new(link("-forwarding")));
-        let heartbeat_link = link("-heartbeat").telling(controllers.clone()).telling(forwarding.clone());
         let lifecycle = Lifecycle::new(incarnation_id, previous_broker_epoch);
         let services = Arc::new(Services::new(config, partitions.clone(), controllers.clone(), forwarding, lifecycle));
         let failure = Arc::new(watch::channel(None).0);
@@ -291,7 +292,7 @@ fn spawn_vital(
 async fn heartbeats(
     services: Arc<Services>,
     registration: Registration,
-    link: ControllerLink,
+    link: Arc<ControllerLink>,
     stop: Shutdown,
 ) -> Result<(), BrokerFailure> {
     let failed_directories = || services.partitions.failed_directories();

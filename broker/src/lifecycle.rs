@@ -29,7 +29,7 @@ use runtime::{
     time,
 };
 use state::{LifecycleState, Phase, Step};
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// How long one registration or heartbeat may take, the search for the active controller included.
 const CALL_MAX: Duration = Duration::from_millis(2_000);
@@ -138,7 +138,7 @@ impl Lifecycle {
     pub async fn run(
         &self,
         registration: Registration,
-        link: ControllerLink,
+        link: Arc<ControllerLink>,
         metadata: &MetadataCache,
         failed_directories: impl Fn() -> Vec<DirectoryId> + Send,
         settings: &Settings,

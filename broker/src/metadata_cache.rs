@@ -5,7 +5,7 @@
 
 mod route;
 
-use crate::{event::ReplicaEvent, failure::BrokerFailure};
+use crate::{controller_link::ControllerLink, event::ReplicaEvent, failure::BrokerFailure};
 use bytes::Bytes;
 use client::{ClientError, Connection, ConnectionOptions};
 use metadata::{
@@ -41,7 +41,6 @@ pub struct MetadataCache {
 }
 
 /// Where the metadata comes from, and who asks.
-#[derive(Clone, Debug)]
 pub struct MetadataSource {
     /// This broker.
     pub node_id: BrokerId,
@@ -51,6 +50,8 @@ pub struct MetadataSource {
     pub controllers: BTreeMap<BrokerId, String>,
     /// The levels of `metadata.version` that this broker supports.
     pub metadata_versions: FeatureRange,
+    /// The link that carries the heartbeats. A broker that keeps its session over a slow network must get metadata over it too.
+    pub heartbeats: Arc<ControllerLink>,
 }
 
 /// Why an answer of a controller cannot be used.
@@ -116,10 +117,13 @@ impl MetadataCache {
         let ids = source.controllers.keys().copied().collect();
         let mut route = Route::new(ids, rand::next(), monotonic_now());
         let mut connections = BTreeMap::new();
+        // The timeouts allow for it only after every controller has failed: one silent controller is left quickly.
+        let mut round_trip = Duration::ZERO;
         while !shutdown.is_requested() {
+            round_trip = round_trip.min(source.heartbeats.round_trip());
             let target = route.target();
             let answer = runtime::select! {
-                answer = self.ask(&source, &mut connections, target) => answer,
+                answer = self.ask(&source, &mut connections, target, round_trip) => answer,
                 () = shutdown.requested() => break,
             };
             if buggify!("metadata is applied late") {
@@ -141,6 +145,7 @@ impl MetadataCache {
                     let wait = route.on_failure();
                     tracing::debug!(controller = target.0, %error, ?wait, "no metadata from a controller");
                     if !wait.is_zero() {
+                        round_trip = source.heartbeats.round_trip();
                         let _ = time::timeout(wait, shutdown.requested()).await;
                     }
                 }
@@ -155,12 +160,13 @@ impl MetadataCache {
         source: &MetadataSource,
         connections: &mut BTreeMap<BrokerId, Connection>,
         target: BrokerId,
+        round_trip: Duration,
     ) -> Result<MetadataFetchResponse, FollowError> {
         if connections.get(&target).is_none_or(Connection::is_closed) {
             let options = ConnectionOptions {
                 client_id: format!("broker-{}-metadata", source.node_id),
-                connect_timeout: CONNECT_MAX,
-                request_timeout: MAX_WAIT + ANSWER_SLACK,
+                connect_timeout: CONNECT_MAX.max(3 * round_trip),
+                request_timeout: MAX_WAIT + ANSWER_SLACK.max(2 * round_trip),
                 // A snapshot comes in one response.
                 frame_bytes_max: i32::MAX as usize,
                 ..ConnectionOptions::default()

@@ -264,6 +264,22 @@ fn broker_starts_on_a_slow_link() {
 }
 
 #[test]
+fn broker_that_keeps_its_session_over_a_long_round_trip_gets_metadata() {
+    run(10, || async {
+        let mut machines = Machines::start(&[101], &[("broker.session.timeout.ms", "9000")]).await;
+        machines.restart(&[2]);
+        let far = Cluster::connect(2).await;
+        let (from, to) = (machines.machine(101).0, machines.machine(2).0);
+        let delay = net::Delay::Constant(Duration::from_millis(1_500));
+        net::set_link(from, to, net::LinkSettings { delay, ..net::link(from, to) });
+        time::sleep(Duration::from_secs(3)).await;
+        create_topic(&Cluster::connect(1).await, "later", 1, 1, &[]).await;
+        let knows = async || !crate::support::metadata(&far, &["later"]).await.topics[0].partitions.is_empty();
+        eventually("the new topic", knows).await;
+    });
+}
+
+#[test]
 fn broker_that_refuses_the_controllers_connections_is_fenced_only_when_it_is_killed() {
     run(5, || async {
         let mut machines = Machines::start(&[101], &[("broker.heartbeat.interval.ms", "2000")]).await;
