@@ -95,7 +95,10 @@ pub struct SharedExpiryClock(Lock<ExpiryClock>);
 
 impl Default for SharedExpiryClock {
     fn default() -> Self {
-        Self(Lock::new(EXPIRY_RANK, ExpiryClock::default()))
+        let clock = Self(Lock::new(EXPIRY_RANK, ExpiryClock::default()));
+        // Jumps count from the first reading, and a clock is most often set just after a machine has started.
+        clock.now();
+        clock
     }
 }
 

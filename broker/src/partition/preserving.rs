@@ -83,14 +83,19 @@ impl Partition {
     /// Whether acknowledged records may be here alone: a leader was elected uncleanly, and this log has nothing of that leader epoch, nor
     /// of a later one, and was not found to be as its leader's since.
     pub(super) fn may_be_last_copy(&self, replica: &Replica) -> bool {
-        let unclean_epoch = self.context.image.get().partition(self.id).and_then(|state| state.unclean_epoch);
-        unclean_epoch.is_some_and(|unclean| replica.log.latest_epoch().max(replica.agreed_epoch) < Some(unclean))
+        replica.log.latest_epoch().max(replica.agreed_epoch) < self.unclean_epoch()
     }
 
-    /// Whether the log is to be kept when the replica leaves its partition: see `may_be_last_copy`.
+    /// Whether the log is to be kept when the replica leaves its partition: it has records from before an unclean election. Having
+    /// followed the elected leader proves nothing about those, because a fetch does not show gaps earlier in the leader's log.
     pub fn is_worth_keeping(&self) -> bool {
         let replica = self.replica.lock();
-        replica.log.size() > 0 && self.may_be_last_copy(&replica)
+        let oldest_epoch = replica.log.epoch_for(replica.log.log_start_offset());
+        replica.log.size() > 0 && oldest_epoch < self.unclean_epoch()
+    }
+
+    fn unclean_epoch(&self) -> Option<LeaderEpoch> {
+        self.context.image.get().partition(self.id)?.unclean_epoch
     }
 
     async fn run_preserve(self: Arc<Self>, from: Offset) {

@@ -558,3 +558,17 @@ fn a_new_leader_commits_nothing_that_waits_for_a_flush_which_it_began_as_a_follo
         drop(ticket);
     });
 }
+
+#[test]
+fn expiry_ignores_a_clock_jump_before_the_first_retention_check() {
+    run(|| async {
+        let node = runtime::simulation::add_node("broker", [10, 0, 0, 1].into());
+        let (report, mut reported) = mpsc::unbounded_channel();
+        runtime::simulation::start(node, async move {
+            let (clock, started_at) = (SharedExpiryClock::default(), runtime::time::wall_now());
+            runtime::simulation::set_clock(node, 86_400_000, 0);
+            report.send(clock.now().0 - started_at).unwrap();
+        });
+        assert_eq!(reported.recv().await, Some(0));
+    });
+}

@@ -364,7 +364,7 @@ async fn load_logs(
             Ok(partition) => found.push(partition),
             // Its log may be as good as ever: it is not to be copied anew for that.
             Err((.., error)) if error.is_disk_failure() => return Err(error),
-            Err((name, clean, error)) => damaged.extend(cannot_open(disk, &mut checkpoints, (&name, clean), &error)),
+            Err((name, clean, why)) => damaged.extend(cannot_open(disk, &mut checkpoints, (&name, clean), &why).await),
         }
     }
     if opened.clean {
@@ -375,7 +375,7 @@ async fn load_logs(
 }
 
 /// Takes note of a log that cannot be opened, and that may have been left cleanly, and answers of which partition it is.
-fn cannot_open(
+async fn cannot_open(
     disk: &Disk,
     checkpoints: &mut Checkpoints,
     (name, is_clean): (&str, bool),
@@ -384,7 +384,11 @@ fn cannot_open(
     tracing::error!(directory = name, %error, "a log cannot be opened");
     // The next start may follow a clean shutdown, which says nothing of this log.
     let unrecovered = if is_clean { Ok(()) } else { directory::mark_unrecovered(disk, name) };
-    if let Err(error) = unrecovered.and_then(|()| directory::mark_damaged(disk, name)) {
+    let marked = match unrecovered.and_then(|()| directory::mark_damaged(disk, name)) {
+        Ok(()) => disk.sync_directory(name).await,
+        Err(error) => Err(std::io::Error::other(error)),
+    };
+    if let Err(error) = marked {
         tracing::warn!(directory = name, %error, "the next start recovers every log of this log directory");
         checkpoints.is_any_unmarked = true;
     }

@@ -67,15 +67,16 @@ fn after_an_unclean_election_every_record_may_have_been_acknowledged() {
 }
 
 #[test]
-fn log_that_is_as_its_leaders_is_not_kept_although_nothing_was_written_since_the_unclean_election() {
+fn leaving_replica_keeps_records_from_before_an_unclean_election_although_it_followed_the_new_leader() {
     run(|| async {
         let bench = follower().await;
+        assert!(!bench.partition.is_worth_keeping());
         elect_uncleanly(&bench);
         assert!(bench.partition.is_worth_keeping());
         let asked = bench.partition.follower_position(LeaderEpoch(1)).unwrap();
         let sent = FromLeader { records: &[], high_watermark: Offset(4), log_start_offset: Offset(0) };
         assert!(bench.partition.append_as_follower(&asked, &sent).unwrap().current);
-        assert!(!bench.partition.is_worth_keeping());
+        assert!(bench.partition.is_worth_keeping(), "the leader may have a gap below the fetch offset");
     });
 }
 

@@ -241,7 +241,7 @@ fn a_clean_shutdown_says_nothing_of_a_log_that_was_not_recovered_before() {
                 fixture.platter.damage("orders-0/partition.metadata", Damage::FlipBit { position: 3, bit: 1 });
             }
             fixture.start().await;
-            assert!(has_file(&fixture, "orders-0/unrecovered"));
+            assert!(fixture.platter.durable("orders-0/unrecovered").is_some());
         }
         fixture.partitions().shutdown(Some(BrokerEpoch(9))).await;
         fixture.platter.damage("orders-0/partition.metadata", Damage::FlipBit { position: 3, bit: 1 });
