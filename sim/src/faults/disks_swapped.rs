@@ -44,8 +44,8 @@ impl Fault for DisksSwapped {
             if both.iter().any(|id| world.is_stopping(*id)) {
                 return Ended::NotYet;
             }
-            if both.iter().any(|id| world.is_up(*id)) {
-                // Another fault has started one of them again already.
+            if both.iter().any(|id| world.is_up(*id) || world.has_unformatted_disk(*id)) {
+                // Another fault has started one of them again already, or left it a disk that any broker would accept.
                 for id in both {
                     if !world.is_up(id) {
                         world.crash(id, false);

@@ -53,8 +53,7 @@ impl Invariant for AcknowledgedIsReplicated {
             return told(format!("appended in leader epoch {leader_epoch}, and it leads {:?} now", replica.leading));
         }
         // Whoever has heard that the topic is deleted has no copy any more.
-        let was_there = ledger.image.offset().0 > 0;
-        if was_there && ledger.image.partition(*partition).is_none() {
+        if ledger.is_topic_deleted(*partition) {
             return Ok(());
         }
         // A retry may be answered long after: what was deleted meanwhile, whoever has come since does not have.

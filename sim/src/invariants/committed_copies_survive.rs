@@ -48,7 +48,8 @@ pub struct CommittedCopiesSurvive {
     set_aside: BTreeMap<(BrokerId, TopicPartition), Offset>,
     /// Replicas whose disk answers nothing but errors.
     failed: BTreeSet<(BrokerId, TopicPartition)>,
-    /// Those of them that the last unclean election did not wait for: nobody knows whether they come back.
+    /// Replicas that an unclean election did not wait for, because their disk had failed or an operator had unregistered their
+    /// broker, and that have not been in sync since.
     passed_over: BTreeSet<(BrokerId, TopicPartition)>,
 }
 
@@ -169,9 +170,9 @@ impl CommittedCopiesSurvive {
 
     /// Once all are in sync, none has what the others lack.
     fn in_sync(&mut self, ledger: &Ledger, of: TopicPartition, isr: &BTreeSet<BrokerId>) {
+        self.passed_over.retain(|(broker, passed_over)| *passed_over != of || !isr.contains(broker));
         if ledger.image.partition(of).is_some_and(|state| state.replicas.iter().all(|id| isr.contains(id))) {
             self.given_up.remove(&of);
-            self.passed_over.retain(|(_, passed_over)| *passed_over != of);
             self.losses.retain(|(_, lossy), _| *lossy != of);
         }
     }
@@ -248,6 +249,8 @@ impl Invariant for CommittedCopiesSurvive {
                 if state == Some(LeaderRecoveryState::Recovering) {
                     self.written_anew.insert(*partition, *leader_epoch_start_offset);
                     self.passed_over.extend(self.failed.iter().filter(|(_, failed)| failed == partition));
+                    let unregistered = ledger.nodes.keys().filter(|id| ledger.image.broker(**id).is_none());
+                    self.passed_over.extend(unregistered.map(|id| (*id, *partition)));
                 }
                 // What it deleted while it followed is deleted too.
                 if let (Some(anew), Some(replica)) =
@@ -388,22 +391,43 @@ mod tests {
 
     #[test]
     fn what_a_failed_disk_had_more_than_who_was_elected_is_set_aside() {
-        let truncates = |is_away: bool, is_set_aside: bool| {
+        let truncates = |is_away: bool, is_set_aside: bool, isr: &[i32]| {
             let mut fixture = fixture().append(2, 0, 0, 7, Origin::Follower);
             if is_away {
                 fixture = fixture.log(3, LogEvent::Failed { partition: orders(), writing: Offset(2) });
             }
             let recovering = Some(LeaderRecoveryState::Recovering);
             let fixture = fixture.record(elected(2, recovering)).lead(2, 1, 1);
-            let mut fixture = follows(fixture, 3, 2);
+            let committed = ReplicaEvent::IsrCommitted {
+                partition: orders(),
+                leader_epoch: protocol::ids::LeaderEpoch(1),
+                partition_epoch: protocol::ids::PartitionEpoch(2),
+                isr: isr.iter().copied().map(BrokerId).collect(),
+            };
+            let mut fixture = follows(fixture, 3, 2).replica(2, committed);
             if is_set_aside {
                 fixture = fixture.replica(3, ReplicaEvent::SetAside { partition: orders(), from: Offset(1) });
             }
             fixture.truncate(3, 2, 1).verdict
         };
-        assert!(truncates(true, true).is_ok());
-        assert!(truncates(true, false).is_err());
-        assert!(truncates(false, true).is_err());
+        assert!(truncates(true, true, &[2]).is_ok());
+        assert!(truncates(true, false, &[2]).is_err());
+        assert!(truncates(false, true, &[2]).is_err());
+        assert!(truncates(true, true, &[2, 3]).is_err(), "it has been in sync since");
+    }
+
+    #[test]
+    fn broker_that_was_unregistered_during_an_election_sets_its_longer_log_aside() {
+        let returns = || {
+            let fixture = fixture().append(2, 0, 0, 7, Origin::Follower);
+            let broker_epoch = fixture.ledger.image.broker(BrokerId(3)).expect("it is registered").epoch;
+            let fixture =
+                fixture.record(metadata::record::Record::UnregisterBroker { broker_id: BrokerId(3), broker_epoch });
+            follows(fixture.record(elected(2, Some(LeaderRecoveryState::Recovering))).lead(2, 1, 1), 3, 2)
+        };
+        let set_aside = ReplicaEvent::SetAside { partition: orders(), from: Offset(1) };
+        assert!(returns().replica(3, set_aside).truncate(3, 2, 1).verdict.is_ok());
+        assert!(returns().truncate(3, 2, 1).verdict.is_err());
     }
 
     #[test]

@@ -227,7 +227,8 @@ impl DeletionIsAllowed {
     fn owe(&mut self, ledger: &Ledger, of: TopicPartition, low_watermark: Offset) {
         let Some(state) = ledger.image.partition(of) else { return };
         let begins_at = |leader| ledger.replica(leader, of).map(|replica| replica.log_start_offset);
-        if state.leader.and_then(begins_at).is_some_and(|start| start < low_watermark) {
+        let is_carried_out = ledger.deleted.get(&of).is_some_and(|deleted| *deleted >= low_watermark);
+        if is_carried_out && state.leader.and_then(begins_at).is_some_and(|start| start < low_watermark) {
             // A leader that does not know of its successor carried it out, for itself alone.
             return;
         }
@@ -494,6 +495,9 @@ mod tests {
         let acknowledged = ClientEvent::DeletionAcknowledged { of: named(), low_watermark: Offset(2) };
         let by_a_former_leader = asked(Some(2)).record(elected(2, None)).log(1, to(2)).client(acknowledged);
         assert!(by_a_former_leader.lead(2, 1, 3).verdict.is_ok());
+        let acknowledged = ClientEvent::DeletionAcknowledged { of: named(), low_watermark: Offset(2) };
+        let by_no_broker = asked(Some(2)).record(elected(2, None)).client(acknowledged);
+        assert!(by_no_broker.lead(2, 1, 3).verdict.is_err());
     }
 
     #[test]

@@ -28,8 +28,9 @@ impl Invariant for LeaderIsComplete {
         let Fact::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch, .. }) = observed.fact else {
             return Ok(());
         };
-        // A broker that stood still may learn late that it was to lead: others have led since, and nobody follows it.
-        if ledger.image.partition(*partition).is_some_and(|state| state.leader_epoch > *leader_epoch) {
+        // A paused broker may learn of its election after its epoch has ended. No replica follows it.
+        let is_deposed = ledger.image.partition(*partition).is_some_and(|state| state.leader_epoch > *leader_epoch);
+        if is_deposed || ledger.is_topic_deleted(*partition) {
             return Ok(());
         }
         let Some(committed) = ledger.committed.get(partition) else { return Ok(()) };
@@ -74,9 +75,11 @@ mod tests {
             let story = Story::new(LeaderIsComplete).append(1, 0, 0, 9, Origin::Leader);
             let story = story.high_watermark(1, 0, 1, &[1, 2], &[1, 2]);
             let topic = Record::Topic { name: "orders".into(), topic_id: orders().topic_id };
-            story.record(topic).record(record).lead(2, 1, 0)
+            story.record(topic).record(record)
         };
-        assert!(story(1).verdict.is_err());
-        assert!(story(2).verdict.is_ok());
+        assert!(story(1).lead(2, 1, 0).verdict.is_err());
+        assert!(story(2).lead(2, 1, 0).verdict.is_ok());
+        let deleted = story(1).record(Record::RemoveTopic { topic_id: orders().topic_id });
+        assert!(deleted.lead(2, 1, 0).verdict.is_ok());
     }
 }

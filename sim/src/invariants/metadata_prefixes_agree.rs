@@ -53,12 +53,20 @@ impl Invariant for MetadataPrefixesAgree {
             Fact::Controller(ControllerEvent::SnapshotInstalled { next, digest })
             | Fact::Replica(
                 ReplicaEvent::MetadataSnapshot { next, digest } | ReplicaEvent::MetadataImage { next, digest },
-            ) => match ledger.image_at(*next) {
-                Some(image) if image.digest() != *digest && !ledger.is_lost_image(*next, *digest) => {
-                    Err(format!("the image before metadata offset {next} on {broker} is not what the records make"))
+            ) => {
+                let is_wrong = match ledger.image_at(*next) {
+                    Some(image) => image.digest() != *digest,
+                    // `nothing_is_uncommitted` reports this unless the quorum was restored.
+                    None => ledger.is_quorum_restored() && *next > ledger.image.offset(),
+                };
+                let is_broker = matches!(observed.fact, Fact::Replica(_));
+                if is_wrong && !(is_broker && ledger.is_lost_image(*next, *digest)) {
+                    return Err(format!(
+                        "the image before metadata offset {next} on {broker} is not what the records make"
+                    ));
                 }
-                _ => Ok(()),
-            },
+                Ok(())
+            }
             _ => Ok(()),
         }
     }
@@ -94,6 +102,7 @@ mod tests {
         assert!(holds(backup().record(term(1)).ledger.image));
         assert!(holds(backup().record(term(2)).record(term(3)).ledger.image));
         assert!(!holds(backup().record(term(1)).record(term(3)).ledger.image));
+        assert!(!holds(backup().record(term(2)).record(term(3)).record(term(4)).ledger.image), "it is not committed");
     }
 
     #[test]

@@ -20,6 +20,8 @@ pub struct OneOwner {
     owners: BTreeMap<(String, i32), BTreeMap<PartitionName, Member>>,
     /// What a member still had when another took it in a generation: it is no member of that one, or has it for itself no more.
     overtaken: BTreeMap<(Member, i32), (PartitionName, Member)>,
+    /// The member id under which each last took partitions, and when, in nanoseconds.
+    joined: BTreeMap<Member, (String, u64)>,
 }
 
 impl Invariant for OneOwner {
@@ -60,7 +62,8 @@ impl Invariant for OneOwner {
         let Fact::Member(MemberEvent { member, what }) = observed.fact else { return Ok(()) };
         self.members.entry(member.reader).or_insert_with(|| member.clone());
         match what {
-            MemberDid::Took { generation, partitions, .. } => {
+            MemberDid::Took { id, generation, partitions } => {
+                self.joined.insert(member.clone(), (id.clone(), observed.at));
                 if let Some((of, taker)) = self.overtaken.get(&(member.clone(), *generation)) {
                     return Err(format!(
                         "{member} is in generation {generation}, in which {taker} took {of} while it had it"
@@ -68,7 +71,9 @@ impl Invariant for OneOwner {
                 }
                 let others = self.has.iter().filter(|(other, _)| *other != member && other.group == member.group);
                 for (other, theirs) in others {
-                    if let Some(of) = partitions.iter().find(|of| theirs.contains(of)) {
+                    if let Some(of) = partitions.iter().find(|of| theirs.contains(of))
+                        && !self.may_have_missed_rebalance(ledger, other, observed.at)
+                    {
                         self.overtaken.insert((other.clone(), *generation), (of.clone(), member.clone()));
                     }
                 }
@@ -103,6 +108,17 @@ impl Invariant for OneOwner {
 }
 
 impl OneOwner {
+    /// A static member that does not rejoin within the rebalance timeout stays in the group, while others get its partitions (KIP-345,
+    /// `GroupMetadataManager.completeClassicGroupJoin`).
+    fn may_have_missed_rebalance(&self, ledger: &Ledger, member: &Member, now: u64) -> bool {
+        let Some((id, at)) = self.joined.get(member) else { return false };
+        let group = ledger.groups.classic(&member.group).next_back().and_then(|(_, group)| group);
+        let stored = group.and_then(|group| group.members.iter().find(|stored| *stored.member == **id));
+        stored.is_some_and(|stored| {
+            stored.instance.is_some() && (now - at) / 1_000_000 >= stored.rebalance_timeout_ms as u64
+        })
+    }
+
     /// Who is in a group reads what it has, and nothing else.
     fn reads(&self, reader: u32, from: &PartitionName) -> Result<(), String> {
         let Some(member) = self.members.get(&reader) else { return Ok(()) };
@@ -137,7 +153,7 @@ fn nobody_has_anothers(ledger: &Ledger, group: &str) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, given, member, named},
+        super::stories::{Story, generation, given, member, named},
         *,
     };
 
@@ -183,6 +199,31 @@ mod tests {
         let taken = Story::new(OneOwner::default()).member(took(1, 3, vec![named()])).member(took(2, 4, vec![named()]));
         let lost = taken.member(MemberEvent { member: member(1), what: lost });
         assert!(lost.member(took(1, 4, vec![])).verdict.is_ok());
+    }
+
+    #[test]
+    fn only_a_static_member_stays_in_a_generation_whose_rebalance_it_missed() {
+        let verdict = |instance: Option<&str>, seconds| {
+            let mut record = generation(4);
+            let Record::ClassicGroup { value: Some(group), .. } = &mut record else { unreachable!("it is one") };
+            group.members.push(groups::record::ClassicMemberValue {
+                member: "".into(),
+                instance: instance.map(Into::into),
+                client_id: String::new(),
+                client_host: String::new(),
+                rebalance_timeout_ms: 5_000,
+                session_timeout_ms: 3_000,
+                subscription: bytes::Bytes::new(),
+                assignment: bytes::Bytes::new(),
+            });
+            let fixture = Story::new(OneOwner::default()).cluster().member(took(1, 3, vec![named()])).wait(seconds);
+            let taken = fixture.groups(0, 1, vec![record]).member(took(2, 4, vec![named()]));
+            let what = MemberDid::GaveUp { partitions: vec![named()], lost: false };
+            taken.member(MemberEvent { member: member(1), what }).member(took(1, 4, vec![])).verdict
+        };
+        assert!(verdict(Some("a"), 6).is_ok());
+        assert!(verdict(Some("a"), 4).is_err());
+        assert!(verdict(None, 6).is_err());
     }
 
     #[test]

@@ -138,15 +138,13 @@ impl ProgressUnderMinorityFault {
         let replicas: BTreeSet<BrokerId> =
             state.replicas.iter().filter(|id| !state.adding_replicas.contains(id)).copied().collect();
         let catches_up = |id: &&BrokerId| !state.isr.contains(id) && self.may_catch_up(ledger, of, state, **id, now);
-        let not_voting = ledger.catching_up.iter().filter(|_| !self.faults.is_empty());
-        let left_out =
-            impaired.nodes.iter().chain(replicas.iter().filter(catches_up)).chain(not_voting).copied().collect();
-        let needs = Needs {
-            sets: [
-                (&replicas, replicas.len().saturating_sub(min_isr(ledger, of))),
-                (&self.controllers, ledger.controllers.saturating_sub(1) / 2),
-            ],
-        };
+        let left_out = impaired.nodes.iter().chain(replicas.iter().filter(catches_up)).copied().collect();
+        let votes = |id: &BrokerId| self.faults.is_empty() || !ledger.catching_up.contains(id);
+        let voting: BTreeSet<BrokerId> = self.controllers.iter().copied().filter(votes).collect();
+        let minority = ledger.controllers.saturating_sub(1) / 2;
+        let Some(spare_voters) = minority.checked_sub(self.controllers.len() - voting.len()) else { return true };
+        let needs =
+            Needs { sets: [(&replicas, replicas.len().saturating_sub(min_isr(ledger, of))), (&voting, spare_voters)] };
         let has_just_begun = state.leader.and_then(|id| self.ended.get(&id)).is_some_and(|at| now <= at + RETRIES);
         !needs.can_spare(&left_out, &impaired.links)
             || waits_for_others(ledger, state)
@@ -416,6 +414,17 @@ mod tests {
         assert!(story().world(fault(1, nodes(&[1, 2]))).wait(11).acknowledged(1, 0).verdict.is_ok());
         // Neither is a replica or a controller.
         assert!(story().world(fault(1, nodes(&[4, 5]))).wait(11).acknowledged(1, 0).verdict.is_err());
+    }
+
+    #[test]
+    fn voter_that_catches_up_counts_against_the_quorum_and_not_against_the_replicas() {
+        let verdict = |down| {
+            let mut fixture = story().world(WorldEvent::VotersChanged { voters: vec![3, 4, 5] });
+            fixture.ledger.catching_up = [BrokerId(3)].into();
+            fixture.world(fault(1, nodes(&[down]))).wait(11).acknowledged(1, 0).verdict
+        };
+        assert!(verdict(4).is_ok());
+        assert!(verdict(2).is_err());
     }
 
     #[test]

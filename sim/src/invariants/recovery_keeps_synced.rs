@@ -79,7 +79,13 @@ impl Invariant for RecoveryKeepsSynced {
         // What was to begin anew, at its leader's start, may have been emptied when the disk refused the rest.
         let floor = if replica.emptying { Offset::ZERO } else { floor };
         // A write that failed before the end of what was told went to a log that had just been cut.
-        let floor = if replica.writing > Offset::ZERO { floor.min(replica.writing) } else { floor };
+        // If the truncation failed just behind a gap, the log ends with the batch before the gap.
+        let floor = if replica.writing > Offset::ZERO && replica.writing < floor {
+            let kept = replica.log.between(Offset::ZERO, replica.writing).last();
+            kept.map_or(replica.log_start_offset, Batch::end).min(replica.writing)
+        } else {
+            floor
+        };
         let explains = |rot: Offset| {
             let begin = ledger.cleaned(*partition).map_or(rot, |of| of.begin_of_gone(rot));
             // A wrong leader epoch there makes the next batch look wrong.
@@ -168,6 +174,20 @@ mod tests {
         assert!(recovers(9, 2).is_ok());
         assert!(recovers(8, 2).is_err());
         assert!(recovers(8, 1).is_ok(), "a truncation that was not synced may be undone");
+    }
+
+    #[test]
+    fn truncation_that_fails_behind_a_gap_keeps_the_batches_before_the_gap() {
+        let opens = |end| {
+            let fixture = Story::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, Origin::Follower);
+            let fixture = fixture.append(1, 5, 0, 9, Origin::Follower);
+            let fixture = fixture.log(1, LogEvent::Failed { partition: orders(), writing: Offset(5) });
+            let (log_start_offset, log_end_offset) = (Offset::ZERO, Offset(end));
+            let opened = LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, cut_bytes: 0 };
+            fixture.world(WorldEvent::Crashed { broker: 1, power: false }).log(1, opened).verdict
+        };
+        assert!(opens(1).is_ok());
+        assert!(opens(0).is_err());
     }
 
     #[test]

@@ -46,13 +46,15 @@ impl TruncatedIsSetAside {
         let deleted = ledger.deleted.get(&of).copied().unwrap_or(Offset::ZERO);
         let is_set_aside =
             |batch: &Batch| self.set_aside.get(&(broker, of)).is_some_and(|from| *from <= batch.base_offset);
-        let is_rotten = |batch: &Batch| ledger.all_rot(broker, of).any(|rot| rot == batch.base_offset);
+        let is_rotten = |id: BrokerId, batch: &Batch| ledger.all_rot(id, of).any(|rot| rot == batch.base_offset);
         let in_sync = state.isr.iter().copied().filter(|replica| to.is_none() && *replica != broker);
         let others: BTreeSet<BrokerId> = in_sync.chain([leader]).collect();
         let held = |id: &BrokerId, batch: &Batch| ledger.replica(*id, of)?.log.at(batch.base_offset).copied();
-        let has = |batch: &Batch| others.iter().any(|id| held(id, batch).as_ref() == Some(batch));
+        let counts = |id: &BrokerId, batch: &Batch| *id == leader || !is_rotten(*id, batch);
+        let has = |batch: &Batch| others.iter().any(|id| held(id, batch).as_ref() == Some(batch) && counts(id, batch));
         let taken = replica.log.between(to.unwrap_or(Offset::ZERO).max(deleted), Offset(i64::MAX)).iter();
-        let mut lost = taken.filter(|batch| committed.contains(&identity(batch)) && !has(batch) && !is_rotten(batch));
+        let mut lost =
+            taken.filter(|batch| committed.contains(&identity(batch)) && !has(batch) && !is_rotten(broker, batch));
         match lost.find(|batch| !is_set_aside(batch)) {
             Some(lost) => Err(format!(
                 "{of}: broker {broker} removes committed offset {}, which leader {leader} lacks, and has not set it aside",
@@ -147,7 +149,9 @@ mod tests {
         assert!(without_the_second().log(3, deleted.clone()).verdict.is_err());
         assert!(without_the_second().replica(3, set_aside).log(3, deleted.clone()).verdict.is_ok());
         // Broker 1 has them too, and is in sync.
-        assert!(without_the_second().record(in_sync(&[1, 2])).log(3, deleted).verdict.is_ok());
+        assert!(without_the_second().record(in_sync(&[1, 2])).log(3, deleted.clone()).verdict.is_ok());
+        let corrupted = crate::event::WorldEvent::Rotted { broker: 1, partition: orders(), offset: Offset(1) };
+        assert!(without_the_second().record(in_sync(&[1, 2])).world(corrupted).log(3, deleted).verdict.is_err());
     }
 
     #[test]

@@ -71,6 +71,11 @@ impl Ledger {
         }
     }
 
+    /// Whether the controllers have deleted a partition of which a broker speaks. A broker with old metadata may still serve it.
+    pub fn is_topic_deleted(&self, tp: TopicPartition) -> bool {
+        self.image.offset().0 > 0 && self.image.partition(tp).is_none()
+    }
+
     /// A leader may lack what was committed before. One that was cut off serves it until it hears of the election.
     pub(super) fn elected_uncleanly(&mut self, of: TopicPartition, high_watermark: Offset) {
         let state = self.image.partition(of).map(|state| state.leader_recovery_state);

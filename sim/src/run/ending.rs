@@ -9,6 +9,7 @@ use crate::{
     workloads::Running,
 };
 use broker::coordinator::{OFFSETS_TOPIC, partition_for};
+use metadata::record::ConfigResource;
 use protocol::ids::Offset;
 use runtime::observe::emit;
 
@@ -76,7 +77,11 @@ impl Play {
     async fn becomes_whole(&mut self, waits_for_operator: u64) -> Result<(), Stopped> {
         let settles_within = self.scenario.expect.settles_within.unwrap_or(SETTLES_WITHIN).nanos();
         let (began_at, mut operator_is_here) = (now_ns(), waits_for_operator == 0);
+        let mut checks_throttles_at = Some(began_at + settles_within / 3);
         while let Some(why) = self.not_whole() {
+            if checks_throttles_at.take_if(|at| now_ns() >= *at).is_some() {
+                self.remove_late_throttles();
+            }
             if !operator_is_here && now_ns() >= began_at + waits_for_operator {
                 operator_is_here = true;
                 self.elect_whoever_is_there();
@@ -254,6 +259,20 @@ impl Play {
         for operation in operations {
             emit(|| WorldEvent::Operated { what: operation.to_string() });
             workloads::operate(&mut self.world, operation);
+        }
+    }
+
+    /// A `throttle` workload ends by removing its throttle. An earlier request that timed out may arrive after that, and set it again.
+    fn remove_late_throttles(&mut self) {
+        let shared = self.world.shared();
+        for workload in self.scenario.workloads.iter().filter(|workload| workload.kind == WorkloadKind::Throttle) {
+            let topic = ConfigResource::Topic(workload.topic.clone());
+            if shared.borrow().judge.ledger.image.configs.get(&topic, "leader.replication.throttled.replicas").is_some()
+            {
+                let operation = Operation::Throttle(workload.topic.clone(), None);
+                emit(|| WorldEvent::Operated { what: operation.to_string() });
+                workloads::operate(&mut self.world, operation);
+            }
         }
     }
 

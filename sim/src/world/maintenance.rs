@@ -18,6 +18,11 @@ impl World {
         self.machines.get(&id).filter(|machine| machine.is_broker).map_or(0, |machine| machine.log_disks.len())
     }
 
+    /// Whether a broker has a disk that its next start will format.
+    pub fn has_unformatted_disk(&self, id: i32) -> bool {
+        self.machines[&id].log_disks.iter().any(|disk| disk.files().is_empty())
+    }
+
     /// Gives a broker that is down empty disks for its partitions.
     ///
     /// # Errors
