@@ -178,6 +178,10 @@ impl Story {
         let last_epoch = (leader_epoch >= 0).then_some(LeaderEpoch(leader_epoch));
         let epochs = last_epoch.map(|epoch| (epoch, Offset(0))).into_iter().collect();
         let extent = LogExtent { last_epoch, end: Offset(end), missing: missing_offsets, epochs };
+        self.report_extent(id, partition, extent)
+    }
+
+    pub fn report_extent(&mut self, id: i32, partition: TopicPartition, extent: LogExtent) -> ErrorCode {
         let log = Some(extent).filter(|extent| extent.end != Offset::UNKNOWN);
         let info = ReplicaLogInfo { log, ..self.no_log(partition) };
         self.report(id, info)

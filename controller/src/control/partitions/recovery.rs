@@ -162,12 +162,14 @@ fn most_complete(
         Report::NoLog | Report::Unrepaired => None,
     });
     // A batch's leader epoch is not under its CRC. One that never had a leader is corrupt, unless a second log has one too, as after
-    // a restore of the metadata: the log is then compared by its length.
+    // a restore of the metadata: the log then counts by the epoch before it.
     let is_ahead = |extent: &LogExtent| extent.last_epoch >= Some(state.leader_epoch);
     let is_confirmed = reported.clone().filter(|(_, extent, _)| is_ahead(extent)).count() > 1;
+    let last_led =
+        |extent: &LogExtent| extent.epochs.iter().map(|(epoch, _)| *epoch).rfind(|epoch| *epoch < state.leader_epoch);
     let believed: Vec<_> = reported
         .map(|(replica, extent, is_damaged)| match is_ahead(extent) && !is_confirmed {
-            true => (replica, LogExtent { last_epoch: None, ..extent.clone() }, true),
+            true => (replica, LogExtent { last_epoch: last_led(extent), ..extent.clone() }, true),
             false => (replica, extent.clone(), is_damaged),
         })
         .collect();
@@ -203,7 +205,8 @@ mod tests {
     use crate::control::stories::{Story, TIMEOUT};
     use crate::control::{ControlRequest, ControlResponse};
     use protocol::error_code::ErrorCode;
-    use protocol::ids::BrokerId;
+    use protocol::ids::{BrokerId, LeaderEpoch, Offset};
+    use protocol::internal::LogExtent;
     use protocol::messages::ElectLeadersRequest;
 
     /// Three brokers crashed one after the other. Those of `back` serve again, and all are registered.
@@ -245,6 +248,20 @@ mod tests {
         assert_eq!(leaders([(18, 10), (2, 30), (18, 20)]), [None, None, Some(3)], "the metadata is behind");
         assert_eq!(leaders([(0, 10), (0, 10), (0, 10)]), [None, None, Some(3)], "it led last");
         assert_eq!(leaders([(0, 10), (-1, 30), (-1, 0)]), [None, None, Some(2)], "its records have expired");
+    }
+
+    #[test]
+    fn log_with_a_corrupt_last_epoch_still_comes_before_a_longer_one_that_diverged() {
+        let mut fixture = crashed(&[], &[1, 2, 3]);
+        after(&mut fixture, &[(1, (2, 100)), (3, (1, 150))]);
+        let (tp, _) = fixture.image.partitions().next().expect("it has one partition");
+        let epochs = [(1, 0), (2, 50), (18, 100)].map(|(epoch, start)| (LeaderEpoch(epoch), Offset(start))).to_vec();
+        fixture.report_extent(
+            2,
+            tp,
+            LogExtent { last_epoch: Some(LeaderEpoch(18)), end: Offset(101), missing: 0, epochs },
+        );
+        assert_eq!(leader(&fixture), Some(2));
     }
 
     #[test]
