@@ -544,3 +544,19 @@ fn a_compacted_log_of_which_nothing_says_so_is_whole() {
         });
     }
 }
+
+#[test]
+fn stray_logs_are_counted_and_removed_only_after_their_retention() {
+    use storage::directory::{remove_old_strays, set_aside};
+    simulated(1, |disk, _| async move {
+        written(&disk).await;
+        let old = set_aside(&disk, DIRECTORY).await.expect("a healthy disk");
+        sleep_until_ns(now_ns() + 1_000_000_000).await;
+        let limit = protocol::ids::WallMillis(runtime::time::wall_now());
+        written(&disk).await;
+        let young = set_aside(&disk, DIRECTORY).await.expect("a healthy disk");
+        written(&disk).await;
+        assert_eq!(remove_old_strays(&disk, limit).expect("a healthy disk"), 1);
+        assert_eq!([&*old, &*young, DIRECTORY].map(|name| disk.exists(name)), [false, true, true]);
+    });
+}
