@@ -125,15 +125,15 @@ mod tests {
 
     #[test]
     fn a_queued_commit_may_be_sent_in_the_epoch_of_a_later_one() {
-        let told = |generation| {
-            let story = Story::new(CommitsAreFenced::default()).cluster().groups(0, 1, vec![given("a", 4, &[], &[])]);
-            let story = story.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]);
+        let verdict = |generation| {
+            let fixture = Story::new(CommitsAreFenced::default()).cluster().groups(0, 1, vec![given("a", 4, &[], &[])]);
+            let fixture = fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]);
             let [invoked, acknowledged] = commits(3, -1);
             let what = MemberDid::CommitInvoked { attempt: 1, id: "a".into(), generation, offsets: BTreeMap::new() };
-            story.member(invoked).member(MemberEvent { member: member(1), what }).member(acknowledged).verdict
+            fixture.member(invoked).member(MemberEvent { member: member(1), what }).member(acknowledged).verdict
         };
-        assert!(told(4).is_ok());
-        assert!(told(3).is_err());
+        assert!(verdict(4).is_ok());
+        assert!(verdict(3).is_err());
     }
 
     #[test]

@@ -68,18 +68,18 @@ mod tests {
 
     #[test]
     fn a_leader_of_an_epoch_that_is_over_is_not_judged() {
-        let story = |now: i32| {
+        let fixture = |now: i32| {
             let mut record = partition_record(&[1, 2, 3]);
             let Record::Partition { leader_epoch, .. } = &mut record else { unreachable!("it is one") };
             *leader_epoch = LeaderEpoch(now);
-            let story = Story::new(LeaderIsComplete).append(1, 0, 0, 9, Origin::Leader);
-            let story = story.high_watermark(1, 0, 1, &[1, 2], &[1, 2]);
+            let fixture = Story::new(LeaderIsComplete).append(1, 0, 0, 9, Origin::Leader);
+            let fixture = fixture.high_watermark(1, 0, 1, &[1, 2], &[1, 2]);
             let topic = Record::Topic { name: "orders".into(), topic_id: orders().topic_id };
-            story.record(topic).record(record)
+            fixture.record(topic).record(record)
         };
-        assert!(story(1).lead(2, 1, 0).verdict.is_err());
-        assert!(story(2).lead(2, 1, 0).verdict.is_ok());
-        let deleted = story(1).record(Record::RemoveTopic { topic_id: orders().topic_id });
+        assert!(fixture(1).lead(2, 1, 0).verdict.is_err());
+        assert!(fixture(2).lead(2, 1, 0).verdict.is_ok());
+        let deleted = fixture(1).record(Record::RemoveTopic { topic_id: orders().topic_id });
         assert!(deleted.lead(2, 1, 0).verdict.is_ok());
     }
 }
