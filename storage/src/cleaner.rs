@@ -334,7 +334,9 @@ impl Cleaning {
             while let Some(Batch { header, bytes, is_last }) = batches.next()? {
                 self.log.check()?;
                 let marker = if header.is_control() { recovery::end_transaction_marker(bytes) } else { None };
-                let lying = Lying { header: &header, bytes, marker, is_last: is_last && ends_in == Some(at) };
+                let is_last = is_last && ends_in == Some(at);
+                let starts_epoch = self.epochs.changes_at(header.base_offset);
+                let lying = Lying { header: &header, bytes, marker, is_last, starts_epoch };
                 let mut gone = Vec::new();
                 let fate = self.rules.judge(&lying, map, transactions, &mut |offset| {
                     if self.is_observed {

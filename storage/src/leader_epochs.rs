@@ -92,6 +92,12 @@ impl LeaderEpochs {
         Some(self.entries[after.checked_sub(1)?].leader_epoch)
     }
 
+    /// Whether an epoch other than 0 starts at `offset`: another replica can have records of an older one from there on.
+    pub fn changes_at(&self, offset: Offset) -> bool {
+        let found = self.entries.binary_search_by_key(&offset, |entry| entry.start_offset);
+        found.is_ok_and(|at| self.entries[at].leader_epoch.0 > 0)
+    }
+
     /// Removes the entries that begin at `end_offset` or later. Answers whether there were any.
     pub fn truncate_from_end(&mut self, end_offset: Offset) -> bool {
         let kept = self.entries.partition_point(|entry| entry.start_offset < end_offset);

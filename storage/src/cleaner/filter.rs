@@ -8,6 +8,10 @@
 //! - what an aborted transaction wrote goes at once;
 //! - the last batch of each producer that is known stays, without records if need be: its sequence is needed. So does the
 //!   last batch of a segment, and the last one below the bound of the cleaning, for where they end.
+//!
+//! One rule is gregor's own: the first batch of each leader epoch stays, empty if need be. A new replica learns epoch start offsets
+//! from the batches that it fetches. If it learned one that is too high and became leader, a returning follower would keep
+//! uncommitted records of the epoch before (KIP-101; invariant `follower_copies_its_leader`).
 
 use super::{offset_map::OffsetMap, transactions::CleanedTransactions};
 use crate::producer_state::{EndTransactionMarker, ProducerState};
@@ -82,6 +86,8 @@ pub(crate) struct Lying<'a> {
     pub marker: Option<EndTransactionMarker>,
     /// Whether it is the last one that goes into its new segment.
     pub is_last: bool,
+    /// Whether a leader epoch other than 0 starts with it.
+    pub starts_epoch: bool,
 }
 
 impl Rules {
@@ -109,7 +115,8 @@ impl Rules {
         let discards = nothing_left && (!header.is_control() || horizon_passed);
         let stays_empty = (header.has_producer_id() && self.producers.holds(header))
             || header.next_offset() == self.first_uncleanable
-            || batch.is_last;
+            || batch.is_last
+            || batch.starts_epoch;
         let unpacked = Unpacked::of(batch.bytes, self.budget)?;
         let (mut kept, mut tombstones, mut count) = (Vec::new(), false, 0);
         for record in unpacked.records() {

@@ -267,7 +267,29 @@ impl Log {
         let bytes = segment.read(&span)?;
         let header = BatchHeader::parse(&bytes).map_err(|error| broken(segment, span.position, error))?;
         let found = find_record(segment, &header, span.position, |record| record.timestamp >= largest.timestamp)?;
+        let found = if header.record_count == 0 { self.scan_for_max_timestamp()? } else { found };
         Ok(found.filter(|found| found.offset < bound))
+    }
+
+    /// A batch that compaction emptied keeps its timestamp, so a segment's largest one is only an upper bound.
+    fn scan_for_max_timestamp(&self) -> Result<Option<FoundOffset>, LogError> {
+        let (mut largest, mut best) = (WallMillis(-1), None);
+        for segment in &self.segments {
+            if segment.largest.timestamp <= largest {
+                continue;
+            }
+            let mut headers = segment.headers(0, segment.size);
+            while let Some((header, position)) = headers.next()? {
+                if header.record_count > 0
+                    && header.max_timestamp > largest
+                    && header.last_offset() >= self.log_start_offset
+                {
+                    (largest, best) = (header.max_timestamp, Some((segment, header, position)));
+                }
+            }
+        }
+        let Some((segment, header, position)) = best else { return Ok(None) };
+        find_record(segment, &header, position, |record| record.timestamp >= largest)
     }
 }
 

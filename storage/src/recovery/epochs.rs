@@ -16,6 +16,11 @@ pub(super) fn adopt_in_gap(
     if from >= header.base_offset {
         return;
     }
+    // A file without this batch's epoch is older than the batch. Its epochs in the gap may have been truncated since, and a leader
+    // that reported one of them would let a follower keep that epoch's uncommitted records.
+    let has_epoch =
+        |stored: &LeaderEpochs| stored.entries().iter().any(|entry| entry.leader_epoch == header.leader_epoch);
+    let stored = stored.filter(|stored| is_lost || has_epoch(stored));
     let within = stored.into_iter().flat_map(LeaderEpochs::entries).filter(|entry| {
         from <= entry.start_offset
             && entry.start_offset <= header.base_offset

@@ -4,7 +4,7 @@ use crate::support::*;
 use proptest::prelude::*;
 use protocol::{
     compression::Compression,
-    ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMillis},
+    ids::{LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, WallMillis},
     record_batch::{BatchBuilder, BatchHeader, Record, batches, check_crc, crc32c, patch, records},
 };
 use runtime::{
@@ -734,6 +734,62 @@ fn an_epoch_whose_first_records_are_gone_still_begins_where_it_did() {
             assert_eq!(log.epochs(), epochs);
         });
     }
+}
+
+#[test]
+fn new_replica_of_a_compacted_log_learns_where_each_leader_epoch_starts() {
+    simulated(1, |disk, _| async move {
+        let mut log = create(&disk, compacted()).await;
+        for at in 0..60 {
+            let batch = keyed(Compression::None, (-1, -1, -1), false, &[(0, true)], i64::from(at));
+            lead(&mut log, batch, 1 + at / 7).expect("a healthy disk");
+        }
+        clean_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
+        let created = Log::create(&disk, "other-0", topic_id(), PartitionIndex(0), compacted(), NOW);
+        let mut replica = created.await.expect("it is new");
+        for batch in contents(&log) {
+            replica.append_as_follower(&batch.bytes).expect("a healthy disk");
+        }
+        for epoch in 1..=9 {
+            let entry = replica.epochs().iter().find(|entry| entry.leader_epoch == LeaderEpoch(epoch));
+            assert_eq!(entry.map(|entry| entry.start_offset.0), Some(i64::from(epoch - 1) * 7), "epoch {epoch}");
+        }
+    });
+}
+
+#[test]
+fn recovery_does_not_restore_a_truncated_leader_epoch_inside_a_gap() {
+    simulated(1, |disk, _| async move {
+        let mut log = create(&disk, compacted()).await;
+        let batch = || keyed(Compression::None, (-1, -1, -1), false, &[(0, true)], 1);
+        lead(&mut log, batch(), 0).expect("a healthy disk");
+        lead(&mut log, batch(), 1).expect("a healthy disk");
+        log.flush().await.expect("a healthy disk");
+        log.truncate_to(Offset(1)).expect("a healthy disk").await.expect("a healthy disk");
+        let mut fetched = batch();
+        fetched[..8].copy_from_slice(&5i64.to_be_bytes());
+        fetched[12..16].copy_from_slice(&2i32.to_be_bytes());
+        log.append_as_follower(&fetched).expect("a healthy disk");
+        let epochs = log.epochs().to_vec();
+        drop(log);
+        let log = open(&disk, compacted(), Recovery::Unclean { recovery_point: Offset(0) }).await.expect("it opens");
+        assert_eq!(log.epochs(), epochs);
+    });
+}
+
+#[test]
+fn max_timestamp_lookup_ignores_batches_that_compaction_emptied() {
+    simulated(1, |disk, _| async move {
+        let mut log = create(&disk, compacted()).await;
+        for (key, timestamp) in [(0, 90), (1, 20), (0, 10)] {
+            lead(&mut log, keyed(Compression::None, (-1, -1, -1), false, &[(key, true)], timestamp), 1)
+                .expect("healthy");
+        }
+        log.roll(NOW).expect("a healthy disk");
+        clean_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
+        let found = log.offset_of_max_timestamp(Offset(3)).expect("a healthy disk");
+        assert_eq!(found.map(|found| found.offset), Some(Offset(1)));
+    });
 }
 
 #[test]
