@@ -394,7 +394,8 @@ pub const ALL: &[Mutant] = &[
         source: "Rebello and others, 2020",
         about: "a sync whose asker has gone fails unnoticed, and the next one succeeds",
         expected: &["panic"],
-        seeds_max: 1000,
+        // Its scenario catches it; the random search does not within 1,000 seeds.
+        seeds_max: 100,
     },
     Mutant {
         id: "S44",
