@@ -52,6 +52,10 @@ pub const ALL: &[KnownBug] = &[
         name: "recreated-topic-offsets",
         about: "a topic that is deleted and created again keeps the offsets that groups had committed",
     },
+    KnownBug {
+        name: "offset-flip-in-gap",
+        about: "a flipped bit in a base offset, which no CRC covers, moves a batch of a compacted log within a gap unnoticed",
+    },
 ];
 
 /// The known bugs that a run looks for.

@@ -112,6 +112,11 @@ impl World {
         let bytes = disk.written(path).filter(|bytes| !bytes.is_empty()).ok_or("the file is empty")?;
         let at = (pick / all.len() as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 16;
         let (position, damage) = damage(&bytes, at).ok_or("it would change nothing")?;
+        let is_wanted = self.shared.borrow().judge.ledger.strict.has("offset-flip-in-gap");
+        if !is_wanted && matches!(damage, Damage::FlipBit { position, bit } if moves_within_gap(&bytes, position, bit))
+        {
+            return Err("it is the known bug offset-flip-in-gap");
+        }
         let offset = offset_at(&bytes, position);
         disk.damage(path, damage);
         let damaged = disk.written(path).unwrap_or_default();
@@ -152,6 +157,16 @@ impl World {
 fn is_noticed(written: &[u8], damaged: &[u8]) -> bool {
     let sound = sound_bytes(damaged);
     damaged.get(..sound) == written.get(..sound)
+}
+
+/// Whether a flipped bit gives a batch another base offset that still lies between its two neighbours, as in a compacted log.
+/// Nothing in Kafka's file formats shows this.
+fn moves_within_gap(segment: &[u8], position: u64, bit: u8) -> bool {
+    let starts = batch_starts(segment);
+    let mut flipped = segment.to_vec();
+    flipped[position as usize] ^= 1 << bit;
+    let is_in_base_offset = |around: &[u64]| (around[1]..around[1] + size_of::<i64>() as u64).contains(&position);
+    starts.windows(3).any(is_in_base_offset) && sound_bytes(&flipped) == segment.len()
 }
 
 /// How many bytes at the beginning of a segment are whole batches, one behind the other.
@@ -251,6 +266,15 @@ mod tests {
         damaged[size + 9..3 * size - 9].fill(0);
         assert_eq!(changed(&segment, &damaged).collect::<Vec<_>>(), [1, 2].map(Offset));
         assert_eq!(changed(&segment, &segment).count(), 0);
+    }
+
+    #[test]
+    fn flip_is_withheld_only_if_the_batch_stays_between_its_neighbours() {
+        let segment = [batch(0, 1), batch(4, 2), batch(6, 3)].concat();
+        let second = segment.len() as u64 / 3;
+        let bits = (0..3 * second).flat_map(|position| (0..8).map(move |bit| (position, bit)));
+        let withheld: Vec<_> = bits.filter(|(position, bit)| moves_within_gap(&segment, *position, *bit)).collect();
+        assert_eq!(withheld, [(second + 7, 0)]);
     }
 
     #[test]
