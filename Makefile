@@ -16,7 +16,7 @@ build: ## The gregor binary with the simulator in it, at target/debug/gregor
 	$(CARGO) build -p cli
 
 simulator: ## The same, faster and slower to build, for long searches, at target/simulator/gregor
-	$(CARGO) build --profile simulator -p cli
+	$(CARGO) build --profile simulator -p cli --features mimalloc
 
 release: ## What users deploy, without the simulator, at target/gregor
 	RUSTFLAGS= $(CARGO) build --release -p cli

@@ -16,6 +16,11 @@ mod properties;
 use clap::Parser;
 use std::process::ExitCode;
 
+/// Only `make simulator` enables this. Tests keep the allocator of the release build, because they measure a node's memory.
+#[cfg(feature = "mimalloc")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     output::end_when_nobody_reads();
     let mut called = std::env::args();
