@@ -16,11 +16,13 @@ use controller::Controller;
 use metadata::config::Properties;
 use runtime::{
     net::{Listener, Stream},
-    sync::{Semaphore, Shutdown},
-    task, time,
+    sync::Shutdown,
+    task::{self, JoinHandle},
+    time,
 };
 use std::{
-    sync::{Arc, Weak},
+    collections::VecDeque,
+    sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
 
@@ -35,6 +37,7 @@ const SEND_MAX: Duration = Duration::from_secs(10);
 const TEXT: &str = "text/plain; charset=utf-8";
 
 /// The node that is asked. It is not kept from stopping by whoever asks.
+#[derive(Default)]
 pub struct Health {
     /// Its broker, if it is one.
     pub broker: Option<Weak<Broker>>,
@@ -62,11 +65,10 @@ pub async fn bind(properties: &Properties) -> Result<Option<Listener>, Failure> 
     }
 }
 
-/// Serves until the stop is requested.
-pub async fn serve(listener: Listener, health: Health, stop: Shutdown) {
-    let (health, slots) = (Arc::new(health), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
+/// Serves until the stop is requested. `health` is empty while the node recovers its logs.
+pub async fn serve(listener: Listener, health: Arc<OnceLock<Health>>, stop: Shutdown) {
+    let mut connections: VecDeque<JoinHandle<()>> = VecDeque::new();
     loop {
-        let slot = Arc::clone(&slots).acquire_owned().await.expect("the semaphore is never closed");
         let accepted = runtime::select! {
             () = stop.requested() => return,
             accepted = listener.accept() => accepted,
@@ -76,18 +78,24 @@ pub async fn serve(listener: Listener, health: Health, stop: Shutdown) {
             continue;
         };
         let (health, stop) = (Arc::clone(&health), stop.clone());
-        task::spawn(async move {
+        connections.retain(|connection| !connection.is_finished());
+        // The oldest connection makes room, so that idle ones cannot lock out a liveness probe.
+        if connections.len() >= CONNECTIONS_MAX
+            && let Some(oldest) = connections.pop_front()
+        {
+            oldest.abort();
+        }
+        connections.push_back(task::spawn(async move {
             runtime::select! {
                 () = stop.requested() => {}
                 () = answer(stream, &health) => {}
             }
-            drop(slot);
-        });
+        }));
     }
 }
 
 /// Answers the requests of one connection until it ends or breaks the rules.
-async fn answer(mut stream: Stream, health: &Health) {
+async fn answer(mut stream: Stream, health: &OnceLock<Health>) {
     let mut received = BytesMut::new();
     loop {
         let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
@@ -99,7 +107,11 @@ async fn answer(mut stream: Stream, health: &Health) {
                 };
                 let stays = request.version == Some(1) && !request.headers.iter().any(closes);
                 let path = request.path.unwrap_or_default();
-                (respond(request.method.unwrap_or_default(), path, health), length, stays)
+                (
+                    respond(request.method.unwrap_or_default(), path, health.get().unwrap_or(&Health::default())),
+                    length,
+                    stays,
+                )
             }
             Ok(httparse::Status::Partial) if received.len() < REQUEST_BYTES_MAX => {
                 match time::timeout(IDLE_MAX, stream.read(&mut received)).await {
@@ -174,6 +186,9 @@ fn respond(method: &str, path: &str, health: &Health) -> Response {
 impl Health {
     /// Why the node cannot do its part now, if it cannot.
     fn not_ready(&self) -> Option<&'static str> {
+        if self.broker.is_none() && self.controller.is_none() {
+            return Some("the node is recovering its logs");
+        }
         let has_leader = |controller: Arc<Controller>| controller.leadership().leader.is_some();
         if self.controller.as_ref().is_some_and(|controller| !controller.upgrade().is_some_and(has_leader)) {
             return Some("the controllers have no leader");
@@ -200,6 +215,8 @@ impl Health {
             samples.extend(quorum(&controller));
         }
         samples.extend(process::samples());
+        let dropped = crate::logging::dropped_lines();
+        samples.push(Sample::counter("gregor_log_lines_dropped_total", "Log lines that could not be written", dropped));
         let version = if cfg!(madsim) { "simulator" } else { "release" };
         let build = Sample::gauge("gregor_build_info", "Which build runs: always 1", 1.0);
         samples.push(build.with("version", env!("CARGO_PKG_VERSION")).with("flavour", version));

@@ -78,7 +78,7 @@ pub fn run(called: &str, arguments: impl IntoIterator<Item = String>) -> Option<
         Wish::of_environment().start(default);
     }
     Some(tool.call(arguments).unwrap_or_else(|failure| {
-        eprintln!("{failure}");
+        crate::logging::write_line(format!("{failure}\n").as_bytes());
         // Kafka's tools know no other code.
         ExitCode::FAILURE
     }))

@@ -3,9 +3,19 @@
 //! It also says what a server says in any case (that it serves, why it does not), in the same form, so that whoever reads
 //! JSON reads nothing else.
 
-use runtime::time::{format_wall, wall_now};
+use runtime::{
+    log_writer::LogWriter,
+    time::{format_wall, wall_now},
+};
 use serde_json::{Map, Value};
-use std::{fmt, panic, sync::OnceLock};
+use std::{
+    backtrace::{Backtrace, BacktraceStatus},
+    fmt,
+    io::{self, Write},
+    panic,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 use tracing::{
     Event, Level, Subscriber,
     field::{Field, Visit},
@@ -20,6 +30,9 @@ use tracing_subscriber::{
 const FILTER_VARIABLE: &str = "GREGOR_LOG";
 /// The environment variable of the format.
 pub const FORMAT_VARIABLE: &str = "GREGOR_LOG_FORMAT";
+
+/// How long a process that ends waits for its last log lines to be written.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The form of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -59,15 +72,70 @@ impl Wish {
             Some(filter) => EnvFilter::new(filter),
             None => EnvFilter::try_from_env(FILTER_VARIABLE).unwrap_or_else(|_| EnvFilter::new(default)),
         };
-        let logs = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+        let logs = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| LogOutput);
         match self.format.unwrap_or(LogFormat::Text) {
             LogFormat::Text => logs.with_timer(WorldTime).init(),
             LogFormat::Json => {
                 let _ = IS_JSON.set(());
                 logs.event_format(JsonLines).init();
-                panic::set_hook(Box::new(|panic| say(Level::ERROR, &panic.to_string())));
+                log_panics();
             }
         }
+    }
+}
+
+static BACKGROUND: OnceLock<Arc<LogWriter>> = OnceLock::new();
+
+/// From now on logging never waits for standard error. The process must call [`flush`] before it ends.
+///
+/// # Errors
+/// When the system refuses a thread.
+pub fn write_in_background() -> io::Result<()> {
+    let _ = BACKGROUND.set(LogWriter::start(io::stderr())?);
+    log_panics();
+    Ok(())
+}
+
+/// Waits for queued log lines, but not for ever.
+pub fn flush() {
+    if let Some(writer) = BACKGROUND.get() {
+        writer.flush(FLUSH_TIMEOUT);
+    }
+}
+
+/// How many log lines could not be written.
+pub fn dropped_lines() -> u64 {
+    BACKGROUND.get().map_or(0, |writer| writer.dropped())
+}
+
+fn log_panics() {
+    panic::set_hook(Box::new(|panic| {
+        let trace = Some(Backtrace::capture()).filter(|trace| trace.status() == BacktraceStatus::Captured);
+        say(Level::ERROR, &trace.map_or_else(|| panic.to_string(), |trace| format!("{panic}\n{trace}")));
+        // The process may not survive the panic.
+        flush();
+    }));
+}
+
+/// Writes a line, newline included, to standard error, after the log lines that are queued.
+pub fn write_line(line: &[u8]) {
+    match BACKGROUND.get() {
+        Some(writer) => writer.push(line),
+        None => drop(io::stderr().write_all(line)),
+    }
+}
+
+/// Never fails: the subscriber would report the error with `eprintln!`, which panics.
+struct LogOutput;
+
+impl Write for LogOutput {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        write_line(line);
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 
@@ -77,12 +145,12 @@ static IS_JSON: OnceLock<()> = OnceLock::new();
 /// Says on standard error what no filter may hide.
 pub fn say(level: Level, message: &str) {
     if IS_JSON.get().is_none() {
-        eprintln!("gregor: {message}");
+        write_line(format!("gregor: {message}\n").as_bytes());
         return;
     }
     let mut line = head(level, "gregor");
     line.insert("message".into(), message.into());
-    eprintln!("{}", Value::from(line));
+    write_line(format!("{}\n", Value::from(line)).as_bytes());
 }
 
 /// The time of the world that the line was written in: a simulated node's own clock.
@@ -175,10 +243,7 @@ impl Visit for Fields<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::{
-        io::{self, Write},
-        sync::{Arc, Mutex},
-    };
+    use std::sync::Mutex;
 
     #[derive(Clone, Default)]
     struct Kept(Arc<Mutex<Vec<u8>>>);

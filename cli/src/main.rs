@@ -3,6 +3,7 @@
 
 mod commands;
 mod consumer_groups;
+mod deliveries;
 mod environment;
 mod http;
 mod kafka_tools;
@@ -22,6 +23,12 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    let code = run();
+    logging::flush();
+    code
+}
+
+fn run() -> ExitCode {
     output::end_when_nobody_reads();
     let mut called = std::env::args();
     let name = called.next().unwrap_or_default();

@@ -1,8 +1,12 @@
 //! A node from its properties: which roles it has, where it listens, and the running of it until it is asked to stop.
 
+mod process;
+
+pub use process::NodeSignals;
+
 use crate::{
     http::{self, Health},
-    logging::say,
+    logging::{self, say},
     output::Failure,
 };
 use broker::{Broker, BrokerConfig, BrokerFailure, ListenerConfig};
@@ -15,12 +19,12 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     os::unix::process::CommandExt,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::Command,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
-use storage::directory::MetaProperties;
+use storage::{LogError, directory::MetaProperties};
 
 /// A listener as `listeners` writes it: `NAME://host:port`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,7 +132,11 @@ impl Node {
         let mut formatted = Vec::new();
         for directory in self.directories() {
             let disk = Disk::real(&directory)?;
-            if let Some(found) = MetaProperties::read(&disk)? {
+            let found = match MetaProperties::read(&disk) {
+                Err(error) if again && self.can_start_without(&directory, &error) => continue,
+                found => found?,
+            };
+            if let Some(found) = found {
                 if found.cluster_id != cluster_id {
                     let (theirs, place) = (found.cluster_id, directory.display());
                     return Err(Failure::new(format!("{place} belongs to cluster {theirs}, not to {cluster_id}")));
@@ -148,12 +156,16 @@ impl Node {
         Ok(formatted)
     }
 
-    /// Runs the node until it is asked to stop; `ready` is called once it serves.
+    /// Runs the node until one of the signals arrives; `ready` is called once it serves.
     ///
     /// # Errors
     /// Whatever keeps it from starting.
-    pub async fn serve(self, ready: impl FnOnce(&Self)) -> Result<(), Failure> {
-        self.serve_until(ready, task::termination_requested()).await
+    pub async fn serve(self, signals: NodeSignals, ready: impl FnOnce(&Self)) -> Result<(), Failure> {
+        let over = async {
+            signals.running.received().await;
+            Ok(())
+        };
+        self.run(Some(signals.starting), ready, over).await
     }
 
     /// As [`Node::serve`], until this is over.
@@ -165,31 +177,26 @@ impl Node {
         ready: impl FnOnce(&Self),
         over: impl Future<Output = io::Result<()>>,
     ) -> Result<(), Failure> {
+        self.run(None, ready, over).await
+    }
+
+    async fn run(
+        self,
+        starting: Option<process::ExitOnSignal>,
+        ready: impl FnOnce(&Self),
+        over: impl Future<Output = io::Result<()>>,
+    ) -> Result<(), Failure> {
+        process::prepare()?;
         let cluster_id = self.cluster_id()?;
+        let ((stop_http, stopping), health) = (shutdown(), Arc::new(OnceLock::new()));
         let http = http::bind(&self.properties).await?;
-        let controller = match &self.controller_bind {
-            Some(bind) => {
-                let (voters, properties) = (self.voters.clone(), Arc::clone(&self.properties));
-                let mut config = ControllerConfig::new(self.id, cluster_id.clone(), bind, voters, properties);
-                if let Some((_, inter_broker)) = &self.broker {
-                    config.inter_broker_listener.clone_from(&inter_broker.name);
-                }
-                Some(Arc::new(Controller::start(config, Disk::real(&self.metadata_directory)?).await?))
-            }
-            None => None,
-        };
-        let broker = match &self.broker {
-            Some(listeners) => {
-                let config = self.broker_config(cluster_id, listeners);
-                let disks = self.log_directories.iter().map(Disk::real).collect::<Result<_, _>>()?;
-                Some(Arc::new(Broker::start(config, disks).await?))
-            }
-            None => None,
-        };
-        let (stop_http, stopping) = shutdown();
-        let health =
-            Health { broker: broker.as_ref().map(Arc::downgrade), controller: controller.as_ref().map(Arc::downgrade) };
-        let http = http.map(|listener| task::spawn(http::serve(listener, health, stopping)));
+        let http = http.map(|listener| task::spawn(http::serve(listener, health.clone(), stopping)));
+        let (broker, controller) = self.start(cluster_id).await?;
+        health.get_or_init(|| Health {
+            broker: broker.as_ref().map(Arc::downgrade),
+            controller: controller.as_ref().map(Arc::downgrade),
+        });
+        drop(starting);
         let mut failed = Box::pin(failed(broker.clone(), controller.clone(), self.metadata_directory.clone()));
         let serving = async {
             if let Some(broker) = &broker {
@@ -230,6 +237,35 @@ impl Node {
         }
     }
 
+    async fn start(&self, cluster_id: String) -> Result<(Option<Arc<Broker>>, Option<Arc<Controller>>), Failure> {
+        let controller = match &self.controller_bind {
+            Some(bind) => {
+                let (voters, properties) = (self.voters.clone(), Arc::clone(&self.properties));
+                let mut config = ControllerConfig::new(self.id, cluster_id.clone(), bind, voters, properties);
+                if let Some((_, inter_broker)) = &self.broker {
+                    config.inter_broker_listener.clone_from(&inter_broker.name);
+                }
+                Some(Arc::new(Controller::start(config, Disk::real(&self.metadata_directory)?).await?))
+            }
+            None => None,
+        };
+        let broker = match &self.broker {
+            Some(listeners) => {
+                let config = self.broker_config(cluster_id, listeners);
+                let disks = self.log_directories.iter().map(Disk::real).collect::<Result<_, _>>()?;
+                Some(Arc::new(Broker::start(config, disks).await?))
+            }
+            None => None,
+        };
+        Ok((broker, controller))
+    }
+
+    /// Whether the node can start without a directory that fails with this error: the broker takes it offline (KIP-112).
+    fn can_start_without(&self, directory: &Path, error: &LogError) -> bool {
+        let has_metadata_log = self.controller_bind.is_some() && directory == self.metadata_directory;
+        error.is_disk_failure() && self.log_directories.len() > 1 && !has_metadata_log
+    }
+
     fn broker_config(&self, cluster_id: String, listeners: &(ListenerConfig, ListenerConfig)) -> BrokerConfig {
         BrokerConfig {
             node_id: self.id,
@@ -249,7 +285,10 @@ impl Node {
             let place = directory.display().to_string();
             let unformatted =
                 || Failure::new(format!("{place} is not formatted: run `gregor storage format -t ID -c FILE` first"));
-            let meta = MetaProperties::read(&Disk::real(&directory)?)?.ok_or_else(unformatted)?;
+            let meta = match MetaProperties::read(&Disk::real(&directory)?) {
+                Err(error) if self.can_start_without(&directory, &error) => continue,
+                meta => meta.map_err(|error| Failure::new(format!("{place}: {error}")))?.ok_or_else(unformatted)?,
+            };
             if meta.node_id != self.id {
                 return Err(Failure::new(format!(
                     "{place} belongs to node {}, and node.id is {}",
@@ -260,6 +299,7 @@ impl Node {
         }
         match (found.pop_first(), found.is_empty()) {
             (Some(cluster_id), true) => Ok(cluster_id),
+            (None, _) => Err(Failure::new("meta.properties cannot be read in any of the log directories")),
             _ => Err(Failure::new("the log directories belong to different clusters")),
         }
     }
@@ -280,6 +320,7 @@ pub fn restart_process() -> Failure {
     // The link also works after the program's file was replaced.
     let running = PathBuf::from("/proc/self/exe");
     let program = std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or(running);
+    logging::flush();
     let mut arguments = std::env::args_os();
     Command::new(program).arg0(arguments.next().unwrap_or_default()).args(arguments).exec().into()
 }

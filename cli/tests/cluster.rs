@@ -26,6 +26,8 @@ mod groups;
 #[allow(dead_code, reason = "shared with the tests of the parsers")]
 #[path = "../../protocol/tests/fuzz/mutation.rs"]
 mod mutation;
+#[path = "cluster/process.rs"]
+mod process;
 #[path = "cluster/readme.rs"]
 mod readme;
 #[path = "cluster/versions.rs"]

@@ -24,8 +24,11 @@ macro_rules! either {
 mod macros;
 mod select;
 
+pub mod descriptors;
 pub mod disk;
+pub mod fatal;
 pub mod hold;
+pub mod log_writer;
 pub mod net;
 pub mod observe;
 pub mod raft;

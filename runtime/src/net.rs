@@ -145,6 +145,11 @@ impl Stream {
         (self.read, self.write)
     }
 
+    /// Whether the process was close to its limit of open files when this connection was made. Never in a simulated world.
+    pub fn uses_reserved_descriptor(&self) -> bool {
+        either!(&self.read.0, Reading, half => half.uses_reserved_descriptor(), _ => false)
+    }
+
     /// As [`ReadHalf::read`].
     ///
     /// # Errors

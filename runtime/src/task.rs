@@ -7,6 +7,7 @@ use std::{
     pin::Pin,
     task::{Context, Poll},
 };
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// The right to await a task's end. Dropping it lets the task go on, as in tokio.
 pub struct JoinHandle<T>(Joining<T>);
@@ -37,6 +38,17 @@ where
     F::Output: Send + 'static,
 {
     spawn_boxed(std::any::type_name::<F>(), Box::pin(future))
+}
+
+/// As [`spawn`], for a task without which the node would be half alive: its panic is [`crate::fatal`].
+#[track_caller]
+pub fn spawn_critical<F: Future<Output = ()> + Send + 'static>(future: F) -> JoinHandle<()> {
+    let mut future = Box::pin(future);
+    let guarded = poll_fn(move |context| {
+        let _fatal = crate::fatal::PanicGuard::new();
+        future.as_mut().poll(context)
+    });
+    spawn_boxed(std::any::type_name::<F>(), Box::pin(guarded))
 }
 
 /// What runs a task is compiled once for each result, and not for each of hundreds of futures.
@@ -122,10 +134,29 @@ pub async fn termination_requested() -> io::Result<()> {
     if crate::simulation::here().is_some() {
         return std::future::pending().await;
     }
-    let mut terminated = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
-    crate::select! {
-        interrupted = tokio::signal::ctrl_c() => interrupted,
-        _ = terminated.recv() => Ok(()),
+    TerminationSignals::install()?.received().await;
+    Ok(())
+}
+
+/// SIGINT and SIGTERM of a real process. A signal that arrives after [`Self::install`] is never lost.
+pub struct TerminationSignals([Signal; 2]);
+
+impl TerminationSignals {
+    /// Installs the handlers; the signals no longer end the process.
+    ///
+    /// # Errors
+    /// When the system refuses.
+    pub fn install() -> io::Result<Self> {
+        Ok(Self([signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?]))
+    }
+
+    /// Waits for either signal.
+    pub async fn received(self) {
+        let [mut interrupt, mut terminate] = self.0;
+        crate::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
     }
 }
 

@@ -216,3 +216,22 @@ fn openraft_finds_its_runtime_here() {
     }
     assert_eq!(block_on_real(is_runtime::<runtime::raft::RaftRuntime>()).unwrap(), 7);
 }
+
+#[test]
+fn panic_is_fatal_only_under_a_lock_or_in_a_critical_task() {
+    use runtime::task::{block_on_real, spawn, spawn_critical};
+    use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+    static FATAL: AtomicUsize = AtomicUsize::new(0);
+    runtime::fatal::set_handler(|| {
+        FATAL.fetch_add(1, SeqCst);
+    });
+    block_on_real(async {
+        assert!(spawn(async { panic!("in a task") }).await.is_err());
+        assert_eq!(FATAL.load(SeqCst), 0);
+        assert!(spawn_critical(async { panic!("in a critical task") }).await.is_err());
+        assert_eq!(FATAL.load(SeqCst), 1);
+        let lock = runtime::sync::Lock::new(1, 0);
+        assert!(spawn(async move { assert_eq!(*lock.lock(), 1, "under a lock") }).await.is_err());
+        assert_eq!(FATAL.load(SeqCst), 2);
+    });
+}

@@ -152,16 +152,14 @@ impl Consume {
         while left > 0 && !(self.exit && ends.is_empty()) {
             for record in consumer.poll(Duration::from_millis(500)).await? {
                 self.print(&record, &mut out)?;
-                let partition = PartitionName { topic: record.topic, partition: record.partition };
-                if ends.get(&partition).is_some_and(|end| record.offset.plus(1) >= *end) {
-                    ends.remove(&partition);
-                }
                 left -= 1;
                 if left == 0 {
                     break;
                 }
             }
             out.flush()?;
+            // The position also moves past transaction markers and emptied batches.
+            ends.retain(|partition, end| consumer.position(partition).is_none_or(|position| position.offset < *end));
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Bare `gregor`: a development server for this machine only, formatted by itself, with nothing to edit.
 
 use crate::{
-    node::{Node, random_cluster_id},
+    node::{Node, NodeSignals, random_cluster_id},
     output::Failure,
 };
 use metadata::config::{Origin, Properties};
@@ -24,7 +24,7 @@ pub fn run() -> Result<ExitCode, Failure> {
         println!("gregor {}   DEVELOPMENT MODE: one node, this machine only", env!("CARGO_PKG_VERSION"));
         println!("  kafka  localhost:9092      http  http://localhost:9644");
         println!("  data   ./{DATA}   stop  Ctrl-C");
-        node.serve(|_| println!("ready in {} ms", since.elapsed().as_millis())).await
+        node.serve(NodeSignals::install()?, |_| println!("ready in {} ms", since.elapsed().as_millis())).await
     })?;
     Ok(ExitCode::SUCCESS)
 }

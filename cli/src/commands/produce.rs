@@ -1,17 +1,21 @@
 //! `gregor produce`: a record for each line of standard input.
 
 use super::Bootstrap;
-use crate::output::Failure;
+use crate::{deliveries::Deliveries, logging::say, output::Failure};
 use client::{
     cluster::{Cluster, ClusterOptions},
-    producer::{Acks, Delivery, Producer, ProducerOptions, ProducerRecord},
+    producer::{Acks, Producer, ProducerOptions, ProducerRecord},
 };
 use protocol::ids::PartitionIndex;
 use runtime::task::block_on_real;
-use std::{collections::VecDeque, io::BufRead, process::ExitCode};
-
-/// Unanswered records: reading waits beyond this.
-const IN_FLIGHT_MAX: usize = 10_000;
+use std::{
+    io::BufRead,
+    process::ExitCode,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 /// Writes a record for each line of standard input
 #[derive(clap::Args)]
@@ -50,20 +54,22 @@ impl Produce {
             let cluster = Cluster::new(ClusterOptions { allow_auto_topic_creation: true, ..self.bootstrap.options()? });
             let options = ProducerOptions { acks, idempotent: acks == Acks::All, ..ProducerOptions::default() };
             let producer = Producer::new(cluster, options);
-            let mut waiting: VecDeque<Delivery> = VecDeque::new();
-            for line in std::io::stdin().lock().split(b'\n') {
-                let record = self.record(&line?)?;
-                waiting.push_back(producer.enqueue(&self.topic, self.partition.map(PartitionIndex), record).await?);
-                while waiting.len() > IN_FLIGHT_MAX {
-                    self.settle(&mut waiting).await?;
+            let has_failed = Arc::new(AtomicBool::new(false));
+            let deliveries = self.report_deliveries(has_failed.clone());
+            let sent = async {
+                let lines = std::io::stdin().lock().split(b'\n').take_while(|_| !has_failed.load(Ordering::Relaxed));
+                for (line, number) in lines.zip(1..) {
+                    let record = self.record(&line?)?;
+                    let delivery = producer.enqueue(&self.topic, self.partition.map(PartitionIndex), record).await?;
+                    deliveries.push(number, delivery).await;
                 }
-            }
-            while !waiting.is_empty() {
-                self.settle(&mut waiting).await?;
-            }
-            Ok::<_, Failure>(())
-        })?;
-        Ok(ExitCode::SUCCESS)
+                Ok::<_, Failure>(())
+            };
+            // The lines before a bad one are delivered first.
+            let sent = sent.await;
+            deliveries.finish().await?;
+            sent.map(|()| ExitCode::from(u8::from(has_failed.load(Ordering::Relaxed))))
+        })
     }
 
     fn record(&self, line: &[u8]) -> Result<ProducerRecord, Failure> {
@@ -76,13 +82,18 @@ impl Produce {
         Ok(ProducerRecord::value(line[at + separator.len()..].to_vec()).with_key(line[..at].to_vec()))
     }
 
-    async fn settle(&self, waiting: &mut VecDeque<Delivery>) -> Result<(), Failure> {
-        let Some(delivery) = waiting.pop_front() else { return Ok(()) };
-        let metadata = delivery.await?;
-        if self.verbose {
-            let offset = metadata.offset.map_or_else(|| "?".into(), |offset| offset.to_string());
-            println!("{}/{}@{offset}", self.topic, metadata.partition);
-        }
-        Ok(())
+    /// Prints the first delivery error, and with `--verbose` each offset.
+    fn report_deliveries(&self, has_failed: Arc<AtomicBool>) -> Deliveries<u64> {
+        let (topic, verbose) = (self.topic.clone(), self.verbose);
+        Deliveries::start(move |line, result| match result {
+            Ok(metadata) if verbose => {
+                let offset = metadata.offset.map_or_else(|| "?".into(), |offset| offset.to_string());
+                println!("{topic}/{}@{offset}", metadata.partition);
+            }
+            Err(error) if !has_failed.swap(true, Ordering::Relaxed) => {
+                say(tracing::Level::ERROR, &format!("line {line}: {}", Failure::from(error)));
+            }
+            Ok(_) | Err(_) => {}
+        })
     }
 }

@@ -4,7 +4,7 @@ use super::SERVER_LOG;
 use crate::{
     environment,
     logging::{LogFormat, Wish, say},
-    node::{Node, restart_process},
+    node::{Node, NodeSignals, restart_process},
     output::Failure,
     properties,
 };
@@ -73,11 +73,12 @@ impl Server {
         }
         let directories = node.directories();
         let served = block_on_real(async {
+            let signals = NodeSignals::install()?;
             if self.container {
                 let cluster_id = variable("CLUSTER_ID").filter(|id| !id.is_empty());
                 node.format(cluster_id.as_deref().unwrap_or(environment::CLUSTER_ID), true).await?;
             }
-            node.serve(|node| {
+            node.serve(signals, |node| {
                 let place = node.client_address().map_or(String::new(), |address| format!(", clients at {address}"));
                 say(Level::INFO, &format!("node {} is ready{place}", node.id));
             })

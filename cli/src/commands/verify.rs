@@ -262,12 +262,11 @@ impl Verify {
                 report.read += 1;
                 report.duplicated += u64::from(found.insert(number, record.offset).is_some());
                 let partition = PartitionName { topic: record.topic, partition: record.partition };
-                if ends.get(&partition).is_some_and(|end| record.offset.plus(1) >= *end) {
-                    ends.remove(&partition);
-                }
                 let before = last.insert(partition, number);
                 report.reordered += u64::from(before.is_some_and(|before| before > number));
             }
+            // The position also moves past transaction markers and emptied batches.
+            ends.retain(|partition, end| consumer.position(partition).is_none_or(|position| position.offset < *end));
         }
         let ledger = ledger.lock();
         report.acknowledged = ledger.acknowledged.len() as u64;

@@ -6,19 +6,22 @@ use super::{
     BOOTSTRAP, COMMAND_CONFIG, ClientSettings, Tool, ZOOKEEPER, milliseconds,
     options::{OptionError, Options, Spec},
 };
-use crate::{output::Failure, properties};
+use crate::{deliveries::Deliveries, output::Failure, properties};
 use client::{
     cluster::Cluster,
-    producer::{Acks, Delivery, Producer, ProducerOptions},
+    producer::{Acks, ProduceError, Producer, ProducerOptions, RecordMetadata},
 };
 use lines::{LineError, Lines};
 use protocol::compression::Compression;
 use runtime::task::block_on_real;
 use std::{
-    collections::VecDeque,
     io::{BufRead, IsTerminal, Write},
     path::Path,
     process::ExitCode,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 pub const TOOL: Tool = Tool {
@@ -71,8 +74,6 @@ const PROPERTIES: &[(&str, &str)] = &[
     ("--max-memory-bytes", "buffer.memory"),
     ("--metadata-expiry-ms", "metadata.max.age.ms"),
 ];
-/// Unanswered records: reading waits beyond this.
-const IN_FLIGHT_MAX: usize = 10_000;
 
 /// What the producer is to be like.
 struct Wanted {
@@ -160,29 +161,31 @@ fn run(options: &Options) -> Result<ExitCode, Failure> {
     let lines = lines(options)?;
     let is_terminal = std::io::stdin().is_terminal();
     let one_by_one = options.has("--sync") || is_terminal;
-    let failed = block_on_real(async {
+    let errors = Arc::new(ErrorLog { topic, has_failed: AtomicBool::new(false) });
+    block_on_real(async {
         let producer = Producer::new(Cluster::new(wanted.client.cluster.clone()), wanted.producer.clone());
-        let mut writing = Writing { topic, waiting: VecDeque::new(), failed: 0 };
-        let mut number = 0u64;
-        prompt(is_terminal)?;
-        for line in std::io::stdin().lock().split(b'\n') {
-            number += 1;
-            let line = line?;
-            let record = lines.record(line.strip_suffix(b"\r").unwrap_or(&line), number)?;
-            let sizes = (record.key.as_ref().map(|key| key.len()), record.value.as_ref().map(|value| value.len()));
-            match producer.enqueue(&writing.topic, None, record).await {
-                Ok(delivery) => writing.waiting.push_back((sizes, delivery)),
-                Err(error) => writing.fail(sizes, &error),
-            }
-            let left = if one_by_one { 0 } else { IN_FLIGHT_MAX };
-            writing.settle_until(left).await;
+        let shared = errors.clone();
+        let deliveries = Deliveries::start(move |sizes, result| shared.report(sizes, result));
+        let sent = async {
             prompt(is_terminal)?;
-        }
-        writing.settle_until(0).await;
-        Ok::<_, Failure>(writing.failed)
+            for (line, number) in std::io::stdin().lock().split(b'\n').zip(1..) {
+                let line = line?;
+                let record = lines.record(line.strip_suffix(b"\r").unwrap_or(&line), number)?;
+                let sizes = (record.key.as_ref().map(|key| key.len()), record.value.as_ref().map(|value| value.len()));
+                match producer.enqueue(&errors.topic, None, record).await {
+                    Ok(delivery) if one_by_one => errors.report(sizes, delivery.await),
+                    Ok(delivery) => deliveries.push(sizes, delivery).await,
+                    Err(error) => errors.report(sizes, Err(error)),
+                }
+                prompt(is_terminal)?;
+            }
+            Ok(())
+        };
+        // The lines before a bad one are delivered first.
+        sent.await.and(deliveries.finish().await)
     })?;
     // Kafka's tool says nothing of it by its exit code; a script that writes wants to know.
-    Ok(ExitCode::from(u8::from(failed > 0)))
+    Ok(ExitCode::from(u8::from(errors.has_failed.load(Ordering::Relaxed))))
 }
 
 fn prompt(is_terminal: bool) -> std::io::Result<()> {
@@ -210,26 +213,16 @@ fn lines(options: &Options) -> Result<Lines, Failure> {
 /// The bytes of a record's key and value.
 type Sizes = (Option<usize>, Option<usize>);
 
-struct Writing {
+struct ErrorLog {
     topic: String,
-    waiting: VecDeque<(Sizes, Delivery)>,
-    failed: u64,
+    has_failed: AtomicBool,
 }
 
-impl Writing {
-    /// Waits for the oldest records until no more than so many are unanswered.
-    async fn settle_until(&mut self, left: usize) {
-        while self.waiting.len() > left {
-            let Some((sizes, delivery)) = self.waiting.pop_front() else { return };
-            if let Err(error) = delivery.await {
-                self.fail(sizes, &error);
-            }
-        }
-    }
-
+impl ErrorLog {
     /// As Kafka's `ErrorLoggingCallback` says it.
-    fn fail(&mut self, (key, value): Sizes, error: &impl std::error::Error) {
-        self.failed += 1;
+    fn report(&self, (key, value): Sizes, result: Result<RecordMetadata, ProduceError>) {
+        let Err(error) = result else { return };
+        self.has_failed.store(true, Ordering::Relaxed);
         let size = |size: Option<usize>| size.map_or("null".to_owned(), |size| format!("{size} bytes"));
         eprintln!(
             "Error when sending message to topic {} with key: {}, value: {} with error: {error}",

@@ -5,6 +5,7 @@ use crate::disk::FileSlice;
 use bytes::{Buf, BytesMut};
 use rustix::net::{SendAncillaryBuffer, SendFlags, Shutdown};
 use std::{
+    cell::Cell,
     collections::VecDeque,
     io::{self, IoSlice},
     net::SocketAddr,
@@ -21,6 +22,11 @@ const PIECES: usize = 64;
 const SENDFILE_BYTES: u64 = 1 << 20;
 /// The room offered to one read of a connection that has something to read.
 const READ_BYTES: usize = 64 << 10;
+
+thread_local! {
+    /// The empty read buffer of the connection that last went idle on this thread, for the next one that has data.
+    static SPARE_BUFFER: Cell<BytesMut> = Cell::default();
+}
 
 #[derive(Debug)]
 pub(super) struct Listener {
@@ -69,15 +75,26 @@ impl Listener {
 }
 
 impl ReadHalf {
+    pub(super) fn uses_reserved_descriptor(&self) -> bool {
+        crate::descriptors::is_reserved(&*self.0)
+    }
+
     pub(super) async fn read(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         loop {
             // Room is made only when there is something to put in it: an idle connection holds no buffer.
             self.0.readable().await?;
+            if buffer.capacity() == 0 {
+                *buffer = SPARE_BUFFER.take();
+            }
             if buffer.capacity() - buffer.len() < READ_BYTES / 4 {
                 buffer.reserve(READ_BYTES);
             }
             match self.0.try_read_buf(buffer) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    if buffer.is_empty() && buffer.capacity() <= READ_BYTES {
+                        SPARE_BUFFER.set(std::mem::take(buffer));
+                    }
+                }
                 result => return result,
             }
         }

@@ -1,5 +1,6 @@
 //! A plain lock with a rank: the order in which one thread may hold several.
 
+use crate::fatal::PanicGuard;
 use std::{
     cell::RefCell,
     fmt,
@@ -25,6 +26,7 @@ pub struct Lock<T> {
 pub struct Guard<'a, T> {
     rank: u8,
     value: MutexGuard<'a, T>,
+    _fatal: PanicGuard,
 }
 
 impl<T> Lock<T> {
@@ -51,7 +53,7 @@ impl<T> Lock<T> {
         if cfg!(debug_assertions) {
             HELD.with_borrow_mut(|held| held.push((self.rank, Location::caller())));
         }
-        Guard { rank: self.rank, value }
+        Guard { rank: self.rank, value, _fatal: PanicGuard::new() }
     }
 
     /// The value itself, when nobody else can hold the lock.
