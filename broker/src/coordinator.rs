@@ -7,7 +7,9 @@
 mod loading;
 mod shard;
 mod topics;
+mod transactions;
 
+pub use protocol::topic_name::OFFSETS_TOPIC;
 pub use shard::{Decided, Shard};
 
 use crate::partitions::Partitions;
@@ -35,9 +37,6 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-
-/// The topic in which groups live.
-pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// The rank of the list of shards: a shard's own lock is never taken under it.
 const RANK: u8 = 3;
@@ -131,8 +130,7 @@ impl Coordinator {
             self.place(topic);
         }
         let name = |topic: &TopicImage| TopicName::from(&*topic.name);
-        let is_gone = |topic: &&TopicImage| image.topic_by_name(&topic.name).is_none();
-        let gone: BTreeSet<TopicName> = changes.topics_removed.values().filter(is_gone).map(name).collect();
+        let gone: BTreeSet<TopicName> = changes.topics_removed.values().map(name).collect();
         let new = changes.topics_created.iter().copied().chain(changes.partitions.iter().map(|of| of.topic_id));
         let mut changed: BTreeSet<TopicName> = new.filter_map(|id| image.topic(id)).map(name).collect();
         changed.extend(changes.topics_removed.values().map(name));
@@ -164,7 +162,7 @@ impl Coordinator {
             for (partition, (of, leader_epoch)) in led {
                 shards.entry(partition).or_insert_with(|| {
                     let shard = Arc::new(Shard::new(of, leader_epoch, self.config.clone(), self.partitions.clone()));
-                    task::spawn(shard.clone().run());
+                    task::spawn_critical(shard.clone().run());
                     shard
                 });
             }

@@ -85,8 +85,8 @@ use protocol::{
         ProduceRequest, Request, SyncGroupRequest, UnregisterBrokerRequest, UpdateFeaturesRequest,
     },
 };
-use runtime::sync::Lock;
-use std::{sync::Arc, time::Duration};
+use runtime::sync::{Lock, Semaphore};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use topic_configs::TopicConfigs;
 use tracing::Instrument;
 
@@ -117,7 +117,15 @@ pub struct Services {
     pub fetch_sessions: Lock<FetchSessions>,
     producer_ids: ProducerIds,
     topic_configs: TopicConfigs,
+    validation_slots: Arc<Semaphore>,
     auto_creation: AutoCreation,
+}
+
+/// The elements of a request without repeats: a client could otherwise multiply a large response by repeating one name.
+fn distinct<T, K: Ord>(mut elements: Vec<T>, key: impl Fn(&T) -> K) -> Vec<T> {
+    let mut seen = BTreeSet::new();
+    elements.retain(|element| seen.insert(key(element)));
+    elements
 }
 
 impl Services {
@@ -145,6 +153,7 @@ impl Services {
             lifecycle,
             metrics: Metrics::default(),
             producer_ids: ProducerIds::new(config.node_id),
+            validation_slots: Arc::new(Semaphore::new(produce::VALIDATION_THREADS)),
             topic_configs: TopicConfigs::new(config.properties.clone()),
             auto_creation: AutoCreation::new(),
             config,
@@ -244,6 +253,7 @@ pub(crate) fn handle(
     Ok(match outcome {
         Outcome::Done(answer) => Outcome::Done(answer),
         Outcome::Parked(answer) => Outcome::Parked(Box::pin(answer.instrument(span))),
+        Outcome::Running(work) => Outcome::Running(Box::pin(work.instrument(span))),
         Outcome::Waiting(answer) => Outcome::Waiting(Box::pin(answer.instrument(span))),
     })
 }

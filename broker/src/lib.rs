@@ -166,18 +166,18 @@ impl Broker {
         let isr_updates = IsrUpdates::new(partitions.clone(), controllers.clone(), outgoing.proposals);
         let tasks = vec![
             spawn_vital(&failure, follow(services.clone(), source, stop.clone())),
-            task::spawn(fetchers.run(stop.clone())),
-            task::spawn(isr_updates.run(stop.clone())),
-            task::spawn(assignments::run(
+            task::spawn_critical(fetchers.run(stop.clone())),
+            task::spawn_critical(isr_updates.run(stop.clone())),
+            task::spawn_critical(assignments::run(
                 partitions.context().clone(),
                 controllers.clone(),
                 outgoing.assignments,
                 stop.clone(),
             )),
-            task::spawn(log_info::run(partitions.clone(), controllers, (principal, cluster_id), stop.clone())),
-            task::spawn(partitions.clone().run(stop.clone())),
-            task::spawn(partitions.run_cleaner(stop.clone())),
-            task::spawn(open(services.clone(), server.clone(), client, serve_clients, stop)),
+            task::spawn_critical(log_info::run(partitions.clone(), controllers, (principal, cluster_id), stop.clone())),
+            task::spawn_critical(partitions.clone().run(stop.clone())),
+            task::spawn_critical(partitions.run_cleaner(stop.clone())),
+            task::spawn_critical(open(services.clone(), server.clone(), client, serve_clients, stop)),
         ];
         let node_id = services.config.node_id;
         tracing::info!(%node_id, client = %addresses.client, inter_broker = %addresses.inter_broker, "broker started");

@@ -211,7 +211,7 @@ pub(crate) fn cleaner(partitions: &Partitions) -> Vec<Sample> {
         let of_directory: [(&'static str, &'static str, f64); 2] = [
             (
                 "kafka_log_logcleanermanager_uncleanable_partitions_count",
-                "Compacted logs that are not cleaned any more: their records cannot be read",
+                "Compacted logs that are not cleaned any more: their compaction failed",
                 inside().count() as f64,
             ),
             ("kafka_log_logcleanermanager_uncleanable_bytes", "Bytes that wait in them to be cleaned", bytes as f64),

@@ -119,7 +119,6 @@ impl Server {
                 request_bytes_max: settings.request_bytes_max,
                 queued_requests_max: settings.queued_requests_max,
                 idle_max: settings.connections_idle_max,
-                budget: RequestBudget::new(settings.queued_bytes_max),
             },
             slots: Arc::new(Semaphore::new(settings.connections_max.min(Semaphore::MAX_PERMITS))),
             open: Lock::new(RANK, Open::default()),
@@ -130,7 +129,7 @@ impl Server {
 
     /// Serves this listener, too.
     pub(crate) fn serve(&self, listener: BoundListener) {
-        let accepting = task::spawn(accept(self.shared.clone(), listener, self.stop.listener()));
+        let accepting = task::spawn_critical(accept(self.shared.clone(), listener, self.stop.listener()));
         self.accepting.lock().push(accepting);
     }
 
@@ -157,13 +156,25 @@ impl Server {
 /// Accepts connections until the stop is requested.
 async fn accept(shared: Arc<Shared>, bound: BoundListener, stop: Shutdown) {
     let name: Arc<str> = bound.endpoint.name.as_str().into();
+    // One budget a listener, so that clients cannot stall replication.
+    let budget = RequestBudget::new(shared.services.settings.queued_bytes_max);
+    let mut is_refusing = false;
     loop {
         let accepted = runtime::select! {
             () = stop.requested() => return,
             accepted = next(&shared, &bound) => accepted,
         };
         match accepted {
+            Ok((_, stream, _)) if bound.plane == Plane::Client && stream.uses_reserved_descriptor() => {
+                if !std::mem::replace(&mut is_refusing, true) {
+                    tracing::warn!(
+                        listener = &*name,
+                        "listener refuses connections: too many open files; raise ulimit -Hn"
+                    );
+                }
+            }
             Ok((slot, stream, peer)) => {
+                is_refusing = false;
                 let Some(place) = Place::take(&shared, peer.ip(), slot) else {
                     tracing::debug!(%peer, listener = &*name, "too many connections from one address");
                     continue;
@@ -174,7 +185,7 @@ async fn accept(shared: Arc<Shared>, bound: BoundListener, stop: Shutdown) {
                     principal: Principal::anonymous(),
                     peer,
                 };
-                task::spawn(serve(place, stream, info));
+                task::spawn(serve(place, stream, info, budget.clone()));
             }
             Err(error) => {
                 tracing::warn!(listener = &*name, %error, "cannot accept a connection");
@@ -201,9 +212,9 @@ async fn next(
     Ok((slot, stream, peer))
 }
 
-async fn serve(place: Place, stream: Stream, info: ConnectionInfo) {
+async fn serve(place: Place, stream: Stream, info: ConnectionInfo, budget: Arc<RequestBudget>) {
     let (peer, listener) = (info.peer, info.listener.clone());
-    let connection = Connection::new(stream, info, place.shared.services.clone(), &place.shared.limits);
+    let connection = Connection::new(stream, info, place.shared.services.clone(), &place.shared.limits, budget);
     let closed = connection.serve(place.stop.clone()).await;
     tracing::debug!(%peer, listener = &*listener, why = %closed, "connection closed");
 }

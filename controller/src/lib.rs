@@ -132,7 +132,7 @@ impl Controller {
         let address = listener.local_address();
         tracing::info!(%node_id, %address, "controller started");
         let serve = server::serve(listener, handlers, decisions, limits, serving.clone());
-        let serving = vec![task::spawn(serve), spawn_vital(&raft, upkeep(raft.clone(), prober, serving))];
+        let serving = vec![task::spawn_critical(serve), spawn_vital(&raft, upkeep(raft.clone(), prober, serving))];
         let deciding = spawn_vital(&raft, decide(decider, stop_serving.clone()));
         Ok(Self { node_id, address, raft, stop_deciding, stop_serving, deciding, serving, _lock: lock })
     }

@@ -39,6 +39,7 @@ pub(crate) use messages::rebalance_timeout_ms;
 pub use messages::{Answer, JoinAnswer, JoinMember, JoinRequest, MemberIdentity, SyncAnswer, SyncRequest};
 pub(crate) use migration::Legacy;
 pub use offsets::{CommitClaim, OffsetExpiration};
+pub(crate) use roster::said as member_record_bytes;
 
 use crate::effects::Effects;
 use crate::ids::{Generation, GroupId, MemberId, TopicName};

@@ -149,7 +149,7 @@ impl ConsumerGroup {
 
     /// Starts every member's clocks: when all records were read, nobody knows who spoke when (`onLoaded`).
     pub fn on_loaded(&mut self, now: MonotonicMillis, config: &ConsumerGroupConfig) {
-        self.refresh = true;
+        (self.refresh, self.timers) = (true, Timers::default());
         let members: Vec<_> = self.state.members().keys().cloned().collect();
         for member in members {
             self.start_timers(&member, now, config);

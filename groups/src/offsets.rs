@@ -7,7 +7,7 @@ use crate::{
     ids::{GroupId, TopicName},
     record::{CommittedOffset, Record},
 };
-use protocol::ids::{PartitionIndex, WallMillis};
+use protocol::ids::{PartitionIndex, TopicId, WallMillis};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The committed offsets of one group.
@@ -20,7 +20,7 @@ pub enum Ageing {
     Not,
     /// From when each was committed on.
     SinceCommitted,
-    /// From when the group lost its last member on.
+    /// From when the group lost its last member on, or from a later commit.
     Since(WallMillis),
 }
 
@@ -86,13 +86,21 @@ impl Offsets {
     }
 
     /// The records that forget everything of topics that are gone (`OffsetMetadataManager.onPartitionsDeleted`).
-    pub fn forget_topics(&self, gone: &BTreeSet<TopicName>) -> Vec<Record> {
+    /// `current_id` returns the id of the topic that has a name now; `gone` decides for offsets without a topic id.
+    pub fn forget_topics(
+        &self,
+        gone: &BTreeSet<TopicName>,
+        current_id: impl Fn(&TopicName) -> Option<TopicId>,
+    ) -> Vec<Record> {
         let mut records = Vec::new();
-        // Asked at each change of the metadata, and seldom is anything gone.
-        let groups = if gone.is_empty() { None } else { Some(&self.groups) };
-        for (group, topics) in groups.into_iter().flatten() {
-            for (topic, partitions) in topics.iter().filter(|(topic, _)| gone.contains(*topic)) {
-                records.extend(partitions.keys().map(|partition| forget(group, topic, *partition)));
+        for (group, topics) in &self.groups {
+            for (topic, partitions) in topics {
+                let current = current_id(topic);
+                for (partition, committed) in partitions {
+                    if committed.topic_id.map_or_else(|| gone.contains(topic), |id| Some(id) != current) {
+                        records.push(forget(group, topic, *partition));
+                    }
+                }
             }
         }
         records
@@ -132,7 +140,7 @@ fn is_old(committed: &CommittedOffset, ageing: Ageing, now: WallMillis, retentio
     let since = match ageing {
         Ageing::Not => return false,
         Ageing::SinceCommitted => committed.committed_at,
-        Ageing::Since(since) => since,
+        Ageing::Since(since) => since.max(committed.committed_at),
     };
     match committed.expires_at {
         Some(expires_at) => now >= expires_at,
@@ -152,6 +160,7 @@ mod tests {
             metadata: String::new(),
             committed_at: WallMillis(committed_at),
             expires_at: expires_at.map(WallMillis),
+            topic_id: None,
         }
     }
 
@@ -213,7 +222,7 @@ mod tests {
     fn what_is_gone_is_forgotten_for_every_group() {
         let mut offsets = offsets();
         offsets.apply(&"h".into(), &"b".into(), PartitionIndex(3), Some(&committed(1, 0, None)));
-        assert_eq!(offsets.forget_topics(&BTreeSet::from(["b".into()])).len(), 2);
+        assert_eq!(offsets.forget_topics(&BTreeSet::from(["b".into()]), |_| None).len(), 2);
         assert_eq!(offsets.forget_group("g").len(), 3);
         assert_eq!(offsets.forget_group("nobody").len(), 0);
     }

@@ -124,6 +124,8 @@ pub struct CommittedOffset {
     pub committed_at: WallMillis,
     /// When it ends, where a client of an old version asked for it (OffsetCommit before version 5).
     pub expires_at: Option<WallMillis>,
+    /// The topic that had the name at the commit. Unknown in records of Kafka, of older versions, and with `expires_at`.
+    pub topic_id: Option<TopicId>,
 }
 
 /// A classic group as its last rebalance left it.
@@ -171,6 +173,8 @@ pub struct ConsumerGroupValue {
     pub epoch: GroupEpoch,
     /// A hash of what is known of its topics, zero where nothing is; a tagged field since Kafka 4.1.
     pub metadata_hash: i64,
+    /// When an offset retention check first found the group empty in this epoch.
+    pub empty_since: Option<WallMillis>,
 }
 
 /// What a member of a consumer group said of itself.

@@ -34,6 +34,9 @@ use protocol::{
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
+/// How many protocols a JoinGroup may name. Clients name a few, and matching them between members is quadratic.
+const PROTOCOLS_MAX: usize = 100;
+
 /// The instant at which something is decided, by both clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Clock {
@@ -140,13 +143,7 @@ impl GroupShard {
             let loaded = ClassicGroup::from_value(group.clone(), &value, self.config.classic, clock.now, clock.wall);
             self.groups.insert(group, Group::Classic(loaded));
         }
-        for group in self.groups.values_mut() {
-            if let Group::Consumer(group) = group {
-                group.on_loaded(clock.now, &self.config.consumer);
-            }
-        }
-        let all: Vec<GroupId> = self.groups.keys().cloned().collect();
-        all.iter().for_each(|group| self.note_due(group));
+        self.restart_consumer_sessions(clock.now);
         let simple: Vec<GroupId> =
             self.offsets.groups().filter(|group| !self.groups.contains_key(*group)).cloned().collect();
         for group in &simple {
@@ -154,6 +151,17 @@ impl GroupShard {
         }
         self.expiry_at = Some(self.next_expiry(clock.now));
         Effects::default()
+    }
+
+    /// Restarts the timers of all members of consumer groups, after a time in which the coordinator took no heartbeats.
+    pub fn restart_consumer_sessions(&mut self, now: MonotonicMillis) {
+        for group in self.groups.values_mut() {
+            if let Group::Consumer(group) = group {
+                group.on_loaded(now, &self.config.consumer);
+            }
+        }
+        let all: Vec<GroupId> = self.groups.keys().cloned().collect();
+        all.iter().for_each(|group| self.note_due(group));
     }
 
     /// Takes a record that was decided here and is in the log now. What a classic group is has changed already when it was
@@ -193,6 +201,9 @@ impl GroupShard {
         clock: Clock,
     ) -> Effects<Answer> {
         let refused = |member, error| Effects::answer(ticket, Answer::Join(JoinAnswer::refused(member, error)));
+        if request.protocols.len() > PROTOCOLS_MAX {
+            return refused(request.member, ErrorCode::InconsistentGroupProtocol);
+        }
         let mut effects = Effects::default();
         match self.groups.get(group) {
             None if !request.member.is_empty() => return refused(request.member, ErrorCode::UnknownMemberId),
@@ -307,9 +318,12 @@ impl GroupShard {
         (Ok(()), effects)
     }
 
-    /// Topics are gone.
-    pub fn forget_topics(&self, gone: &BTreeSet<TopicName>) -> Effects<Answer> {
-        Effects { records: self.offsets.forget_topics(gone), answers: Vec::new() }
+    /// Removes the offsets of deleted topics at once, and returns their tombstones. An offset without a topic id is removed if
+    /// its topic's name is in `deleted`.
+    pub fn remove_deleted_topics(&mut self, deleted: &BTreeSet<TopicName>, topics: &dyn Topics) -> Vec<Record> {
+        let tombstones = self.offsets.forget_topics(deleted, |name| topics.topic(name).map(|topic| topic.id));
+        tombstones.iter().for_each(|tombstone| self.apply(tombstone));
+        tombstones
     }
 
     /// Topics are new, gone, or have more partitions: the consumer groups that read them look at their assignments again.
@@ -373,6 +387,8 @@ impl GroupShard {
             records.extend(old);
             if all && group.is_unused() {
                 records.extend(group.delete(clock.wall));
+            } else {
+                records.extend(group.start_retention(id, clock.wall));
             }
         }
         records

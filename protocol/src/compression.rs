@@ -3,7 +3,19 @@
 //! What comes out is counted as it comes: no size that the input announces is trusted. Snappy is written and read in the
 //! framing of Java's snappy (xerial), and read raw too, which other clients send. Source: Kafka's `CompressionType.java`.
 
+mod lz4;
+
+use std::cell::Cell;
 use std::io::{self, Read, Write};
+use zstd::zstd_safe::{DCtx, ResetDirective};
+
+/// A thread keeps a buffer or a zstd context for its next batch up to this size, in bytes.
+const REUSED_BYTES_MAX: usize = 4 << 20;
+
+thread_local! {
+    static BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+    static ZSTD_CONTEXT: Cell<Option<DCtx<'static>>> = const { Cell::new(None) };
+}
 
 /// How a batch's records are compressed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -114,35 +126,62 @@ pub fn compress_at(codec: Compression, level: Option<i32>, bytes: &[u8]) -> Vec<
 /// # Errors
 /// `Corrupt` if the codec cannot read them, `OverBudget` as soon as more than `budget` bytes come out.
 pub fn decompress(codec: Compression, bytes: &[u8], budget: usize) -> Result<Vec<u8>, CompressionError> {
+    let mut out = Vec::new();
+    decompress_into(codec, bytes, &mut out, budget).map(|()| out)
+}
+
+/// As [`decompress`], for validation: into a buffer that the thread reuses, and only from framings that every client reads.
+pub(crate) fn with_decompressed<T>(
+    codec: Compression,
+    bytes: &[u8],
+    budget: usize,
+    inspect: impl FnOnce(&[u8]) -> T,
+) -> Result<T, CompressionError> {
+    let mut buffer = BUFFER.take();
+    let result = match codec {
+        Compression::Lz4 => lz4::decompress_frame(bytes, &mut buffer, budget),
+        _ => decompress_into(codec, bytes, &mut buffer, budget),
+    };
+    let result = result.map(|()| inspect(&buffer));
+    if buffer.capacity() <= REUSED_BYTES_MAX {
+        buffer.clear();
+        BUFFER.set(buffer);
+    }
+    result
+}
+
+fn decompress_into(codec: Compression, bytes: &[u8], out: &mut Vec<u8>, budget: usize) -> Result<(), CompressionError> {
     match codec {
         Compression::None if bytes.len() > budget => Err(CompressionError::OverBudget),
-        Compression::None => Ok(bytes.to_vec()),
-        Compression::Gzip => read_within(flate2::read::MultiGzDecoder::new(bytes), budget),
-        Compression::Snappy if bytes.starts_with(XERIAL_MAGIC) => xerial_decompress(bytes, budget),
-        Compression::Snappy => {
-            let mut out = Vec::new();
-            snappy_block(bytes, &mut out, budget)?;
-            Ok(out)
+        Compression::None => {
+            out.extend_from_slice(bytes);
+            Ok(())
         }
-        Compression::Lz4 => read_within(lz4_flex::frame::FrameDecoder::new(bytes), budget),
+        Compression::Gzip => read_within(flate2::bufread::MultiGzDecoder::new(bytes), out, budget),
+        Compression::Snappy if bytes.starts_with(XERIAL_MAGIC) => xerial_decompress(bytes, out, budget),
+        Compression::Snappy => snappy_block(bytes, out, budget),
+        Compression::Lz4 => read_within(lz4_flex::frame::FrameDecoder::new(bytes), out, budget),
         Compression::Zstd => {
-            let reader = zstd::stream::read::Decoder::with_buffer(bytes).map_err(|_| CompressionError::Corrupt)?;
-            read_within(reader, budget)
+            let mut context = ZSTD_CONTEXT.take().unwrap_or_default();
+            let result = read_within(zstd::stream::read::Decoder::with_context(bytes, &mut context), out, budget);
+            if context.sizeof() <= REUSED_BYTES_MAX && context.reset(ResetDirective::SessionOnly).is_ok() {
+                ZSTD_CONTEXT.set(Some(context));
+            }
+            result
         }
     }
 }
 
 /// Reads to the end, but never past one byte more than the budget.
-fn read_within(reader: impl Read, budget: usize) -> Result<Vec<u8>, CompressionError> {
-    let mut out = Vec::new();
+fn read_within(reader: impl Read, out: &mut Vec<u8>, budget: usize) -> Result<(), CompressionError> {
     let limit = (budget as u64).saturating_add(1);
-    let outcome: io::Result<usize> = reader.take(limit).read_to_end(&mut out);
+    let outcome: io::Result<usize> = reader.take(limit).read_to_end(out);
     if out.len() > budget {
         return Err(CompressionError::OverBudget);
     }
     match outcome {
         Ok(0) => Err(CompressionError::Corrupt),
-        Ok(_) => Ok(out),
+        Ok(_) => Ok(()),
         Err(_) => Err(CompressionError::Corrupt),
     }
 }
@@ -166,8 +205,7 @@ fn xerial_compress(bytes: &[u8]) -> Vec<u8> {
     out
 }
 
-fn xerial_decompress(bytes: &[u8], budget: usize) -> Result<Vec<u8>, CompressionError> {
-    let mut out = Vec::new();
+fn xerial_decompress(bytes: &[u8], out: &mut Vec<u8>, budget: usize) -> Result<(), CompressionError> {
     let mut rest = bytes;
     while !rest.is_empty() {
         // Streams may follow one another, each with its header.
@@ -178,10 +216,10 @@ fn xerial_decompress(bytes: &[u8], budget: usize) -> Result<Vec<u8>, Compression
         let (length, tail) = rest.split_first_chunk::<4>().ok_or(CompressionError::Corrupt)?;
         let length = u32::from_be_bytes(*length) as usize;
         let (block, tail) = tail.split_at_checked(length).ok_or(CompressionError::Corrupt)?;
-        snappy_block(block, &mut out, budget)?;
+        snappy_block(block, out, budget)?;
         rest = tail;
     }
-    Ok(out)
+    Ok(())
 }
 
 /// Decompresses one raw block onto the end of `out`, which must not grow past `budget`.

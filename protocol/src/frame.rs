@@ -13,6 +13,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 /// Bytes of the length before each frame.
 pub const LENGTH_BYTES: usize = 4;
+/// The largest request in which invalid UTF-8 is replaced; the copy can be three times as large.
+const REWRITTEN_BYTES_MAX: usize = 4 << 20;
 
 /// Why a frame, or the message in it, is refused. A server closes the connection.
 #[derive(Debug, thiserror::Error)]
@@ -25,7 +27,7 @@ pub enum FrameError {
         /// The listener's limit.
         limit: usize,
     },
-    /// The frame ends inside its header, or its client id is no text.
+    /// The frame ends inside its header, or its client id is too long.
     #[error("the header of the frame is malformed")]
     BadHeader,
     /// The key does not exist on this listener.
@@ -174,7 +176,11 @@ fn take_client_id(body: &mut Bytes) -> Result<Option<StrBytes>, FrameError> {
             if length > body.len() {
                 return Err(FrameError::BadHeader);
             }
-            StrBytes::from_utf8(body.split_to(length)).map(Some).map_err(|_| FrameError::BadHeader)
+            let bytes = body.split_to(length);
+            let lossy = |_| StrBytes::from_string(String::from_utf8_lossy(&bytes).into_owned());
+            let client_id = StrBytes::from_utf8(bytes.clone()).unwrap_or_else(lossy);
+            // A group's record stores it with a length of two bytes.
+            if client_id.len() > i16::MAX as usize { Err(FrameError::BadHeader) } else { Ok(Some(client_id)) }
         }
     }
 }
@@ -196,8 +202,13 @@ pub fn decode_body<T: Request>(head: &RequestHead) -> Result<T, FrameError> {
         return Err(FrameError::UnsupportedVersion { name: head.api.name, version });
     }
     let refused = |cause| FrameError::Refused { name: head.api.name, version, cause };
-    let length = guard::check(head.api.request, version, &head.body, &head.api.caps).map_err(refused)?;
-    decode_whole(head.api.name, version, head.body.slice(..length))
+    let body = match guard::check(head.api.request, version, &head.body, &head.api.caps) {
+        Err(GuardError::NotUtf8 { .. }) if head.body.len() <= REWRITTEN_BYTES_MAX => {
+            guard::replace_invalid_utf8(head.api.request, version, &head.body, &head.api.caps).map_err(refused)?.into()
+        }
+        length => head.body.slice(..length.map_err(refused)?),
+    };
+    decode_whole(head.api.name, version, body)
 }
 
 fn decode_whole<T: Decodable>(name: &'static str, version: i16, mut body: Bytes) -> Result<T, FrameError> {

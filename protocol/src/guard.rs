@@ -1,8 +1,8 @@
 //! Pure. Walks over a message's bytes before anything decodes them.
 //!
 //! `kafka-protocol` reserves room by the counts that a message announces. This walk proves first that every announced element
-//! is really there, that strings are UTF-8, that tagged fields are as long as they say, and that no array is longer than
-//! allowed, so that decoding afterwards allocates in proportion to bytes that arrived. It allocates nothing itself.
+//! is really there, that strings are UTF-8, that tagged fields are as long as they say, and that the arrays are no longer than
+//! allowed, so that decoding afterwards allocates in proportion to bytes that arrived. The check itself allocates nothing.
 
 pub mod schema;
 
@@ -16,8 +16,6 @@ const STRING_BYTES_MAX: usize = i16::MAX as usize;
 /// How much one message may hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Caps {
-    /// Elements of one array.
-    pub array_elements_max: usize,
     /// Elements of all arrays together, topic-partitions above all; unknown tagged fields count as elements.
     pub total_elements_max: usize,
     /// Tagged fields of one struct.
@@ -26,11 +24,9 @@ pub struct Caps {
 
 impl Caps {
     /// For what clients and peers ask.
-    pub const REQUEST: Self =
-        Self { array_elements_max: 10_000, total_elements_max: 100_000, tagged_fields_max: 1_000 };
+    pub const REQUEST: Self = Self { total_elements_max: 100_000, tagged_fields_max: 1_000 };
     /// For what a server answers: bounded by the bytes that arrived.
-    pub const RESPONSE: Self =
-        Self { array_elements_max: usize::MAX, total_elements_max: usize::MAX, tagged_fields_max: 1_000 };
+    pub const RESPONSE: Self = Self { total_elements_max: usize::MAX, tagged_fields_max: 1_000 };
 }
 
 /// Why a message is not decoded.
@@ -93,15 +89,22 @@ pub enum GuardError {
 /// # Errors
 /// The first thing that is not as the schema and the caps say.
 pub fn check(schema: &Schema, version: i16, bytes: &[u8], caps: &Caps) -> Result<usize, GuardError> {
-    let mut walk = Walk {
-        rest: bytes,
-        version,
-        flexible: version >= schema.flexible_since,
-        elements_left: caps.total_elements_max,
-        caps: *caps,
-    };
+    let mut walk = Walk::new(bytes, version, version >= schema.flexible_since, caps);
     walk.fields(schema.fields)?;
     Ok(bytes.len() - walk.rest.len())
+}
+
+/// Copies a message with U+FFFD in place of invalid UTF-8 in its strings, which is how Java decodes them.
+///
+/// # Errors
+/// As [`check`]. `NotUtf8` inside a tagged field, `BadLength` where a string becomes too long.
+pub fn replace_invalid_utf8(schema: &Schema, version: i16, bytes: &[u8], caps: &Caps) -> Result<Vec<u8>, GuardError> {
+    let mut walk = Walk::new(bytes, version, version >= schema.flexible_since, caps);
+    walk.rewrite = Some(Rewrite { copied: Vec::new(), uncopied: bytes });
+    walk.fields(schema.fields)?;
+    let mut rewrite = walk.rewrite.expect("it was set above");
+    rewrite.copy_until(walk.rest);
+    Ok(rewrite.copied)
 }
 
 /// Takes the tagged fields of a header off the front of `bytes`; none of them is known.
@@ -109,8 +112,7 @@ pub fn check(schema: &Schema, version: i16, bytes: &[u8], caps: &Caps) -> Result
 /// # Errors
 /// As [`check`].
 pub fn skip_tagged_fields(bytes: &mut &[u8], caps: &Caps) -> Result<(), GuardError> {
-    let mut walk =
-        Walk { rest: bytes, version: 0, flexible: true, elements_left: caps.total_elements_max, caps: *caps };
+    let mut walk = Walk::new(bytes, 0, true, caps);
     walk.tagged_fields(&[])?;
     *bytes = walk.rest;
     Ok(())
@@ -122,9 +124,50 @@ struct Walk<'a> {
     flexible: bool,
     elements_left: usize,
     caps: Caps,
+    /// Without it, invalid UTF-8 is an error.
+    rewrite: Option<Rewrite<'a>>,
+}
+
+struct Rewrite<'a> {
+    copied: Vec<u8>,
+    uncopied: &'a [u8],
+}
+
+impl Rewrite<'_> {
+    fn copy_until(&mut self, rest: &[u8]) {
+        self.copied.extend_from_slice(&self.uncopied[..self.uncopied.len() - rest.len()]);
+    }
 }
 
 impl<'a> Walk<'a> {
+    fn new(bytes: &'a [u8], version: i16, flexible: bool, caps: &Caps) -> Self {
+        Self { rest: bytes, version, flexible, elements_left: caps.total_elements_max, caps: *caps, rewrite: None }
+    }
+
+    fn string(&mut self, field: &'static str, nullable: bool) -> Result<(), GuardError> {
+        let start = self.rest;
+        let Some(length) = self.length(2, field, nullable)? else { return Ok(()) };
+        if length > STRING_BYTES_MAX {
+            return Err(GuardError::BadLength { field });
+        }
+        let text = self.take(length, field)?;
+        if std::str::from_utf8(text).is_ok() {
+            return Ok(());
+        }
+        let rewrite = self.rewrite.as_mut().ok_or(GuardError::NotUtf8 { field })?;
+        let text = String::from_utf8_lossy(text);
+        let length = i16::try_from(text.len()).map_err(|_| GuardError::BadLength { field })?;
+        rewrite.copy_until(start);
+        if self.flexible {
+            varint::put_unsigned(&mut rewrite.copied, length as u32 + 1);
+        } else {
+            rewrite.copied.extend(length.to_be_bytes());
+        }
+        rewrite.copied.extend_from_slice(text.as_bytes());
+        rewrite.uncopied = self.rest;
+        Ok(())
+    }
+
     fn take(&mut self, count: usize, field: &'static str) -> Result<&'a [u8], GuardError> {
         let (taken, rest) = self.rest.split_at_checked(count).ok_or(GuardError::Truncated { field })?;
         self.rest = rest;
@@ -162,7 +205,9 @@ impl<'a> Walk<'a> {
     /// A known tagged field: its value fills exactly the bytes that are its own.
     fn tagged(&mut self, field: &Field, bytes: &'a [u8]) -> Result<(), GuardError> {
         let after = std::mem::replace(&mut self.rest, bytes);
+        let rewrite = self.rewrite.take();
         let walked = self.value(&field.kind, field.name, self.version >= field.nullable_since);
+        self.rewrite = rewrite;
         let left = std::mem::replace(&mut self.rest, after);
         if walked.is_ok() && !left.is_empty() {
             return Err(GuardError::BadTag { field: field.name });
@@ -177,14 +222,7 @@ impl<'a> Walk<'a> {
             Kind::Int32 => self.take(4, field).map(|_| ()),
             Kind::Int64 => self.take(8, field).map(|_| ()),
             Kind::Uuid => self.take(16, field).map(|_| ()),
-            Kind::String => {
-                let Some(length) = self.length(2, field, nullable)? else { return Ok(()) };
-                if length > STRING_BYTES_MAX {
-                    return Err(GuardError::BadLength { field });
-                }
-                let text = self.take(length, field)?;
-                std::str::from_utf8(text).map(|_| ()).map_err(|_| GuardError::NotUtf8 { field })
-            }
+            Kind::String => self.string(field, nullable),
             Kind::Bytes => {
                 let Some(length) = self.length(4, field, nullable)? else { return Ok(()) };
                 self.take(length, field).map(|_| ())
@@ -238,9 +276,6 @@ impl<'a> Walk<'a> {
     fn count(&mut self, field: &'static str, nullable: bool) -> Result<Option<usize>, GuardError> {
         let count = self.length(4, field, nullable)?;
         if let Some(count) = count {
-            if count > self.caps.array_elements_max {
-                return Err(GuardError::TooMany { field, count });
-            }
             self.spend(count, field)?;
         }
         Ok(count)

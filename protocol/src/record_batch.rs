@@ -1,7 +1,7 @@
 //! Pure. A record batch of format version 2, as it lies on the wire and in the log: its 61-byte header, and its checksum.
 //!
-//! The data path never decodes records: a broker parses the header, checks the CRC once, and patches base offset and leader
-//! epoch, which both lie outside the CRC. Records are decoded by consumers and by the command line ([`records()`]).
+//! The data path copies no record: a leader checks the header, the CRC and the records in place, and patches base offset and
+//! leader epoch, which both lie outside the CRC. Consumers and the command line decode records with [`records()`].
 //!
 //! ```text
 //!   0  base offset i64          21  attributes i16          43  producer id i64
@@ -26,7 +26,7 @@ pub use compaction::{Unpacked, emptied};
 pub use partitioner::{murmur2, partition_for_key};
 pub use recompression::recompress;
 pub use records::{Header, Record, RecordView, RecordViews, records};
-pub use validation::{ProduceLimits, TimestampRule, validate_produced, validate_replicated};
+pub use validation::{ProduceLimits, TimestampRule, validate_produced, validate_produced_within, validate_replicated};
 
 use crate::compression::Compression;
 use crate::error_code::ErrorCode;

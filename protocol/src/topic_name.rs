@@ -2,6 +2,8 @@
 
 /// Bytes of the longest name.
 pub const LENGTH_MAX: usize = 249;
+/// The internal topic that stores groups and their offsets.
+pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// Why a name is refused, as Kafka says it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -51,7 +51,6 @@ fn page() -> String {
     let caps = API_TABLE[0].caps;
     assert!(API_TABLE.iter().all(|api| api.caps == caps), "the page shows one set of caps");
     for (what, most) in [
-        ("elements of one array", caps.array_elements_max),
         ("elements of all arrays (topic-partitions)", caps.total_elements_max),
         ("tagged fields of one struct", caps.tagged_fields_max),
     ] {

@@ -16,10 +16,6 @@ pub struct KnownBug {
 /// Every known bug that a run can look for.
 pub const ALL: &[KnownBug] = &[
     KnownBug {
-        name: "segment-end-wait",
-        about: "a fetch waits for more bytes at the end of a segment, though the next one has them",
-    },
-    KnownBug {
         name: "first-sequence",
         about: "a partition that never held a record takes any first sequence of an unknown producer (KAFKA-15591)",
     },
@@ -28,25 +24,8 @@ pub const ALL: &[KnownBug] = &[
         about: "a replica that begins again at its leader's log start knows no producers, and takes a retried batch twice",
     },
     KnownBug {
-        name: "grown-consumer-offsets",
-        about: "CreatePartitions on __consumer_offsets moves groups away from their members and offsets",
-    },
-    KnownBug {
         name: "unanswered-alter-partition",
         about: "a leader whose AlterPartition requests go unanswered leads on, and waits for a follower that is away",
-    },
-    KnownBug {
-        name: "malformed-records",
-        about: "a batch whose CRC is right is accepted, whatever its records are; no consumer reads past it",
-    },
-    KnownBug {
-        name: "admin-writes-internal",
-        about: "a client whose client.id is '__admin_client' writes to __consumer_offsets",
-    },
-    KnownBug { name: "many-groups", about: "a request with more than 10,000 groups closes the connection" },
-    KnownBug {
-        name: "unfinished-requests",
-        about: "unfinished requests of one client use up the memory for requests, and all others wait",
     },
     KnownBug {
         name: "recreated-topic-offsets",

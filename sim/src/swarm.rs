@@ -61,7 +61,7 @@ pub fn scenario_with(seed: u64, strict: &Strict) -> Scenario {
             scenario
         }
     };
-    changes::add(&draws, strict, &mut scenario);
+    changes::add(&draws, &mut scenario);
     Scenario { strict: strict.clone(), ..scenario }
 }
 

@@ -6,7 +6,6 @@ use crate::{
     operations::Operation,
     run::Service,
     scenario::{Scenario, Span, Topic, Workload, WorkloadKind},
-    strict::Strict,
     world::World,
 };
 use client::{
@@ -250,7 +249,6 @@ pub fn start(machines: &mut impl Machines, scenario: &Scenario) -> Running {
                 topic: topic.clone(),
                 board: board.clone(),
                 brokers: scenario.cluster.brokers,
-                strict: scenario.strict.clone(),
                 open: OpenOperations::default(),
                 instance: Arc::default(),
                 calm: dismissed.clone(),
@@ -291,7 +289,6 @@ struct Duty {
     topic: Topic,
     board: member::Board,
     brokers: i32,
-    strict: Strict,
     open: OpenOperations,
     instance: member::Instance,
     /// The faults are over.
@@ -302,7 +299,7 @@ struct Duty {
 impl Duty {
     /// `number` tells writers and readers apart.
     async fn run(self, cluster: Cluster, number: u32) {
-        let Self { workload, topic, board, brokers, strict, open, instance, calm, stopping } = self;
+        let Self { workload, topic, board, brokers, open, instance, calm, stopping } = self;
         let partitions = topic.partitions;
         match workload.kind {
             WorkloadKind::Produce => produce::run(cluster, &workload, partitions, (number, open), stopping).await,
@@ -313,7 +310,7 @@ impl Duty {
                 member::run(cluster, &workload, board, identity, (calm, stopping)).await;
             }
             WorkloadKind::Reread => reread::run(cluster, &workload, partitions, number, stopping).await,
-            WorkloadKind::Raw => raw::run(cluster, &workload, partitions, strict, stopping).await,
+            WorkloadKind::Raw => raw::run(cluster, &workload, partitions, stopping).await,
             WorkloadKind::Reassign
             | WorkloadKind::Reconfigure
             | WorkloadKind::DeleteRecords

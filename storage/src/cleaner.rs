@@ -36,7 +36,7 @@ use offset_map::OffsetMap;
 use policy::{Cleanable, Stretch};
 use protocol::{
     ids::{Offset, WallMillis},
-    record_batch::{BatchError, BatchHeader, Unpacked, check_crc},
+    record_batch::{BatchHeader, Unpacked, check_crc},
 };
 use runtime::disk::{Disk, File};
 use std::{
@@ -78,15 +78,6 @@ pub enum CleanError {
     /// The log was cut, closed or moved meanwhile: it is cleaned another time.
     #[error("the log changed while it was cleaned")]
     Changed,
-    /// A batch is what was written, and its records cannot be read, or not in the memory that a cleaning may take: they were
-    /// never looked into before the topic was compacted. Trying again is of no use.
-    #[error("{path} cannot be cleaned: {error}")]
-    Unreadable {
-        /// Which file.
-        path: String,
-        /// What is wrong.
-        error: BatchError,
-    },
     /// The log cannot be read, or a cleaned segment not be written.
     #[error(transparent)]
     Log(#[from] LogError),
@@ -271,9 +262,12 @@ impl Cleaning {
             if header.is_control() {
                 transactions.on_control(&header, recovery::end_transaction_marker(bytes));
             } else if !transactions.on_data(&header) && header.last_offset() >= first_dirty {
-                let unpacked = Unpacked::of(bytes, DECOMPRESSED_BYTES_MAX).map_err(|error| source.unreadable(error))?;
-                for record in unpacked.records() {
-                    let record = record.map_err(|error| source.unreadable(error))?;
+                // A record that consumers cannot read must not replace one that they can.
+                let unpacked = Unpacked::checked(bytes, DECOMPRESSED_BYTES_MAX).inspect_err(|error| {
+                    let (segment, offset) = (&*source.stem, header.base_offset);
+                    tracing::warn!(segment, %offset, %error, "log compaction keeps an undecodable batch");
+                });
+                for record in unpacked.iter().flat_map(Unpacked::records).flatten() {
                     let offset = header.base_offset.plus(i64::from(record.offset_delta));
                     if let Some(key) = record.key.filter(|_| first_dirty <= offset)
                         && !map.put(key, offset)
@@ -343,7 +337,7 @@ impl Cleaning {
                         gone.push(offset);
                     }
                 });
-                let fate = fate.map_err(|error| source.unreadable(error))?;
+                let fate = fate.unwrap_or(Fate::Stays);
                 changed |= fate != Fate::Stays;
                 let kept = match &fate {
                     Fate::Stays => bytes,
@@ -432,10 +426,6 @@ impl Source {
         let batch = read(reader.batch(position), &self.stem, position)?;
         let (_, bytes) = batch.map_err(|what| corrupt(&self.stem, position, what))?;
         Ok(recovery::end_transaction_marker(bytes))
-    }
-
-    fn unreadable(&self, error: BatchError) -> CleanError {
-        CleanError::Unreadable { path: format!("{}.log", self.stem), error }
     }
 }
 

@@ -34,7 +34,10 @@ use protocol::{
 use runtime::disk::{Disk, Open};
 use std::{
     collections::BTreeSet,
-    sync::{Arc, atomic::AtomicU64},
+    sync::{
+        Arc,
+        atomic::{AtomicI64, AtomicU64, Ordering},
+    },
 };
 
 pub use deletion::DeletedFiles;
@@ -96,6 +99,8 @@ pub struct Log {
     pub(crate) first_dirty_offset: Offset,
     /// How often something was cut off its end: whoever cleans it meanwhile begins anew.
     pub(crate) cuts: Arc<AtomicU64>,
+    /// The highest offset of an undecodable batch that a lookup has logged, or -1.
+    pub(crate) undecodable_logged: AtomicI64,
 }
 
 impl Log {
@@ -550,6 +555,8 @@ impl Log {
     /// # Errors
     /// When the disk refuses, or the log is offline: then it was not left cleanly.
     pub fn close(&mut self) -> Result<SyncTask, LogError> {
+        // Aborts a running compaction, whose thread would delay the exit of the process.
+        self.cuts.fetch_add(1, Ordering::AcqRel);
         self.check_online()?;
         self.durability.check_settled()?;
         let disk = self.disk.clone();

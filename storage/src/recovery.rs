@@ -106,6 +106,7 @@ pub(crate) async fn create(
         truncated_segment: None,
         first_dirty_offset: Offset::ZERO,
         cuts: Arc::new(AtomicU64::new(0)),
+        undecodable_logged: (-1).into(),
     };
     emit_opened(&log, 0);
     Ok(log)
@@ -365,6 +366,7 @@ impl Loading {
             truncated_segment,
             first_dirty_offset: log_start_offset,
             cuts: Arc::new(AtomicU64::new(0)),
+            undecodable_logged: (-1).into(),
         };
         unsynced.into_iter().for_each(|(useful_from, file)| log.durability.to_sync(useful_from, file));
         log.note_truncation()?;

@@ -3,7 +3,7 @@
 //! All of the log is read, committed or not: its leader will see it committed, or lead no more. A record that cannot be read
 //! is counted and skipped; it never keeps a coordinator from serving (`CoordinatorLoaderImpl`).
 
-use super::CoordinatorConfig;
+use super::{CoordinatorConfig, transactions::PendingCommits};
 use crate::partition::{Partition, fetching::FetchError};
 use crate::partitions::Partitions;
 use groups::{record::Record, shard::GroupShard};
@@ -33,6 +33,7 @@ struct Read {
     pieces: u64,
     /// Deletions of which a cleaner has left nothing but themselves.
     orphans: u64,
+    pending: PendingCommits,
 }
 
 /// Why there are no groups to serve.
@@ -116,14 +117,11 @@ fn replay(bytes: &[u8], groups: &mut GroupShard, read: &mut Read) {
             read.skipped += 1;
             return;
         };
-        if header.is_control() {
-            continue;
-        }
         let Ok(decoded) = records(batch, BATCH_BYTES_MAX) else {
             read.skipped += 1;
             continue;
         };
-        for record in decoded {
+        for record in read.pending.replay(&header, decoded) {
             read.take(record.key.as_deref().unwrap_or_default(), record.value.as_deref(), groups);
         }
     }

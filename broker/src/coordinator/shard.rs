@@ -48,6 +48,8 @@ const RANK: u8 = 4;
 const AGAIN: Duration = Duration::from_millis(20);
 /// How long after a log could not be read it is read again: what is broken may be led by another replica by then, or be deleted.
 const UNREADABLE_AGAIN: Duration = Duration::from_secs(1);
+/// How long timers are postponed while the partition takes no appends.
+const UNWRITABLE_AGAIN: Duration = Duration::from_millis(500);
 /// How large a batch of records grows before another begins, in bytes: what topics take by themselves (`max.message.bytes`).
 const BATCH_BYTES: usize = 1 << 20;
 
@@ -81,6 +83,8 @@ struct Active {
     /// Requests whose answer depends on what others do.
     waiting: BTreeMap<Ticket, oneshot::Sender<(Answer, Seen)>>,
     tickets: u64,
+    /// Tombstones for offsets of deleted topics: applied already, and appended before any other record.
+    tombstones: Vec<Record>,
     /// For when the shard's task has set its alarm.
     alarm: Option<MonotonicMillis>,
 }
@@ -170,8 +174,12 @@ impl Shard {
             recorded: Arc::new(groups.recorded()),
         });
         let effects = groups.loaded(self.clock());
+        let tombstones = groups.remove_deleted_topics(&BTreeSet::new(), &self.topics());
+        if !tombstones.is_empty() {
+            tracing::warn!(partition = %self.of, offsets = tombstones.len(), "coordinator deletes offsets of deleted topics");
+        }
         let (waiting, alarm) = (BTreeMap::new(), None);
-        let mut active = Box::new(Active { replica, groups, seen: end, waiting, tickets: 0, alarm });
+        let mut active = Box::new(Active { replica, groups, seen: end, waiting, tickets: 0, tombstones, alarm });
         reachable!("a group coordinator is loaded");
         if self.carry_out(&mut active, effects).is_err() {
             *state = State::Lost;
@@ -193,15 +201,21 @@ impl Shard {
             let wait = due.map(|due| Duration::from_millis(due.0.saturating_sub(monotonic_now().0)));
             runtime::select! {
                 () = self.changed.notified() => {}
-                () = time::sleep(wait.unwrap_or(Duration::from_secs(3_600))) => {
-                    let topics = self.topics();
-                    let _ = self.decide(|groups, clock| ((), groups.expire(clock, &topics)));
-                }
+                () = time::sleep(wait.unwrap_or(Duration::from_secs(3_600))) => self.expire().await,
             }
         }
         let mut state = self.state.lock();
         if matches!(*state, State::Lost) {
             *state = State::Loading;
+        }
+    }
+
+    /// Runs the timers that are due. Below `min.insync.replicas` they wait, because a failed append reloads every group.
+    async fn expire(&self) {
+        if self.decide_to_write(|groups, clock| ((), groups.expire(clock, &self.topics()))).is_err() {
+            // Their heartbeats are refused meanwhile.
+            let _ = self.decide(|groups, clock| (groups.restart_consumer_sessions(clock.now), Effects::default()));
+            time::sleep(UNWRITABLE_AGAIN).await;
         }
     }
 
@@ -219,10 +233,15 @@ impl Shard {
 
     /// Topics are new, have other partitions, or are gone; what was committed of those that are gone goes too.
     pub fn on_topics_changed(&self, changed: &BTreeSet<TopicName>, gone: &BTreeSet<TopicName>) {
-        let _ = self.decide(|groups, _| {
-            groups.on_topics_changed(changed);
-            ((), groups.forget_topics(gone))
-        });
+        let mut state = self.state.lock();
+        // A shard that is loading compares topic ids when it is done.
+        let State::Active(active) = &mut *state else { return };
+        active.groups.on_topics_changed(changed);
+        if !gone.is_empty() {
+            active.tombstones.extend(active.groups.remove_deleted_topics(gone, &self.topics()));
+            let done = self.carry_out(active, Effects::default());
+            let _ = self.after(&mut state, done);
+        }
     }
 
     /// Decides something whose answer is known at once.
@@ -264,6 +283,7 @@ impl Shard {
         let answer = {
             let mut state = self.state.lock();
             let active = serving(&mut state)?;
+            active.replica.check_append_in(self.leader_epoch).map_err(refused)?;
             active.tickets += 1;
             let ticket = Ticket(active.tickets);
             let (sender, answer) = oneshot::channel();
@@ -280,6 +300,11 @@ impl Shard {
 
     /// Appends the records, applies them, and hands the answers to whoever waits for them.
     fn carry_out(&self, active: &mut Active, effects: Effects<Answer>) -> Result<(), ErrorCode> {
+        if !active.tombstones.is_empty()
+            && (!effects.records.is_empty() || active.replica.check_append_in(self.leader_epoch).is_ok())
+        {
+            active.seen = self.append(&active.replica, &std::mem::take(&mut active.tombstones))?;
+        }
         if !effects.records.is_empty() {
             active.seen = self.append(&active.replica, &effects.records)?;
             effects.records.iter().for_each(|record| active.groups.apply(record));

@@ -26,7 +26,7 @@ pub(super) fn handle(
     let (services, context) = (services.clone(), context.clone());
     Outcome::Waiting(Box::pin(async move {
         let mut groups = Vec::with_capacity(request.group_ids.len());
-        for group in request.group_ids {
+        for group in super::distinct(request.group_ids, Clone::clone) {
             let described = describe(&services, &group).await;
             let operations = if request.include_authorized_operations { GROUP_OPERATIONS } else { OPERATIONS_UNKNOWN };
             groups.push(answer(group, described).with_authorized_operations(operations));

@@ -79,6 +79,17 @@ pub enum Outcome {
     Parked(PendingAnswer),
     /// It waits, and requests behind it on its connection wait with it.
     Waiting(PendingAnswer),
+    /// It has not taken effect yet. It goes on at once, and requests behind it wait until it has its next outcome.
+    Running(Pin<Box<dyn Future<Output = Outcome> + Send>>),
+}
+
+impl Answer {
+    /// The bytes that it holds in memory; records in files do not count.
+    pub fn memory_bytes(&self) -> usize {
+        let Self::Send { head, body } = self else { return 0 };
+        let in_memory = |slice: &Slice| if let Slice::Bytes(bytes) = slice { bytes.len() } else { 0 };
+        head.len() + body.iter().map(in_memory).sum::<usize>()
+    }
 }
 
 impl Principal {

@@ -41,9 +41,12 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
             }
         }
     };
+    let resources = super::distinct(request.resources.iter().collect(), |one| {
+        (one.resource_type, one.resource_name.clone(), one.configuration_keys.clone())
+    });
     let response = DescribeConfigsResponse::default()
         .with_throttle_time_ms(context.throttle_time_ms())
-        .with_results(request.resources.iter().map(describe).collect());
+        .with_results(resources.into_iter().map(describe).collect());
     context.done(&response)
 }
 

@@ -25,7 +25,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     let (services, context) = (services.clone(), context.clone());
     Outcome::Waiting(Box::pin(async move {
         let mut groups = Vec::with_capacity(request.groups.len());
-        for group in request.groups {
+        for group in super::distinct(request.groups, Clone::clone) {
             let described = describe(&services, &group).await;
             let operations = if request.include_authorized_operations { GROUP_OPERATIONS } else { OPERATIONS_UNKNOWN };
             groups.push(answer(group, described, context.api_version).with_authorized_operations(operations));

@@ -22,11 +22,15 @@ use storage::producer_state::ProducerEntry;
 /// Answers at once, from the replica that is here, whether or not it leads (`Partition.activeProducerState`).
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: DescribeProducersRequest) -> Outcome {
     let image = services.metadata.image();
+    let mut seen = std::collections::BTreeSet::new();
     let topic = |topic: &TopicRequest| {
+        // A repeat would list all producers of the partition again.
+        let id = image.topic_by_name(topic.name.as_str()).map(|found| found.id);
+        let is_new = |index: &&i32| id.is_none_or(|id| seen.insert((id, **index)));
         let partition = |partition: &i32| answer(*partition, find(services, &image, topic.name.as_str(), *partition));
         TopicResponse::default()
             .with_name(topic.name.clone())
-            .with_partitions(topic.partition_indexes.iter().map(partition).collect())
+            .with_partitions(topic.partition_indexes.iter().filter(is_new).map(partition).collect())
     };
     let response = DescribeProducersResponse::default()
         .with_throttle_time_ms(context.throttle_time_ms())

@@ -80,10 +80,13 @@ struct WantedPartition {
 }
 
 /// What one reading of all partitions gave, in their order.
+#[derive(Default)]
 struct Reading {
     partitions: Vec<Result<Fetched, ErrorCode>>,
     bytes: usize,
-    /// Whether waiting could not add to it: an error, or a log that parts from its follower's.
+    /// What counts towards `min_bytes`: a partition that has more than its limit counts with that limit (`DelayedFetch`).
+    available: usize,
+    /// Whether waiting could not add to it: an error, a diverging epoch, or the end of a segment that is not the last.
     is_final: bool,
     /// Whether there is a high watermark that the follower does not know.
     tells_high_watermark: bool,
@@ -104,7 +107,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     };
     let fetch = Fetch::new(services, context, &request, turn, wanted);
     let reading = fetch.read(Arrival::First);
-    let satisfied = reading.is_final || reading.bytes >= fetch.bytes_min;
+    let satisfied = reading.is_final || reading.available >= fetch.bytes_min;
     let impatient = buggify!("a long poll is answered at once");
     if satisfied || impatient || fetch.topics.is_empty() || fetch.deadline <= time::now() {
         return Outcome::Done(fetch.answer(reading));
@@ -267,7 +270,7 @@ impl Fetch {
     /// Reads every partition once. The first that has records may send one batch however large it is, so that a fetch always
     /// makes progress (KIP-74).
     fn read(&self, arrival: Arrival) -> Reading {
-        let mut reading = Reading { partitions: Vec::new(), bytes: 0, is_final: false, tells_high_watermark: false };
+        let mut reading = Reading::default();
         for wanted in self.wanted() {
             let limits = FetchLimits {
                 bytes_max: wanted.bytes_max.min(self.bytes_max - reading.bytes.min(self.bytes_max)),
@@ -280,7 +283,10 @@ impl Fetch {
             match &fetched {
                 Ok(fetched) => {
                     reading.bytes += length(fetched);
-                    reading.is_final |= fetched.diverging.is_some();
+                    let partial = fetched.records.as_ref().filter(|records| records.next_offset < fetched.upto);
+                    reading.available += length(fetched).max(if partial.is_some() { limits.bytes_max } else { 0 });
+                    reading.is_final |=
+                        fetched.diverging.is_some() || partial.is_some_and(|records| records.ends_segment);
                     if let Reader::Follower(FollowerFetch { high_watermark: Some(known), .. }) = wanted.reader {
                         reading.tells_high_watermark |= known < fetched.high_watermark;
                     }
@@ -304,14 +310,22 @@ impl Fetch {
             }
             let rung = time::timeout_at(self.deadline, wait.ready()).await.is_ok();
             reading = self.read(Arrival::Again);
-            let satisfied = reading.is_final || reading.tells_high_watermark || reading.bytes >= self.bytes_min;
+            let satisfied = reading.is_final || reading.tells_high_watermark || reading.available >= self.bytes_min;
             if !rung || satisfied {
                 return self.answer(reading);
             }
         }
     }
 
-    fn answer(self, reading: Reading) -> Answer {
+    fn answer(self, mut reading: Reading) -> Answer {
+        // Only here: a delayed fetch locates its records again at each append.
+        for (wanted, result) in self.wanted().zip(&mut reading.partitions) {
+            if let (Ok(replica), Ok(fetched)) = (&wanted.replica, &*result)
+                && let Err(error) = replica.verify(fetched)
+            {
+                *result = Err(error.error_code());
+            }
+        }
         let Some((session_id, sent)) = self.settle(&reading) else {
             return encode(&self.context, empty(&self.context, ErrorCode::InvalidFetchSessionEpoch));
         };

@@ -36,7 +36,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         vec![MemberIdentity { member: request.member_id.as_str().into(), instance: None }]
     };
     let topics = shard.topics();
-    let decided = shard.decide(|groups, clock| groups.leave(&group, leaving, &topics, clock));
+    let decided = shard.decide_to_write(|groups, clock| groups.leave(&group, leaving, &topics, clock));
     let (services, context) = (services.clone(), context.clone());
     Outcome::Waiting(Box::pin(async move {
         let left = committed(&services, decided).await;

@@ -11,18 +11,18 @@ use protocol::{
     error_code::ErrorCode,
     messages::{GroupId, ListGroupsRequest, ListGroupsResponse, list_groups_response::ListedGroup},
 };
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// Lists the groups of every partition that is loaded. While one is loading, the whole is `COORDINATOR_LOAD_IN_PROGRESS`; one
 /// that has gone to another broker meanwhile is left out (`GroupCoordinatorService.listGroups`).
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ListGroupsRequest) -> Outcome {
     let (services, context) = (services.clone(), context.clone());
     Outcome::Waiting(Box::pin(async move {
-        let mut listed = Vec::new();
+        let (mut listed, is_wanted) = (Vec::new(), filter(&request));
         for shard in services.coordinator.all() {
             let decided = shard.decide(|groups, _| (groups.list(), Default::default()));
             match committed(&services, decided).await {
-                Ok(groups) => listed.extend(groups.into_iter().filter(|group| is_wanted(&request, group))),
+                Ok(groups) => listed.extend(groups.into_iter().filter(&is_wanted)),
                 Err(ErrorCode::NotCoordinator) => {}
                 Err(error) => return answer(&context, error, Vec::new()),
             }
@@ -32,11 +32,12 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
 }
 
 /// Whether a filter lets it through; names are compared without their case, and one that is unknown lets nothing through.
-fn is_wanted(request: &ListGroupsRequest, group: &Listed) -> bool {
-    let matches = |filter: &[protocol::messages::StrBytes], name: &str| {
-        filter.is_empty() || filter.iter().any(|wanted| wanted.as_str().eq_ignore_ascii_case(name))
-    };
-    matches(&request.states_filter, group.state) && matches(&request.types_filter, group.group_type.name())
+fn filter(request: &ListGroupsRequest) -> impl Fn(&Listed) -> bool {
+    let [states, types]: [BTreeSet<String>; 2] = [&request.states_filter, &request.types_filter]
+        .map(|names| names.iter().map(|name| name.to_ascii_lowercase()).collect());
+    let matches =
+        |filter: &BTreeSet<String>, name: &str| filter.is_empty() || filter.contains(&name.to_ascii_lowercase());
+    move |group| matches(&states, group.state) && matches(&types, group.group_type.name())
 }
 
 fn answer(context: &RequestContext, error: ErrorCode, groups: Vec<Listed>) -> Answer {

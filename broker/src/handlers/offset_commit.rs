@@ -44,7 +44,9 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     let asks = RETENTION.contains(&context.api_version) && request.retention_time_ms != RETENTION_DEFAULT;
     let retention_ms = asks.then_some(request.retention_time_ms);
     let commits = request.topics.iter().flat_map(|topic| commits(&image, topic)).collect();
-    let decided = shard.decide_to_write(|groups, clock| groups.commit(&group, &who, commits, retention_ms, clock));
+    // The topics are read under the lock: a deletion either refuses the commit or removes it afterwards.
+    let decided = shard
+        .decide_to_write(|groups, clock| groups.commit(&group, &who, commits, retention_ms, &shard.topics(), clock));
     let (services, context) = (services.clone(), context.clone());
     Outcome::Waiting(Box::pin(async move {
         match committed(&services, decided).await {
@@ -57,9 +59,11 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
 
 /// What of a topic can be committed: its partitions that are there.
 fn commits(image: &Image, topic: &OffsetCommitRequestTopic) -> Vec<Commit> {
+    let Some(topic_id) = image.topic_by_name(topic.name.as_str()).map(|found| found.id) else { return Vec::new() };
     let there = topic.partitions.iter().filter(|partition| is_there(image, topic, partition.partition_index));
     let commit = |partition: &protocol::messages::offset_commit_request::OffsetCommitRequestPartition| Commit {
         topic: topic.name.as_str().into(),
+        topic_id,
         partition: PartitionIndex(partition.partition_index),
         offset: Offset(partition.committed_offset),
         leader_epoch: (partition.committed_leader_epoch >= 0).then_some(LeaderEpoch(partition.committed_leader_epoch)),

@@ -44,7 +44,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         let response = OffsetFetchResponse::default().with_throttle_time_ms(context.throttle_time_ms());
         if context.api_version >= GROUPS_SINCE {
             let mut groups = Vec::with_capacity(request.groups.len());
-            for group in request.groups {
+            for group in super::distinct(request.groups, |group| group.group_id.clone()) {
                 let topics = group.topics.map(|topics| {
                     topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect::<Vec<_>>()
                 });
@@ -91,10 +91,13 @@ fn tell(offsets: Option<&GroupOffsets>, wanted: &Wanted) -> Told {
     let of_topic = |name: &str| offsets.and_then(|topics| topics.get(name)).unwrap_or(&nothing);
     match wanted {
         Some(topics) => {
+            let mut seen = std::collections::BTreeSet::new();
             let topic = |(name, partitions): &(TopicName, Vec<i32>)| {
                 let committed = of_topic(name.as_str());
                 let told = |index: &i32| (*index, Ok(committed.get(&PartitionIndex(*index)).cloned()));
-                (name.clone(), partitions.iter().map(told).collect())
+                // A repeat would copy the metadata of its commit again.
+                let is_new = |index: &&i32| committed.is_empty() || seen.insert((name.clone(), **index));
+                (name.clone(), partitions.iter().filter(is_new).map(told).collect())
             };
             topics.iter().map(topic).collect()
         }

@@ -3,6 +3,10 @@
 //! Everything that can be refused is refused before anything is appended to that partition; partitions do not depend on one
 //! another. With acks=all the answer waits for the high watermark, and other requests of the connection go on meanwhile.
 
+mod validation;
+
+pub(super) use validation::VALIDATION_THREADS;
+
 use super::{
     Services,
     context::{Answer, Outcome, RequestContext},
@@ -14,28 +18,25 @@ use crate::partition::{
     flushing::Flushing,
 };
 use bytes::{Bytes, BytesMut};
-use futures_util::future::join_all;
-use metadata::{
-    config::{CompressionType, TimestampType, TopicConfig},
-    image::Image,
-};
+use futures_util::{FutureExt, future::join_all};
+use metadata::image::Image;
 use protocol::{
-    compression::Compression,
     error_code::ErrorCode,
-    ids::{BrokerId, Offset, PartitionIndex, ProducerId, TopicId, TopicPartition, WallMillis},
+    ids::{BrokerId, Offset, PartitionIndex, ProducerId, TopicId, TopicPartition},
     messages::{
         ProduceRequest, ProduceResponse, StrBytes, TopicName,
         produce_response::{
             BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
         },
     },
-    record_batch::{BatchError, BatchHeader, ProduceLimits, TimestampRule, recompress, validate_produced},
+    record_batch::{BatchError, BatchHeader},
 };
 use runtime::{
     buggify, rand,
     time::{self, Instant},
 };
 use std::{sync::Arc, time::Duration};
+use validation::Validator;
 
 /// The first version that names topics by their ids (KIP-516).
 const TOPIC_IDS_SINCE: i16 = 13;
@@ -43,8 +44,6 @@ const TOPIC_IDS_SINCE: i16 = 13;
 const REASONS_SINCE: i16 = 8;
 /// The first version that says who leads instead (KIP-951).
 const CURRENT_LEADER_SINCE: i16 = 10;
-/// Who may write to Kafka's own topics (`AdminUtils.ADMIN_CLIENT_ID`).
-const ADMIN_CLIENT_ID: &str = "__admin_client";
 /// How long a batch waits for the metadata to tell of its producer's id: another broker may have given it just now.
 const PRODUCER_ID_MAX: Duration = Duration::from_secs(1);
 /// "No timestamp" on the wire.
@@ -84,30 +83,28 @@ enum Refusal {
 }
 
 /// Appends, and answers at once unless something must be waited for: other replicas (acks=all), the device (topics that
-/// flush), or metadata that tells of a new producer id.
+/// flush), a long validation, or metadata that tells of a new producer id.
 ///
 /// With acks=0 there is no answer; an error closes the connection, so that the client notices (`KafkaApis`).
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ProduceRequest) -> Outcome {
-    let image = services.metadata.image();
+    let mut image = services.metadata.image();
     let (acks, timeout_ms) = (request.acks, request.timeout_ms);
-    let topics = gather(&image, request, context.api_version, context.client_id.as_deref());
-    if producer_ids_are_known(&image, &topics) {
-        return append(services, context, &image, acks, timeout_ms, topics);
-    }
+    let topics = gather(&image, request, context.api_version);
     let (services, context) = (services.clone(), context.clone());
-    Outcome::Waiting(Box::pin(async move {
+    let mut appending = Box::pin(async move {
         let known = |image: &Image| producer_ids_are_known(image, &topics);
-        services.metadata.wait_until(time::now() + PRODUCER_ID_MAX, known).await;
-        let image = services.metadata.image();
-        match append(&services, &context, &image, acks, timeout_ms, topics) {
-            Outcome::Done(answer) => answer,
-            Outcome::Parked(answer) | Outcome::Waiting(answer) => answer.await,
+        if !known(&image) {
+            services.metadata.wait_until(time::now() + PRODUCER_ID_MAX, known).await;
+            image = services.metadata.image();
         }
-    }))
+        append(services, context, &image, acks, timeout_ms, topics).await
+    });
+    // Nearly every request is appended without a wait, and needs no task.
+    appending.as_mut().now_or_never().unwrap_or_else(|| Outcome::Running(appending))
 }
 
 /// What the request holds, without the memory that it came in but for the records.
-fn gather(image: &Image, request: ProduceRequest, version: i16, client_id: Option<&str>) -> Vec<TopicBatches> {
+fn gather(image: &Image, request: ProduceRequest, version: i16) -> Vec<TopicBatches> {
     let topics = request.topic_data.into_iter().map(|topic| {
         let named = if version >= TOPIC_IDS_SINCE {
             Named::Id(TopicId(topic.topic_id))
@@ -116,7 +113,8 @@ fn gather(image: &Image, request: ProduceRequest, version: i16, client_id: Optio
         };
         let found = named.find(image);
         let (name, topic_id, refused) = match found {
-            Ok(topic) if is_internal(&topic.name) && client_id != Some(ADMIN_CLIENT_ID) => {
+            // Kafka makes an exception for the client id `__admin_client`, which any client can claim.
+            Ok(topic) if is_internal(&topic.name) => {
                 (text(&topic.name), topic.id, Some(ErrorCode::InvalidTopicException))
             }
             Ok(topic) => (text(&topic.name), topic.id, None),
@@ -137,15 +135,16 @@ fn producer_ids_are_known(image: &Image, topics: &[TopicBatches]) -> bool {
     !topics.iter().any(|topic| topic.batches.iter().any(|(_, records)| unknown(records)))
 }
 
-fn append(
-    services: &Arc<Services>,
-    context: &RequestContext,
+async fn append(
+    services: Arc<Services>,
+    context: RequestContext,
     image: &Arc<Image>,
     acks: i16,
     timeout_ms: i32,
     topics: Vec<TopicBatches>,
 ) -> Outcome {
     let mut waiting = Vec::new();
+    let mut validator = Validator::new(&services.validation_slots, context.api_version);
     let mut response = ProduceResponse::default().with_throttle_time_ms(context.throttle_time_ms());
     for topic in topics {
         let at = response.responses.len();
@@ -155,7 +154,7 @@ fn append(
             let appended = match (Acks::from_wire(acks), topic.refused) {
                 (None, _) => Err(Refusal::Code(ErrorCode::InvalidRequiredAcks)),
                 (Some(_), Some(error)) => Err(Refusal::Code(error)),
-                (Some(acks), None) => append_one(services, image, of, records, acks, context.api_version),
+                (Some(acks), None) => append_one(&services, image, of, records, acks, &mut validator).await,
             };
             partitions.push(match appended {
                 Ok((answer, open)) => {
@@ -173,9 +172,8 @@ fn append(
         response.responses.push(answer);
     }
     if waiting.is_empty() {
-        return Outcome::Done(finish(services, context, response, acks));
+        return Outcome::Done(finish(&services, &context, response, acks));
     }
-    let (services, context) = (services.clone(), context.clone());
     let deadline = context.deadline_within(timeout_ms);
     Outcome::Parked(Box::pin(async move {
         for ((topic, partition), error) in settle(waiting, deadline).await {
@@ -186,18 +184,18 @@ fn append(
 }
 
 /// Validates one batch and appends it.
-fn append_one(
+async fn append_one(
     services: &Services,
     image: &Arc<Image>,
     of: TopicPartition,
     records: Bytes,
     acks: Acks,
-    version: i16,
+    validator: &mut Validator<'_>,
 ) -> Result<(PartitionProduceResponse, Option<Awaited>), Refusal> {
     let topic = image.topic(of.topic_id).ok_or(Refusal::Code(ErrorCode::UnknownTopicOrPartition))?;
     let replica = locate::replica(services, topic, of.partition).map_err(Refusal::Code)?;
     let config = services.topic_configs.get(image, topic);
-    let header = validate_produced(&records, &limits(&config, version)).map_err(Refusal::Batch)?;
+    let (records, header) = validator.validate(records, config).await?;
     if header.is_transactional() {
         // Nobody can have begun a transaction: there is no coordinator (see `init_producer_id`).
         return Err(Refusal::Code(ErrorCode::InvalidTxnState));
@@ -205,16 +203,8 @@ fn append_one(
     if header.producer_id != ProducerId::NONE && header.producer_id >= image.producer_ids.next_producer_id {
         return Err(Refusal::Code(ErrorCode::UnknownProducerId));
     }
-    let (mut batch, header) = match codec(&config) {
-        Some((codec, level)) if header.compression() != Some(codec) => {
-            let kept = recompress(&records, codec, level, config.max_message_bytes as usize);
-            let kept = kept.map_err(Refusal::Batch)?;
-            let header = BatchHeader::parse(&kept).map_err(Refusal::Batch)?;
-            (kept, header)
-        }
-        // Offsets and epoch are stamped in place when the request's memory holds nothing else; otherwise in a copy.
-        _ => (records.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..])), header),
-    };
+    // Offsets and epoch are stamped in place when the request's memory holds nothing else; otherwise in a copy.
+    let mut batch = records.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
     let appended = replica.append_as_leader(&mut batch, &[header], acks);
     let appended = appended.inspect_err(|_| replica.traffic().failed_produces.add(1)).map_err(Refusal::Append)?;
     let answer = answer(of.partition)
@@ -223,35 +213,6 @@ fn append_one(
         .with_log_start_offset(appended.log_start_offset.0);
     let committed = appended.ticket.map(Awaited::Committed);
     Ok((answer, committed.or(appended.flush.map(Awaited::Flushed))))
-}
-
-/// The codec in which the topic keeps its batches, and at which level, unless it keeps them as they come.
-fn codec(config: &TopicConfig) -> Option<(Compression, Option<i32>)> {
-    match config.compression_type {
-        CompressionType::Producer => None,
-        CompressionType::Uncompressed => Some((Compression::None, None)),
-        CompressionType::Gzip => Some((Compression::Gzip, Some(config.compression_gzip_level))),
-        CompressionType::Snappy => Some((Compression::Snappy, None)),
-        CompressionType::Lz4 => Some((Compression::Lz4, None)),
-        CompressionType::Zstd => Some((Compression::Zstd, Some(config.compression_zstd_level))),
-    }
-}
-
-fn limits(config: &TopicConfig, version: i16) -> ProduceLimits {
-    let bounded = |millis: u64| i64::try_from(millis).unwrap_or(i64::MAX);
-    ProduceLimits {
-        max_message_bytes: config.max_message_bytes as usize,
-        produce_version: version,
-        keys_required: config.cleanup_policy.compact,
-        timestamps: match config.message_timestamp_type {
-            TimestampType::LogAppendTime => TimestampRule::LogAppendTime,
-            TimestampType::CreateTime => TimestampRule::CreateTime {
-                now: WallMillis(time::wall_now()),
-                before_ms_max: bounded(config.message_timestamp_before_max_ms),
-                after_ms_max: bounded(config.message_timestamp_after_max_ms),
-            },
-        },
-    }
 }
 
 /// Waits for every batch, and says which are not acknowledged and why.

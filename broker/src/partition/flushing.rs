@@ -87,7 +87,7 @@ impl Partition {
     pub(super) fn begin_flush(self: &Arc<Self>, replica: &mut Guard<'_, Replica>) {
         if !replica.is_flushing {
             replica.is_flushing = true;
-            task::spawn(self.clone().flush(replica.log.flush(), self.directory()));
+            task::spawn_critical(self.clone().flush(replica.log.flush(), self.directory()));
         }
     }
 

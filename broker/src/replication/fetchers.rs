@@ -78,7 +78,7 @@ impl Fetchers {
                 let running = self.running.entry(leader).or_insert_with(|| {
                     let followed = Arc::new(Followed::default());
                     let fetcher = Fetcher::new(leader, self.context.clone(), self.config.clone(), followed.clone());
-                    Running { followed, task: task::spawn(fetcher.run()) }
+                    Running { followed, task: task::spawn_critical(fetcher.run()) }
                 });
                 running.followed.add(partition, leader_epoch);
                 self.leaders.insert(of, (leader, leader_epoch));

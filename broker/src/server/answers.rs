@@ -13,6 +13,9 @@ use std::{
     task::{Context, Poll},
 };
 
+/// A connection handles no further request while its unsent responses take this much memory.
+const UNSENT_BYTES_MAX: usize = 256 << 10;
+
 /// Whether requests behind a waiting one may begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Behind {
@@ -26,26 +29,32 @@ pub(crate) enum Behind {
 pub(crate) type Pending<A> = Pin<Box<dyn Future<Output = A> + Send>>;
 
 enum Entry<A> {
-    Ready(A),
-    Waiting { answer: Pending<A>, behind: Behind, deadline: MonotonicMillis },
+    /// With the bytes that count towards [`UNSENT_BYTES_MAX`].
+    Ready(A, usize),
+    Waiting {
+        answer: Pending<A>,
+        behind: Behind,
+        deadline: MonotonicMillis,
+    },
 }
 
 /// A queue of answers, oldest request first.
 pub(crate) struct Answers<A> {
     entries: VecDeque<Entry<A>>,
     most: usize,
+    unsent_bytes: usize,
 }
 
 impl<A> Answers<A> {
     /// An empty queue that takes requests while fewer than `most` are unanswered; at least one.
     pub(crate) fn new(most: usize) -> Self {
-        Self { entries: VecDeque::new(), most: most.max(1) }
+        Self { entries: VecDeque::new(), most: most.max(1), unsent_bytes: 0 }
     }
 
     /// Whether one more request may begin.
     pub(crate) fn takes_more(&self) -> bool {
         let barred = matches!(self.entries.back(), Some(Entry::Waiting { behind: Behind::Waits, .. }));
-        !barred && self.entries.len() < self.most
+        !barred && self.entries.len() < self.most && self.unsent_bytes < UNSENT_BYTES_MAX
     }
 
     /// Whether every request has left with its answer.
@@ -53,9 +62,10 @@ impl<A> Answers<A> {
         self.entries.is_empty()
     }
 
-    /// Adds the answer of the newest request.
-    pub(crate) fn push_ready(&mut self, answer: A) {
-        self.entries.push_back(Entry::Ready(answer));
+    /// Adds the answer of the newest request, which takes `bytes` of memory.
+    pub(crate) fn push_ready(&mut self, answer: A, bytes: usize) {
+        self.unsent_bytes += bytes;
+        self.entries.push_back(Entry::Ready(answer, bytes));
     }
 
     /// Adds the newest request, which waits for its answer and should have it by the deadline.
@@ -66,7 +76,7 @@ impl<A> Answers<A> {
     /// By when the oldest request should have its answer, while it has none.
     pub(crate) fn oldest_deadline(&self) -> Option<MonotonicMillis> {
         match self.entries.front()? {
-            Entry::Ready(_) => None,
+            Entry::Ready(..) => None,
             Entry::Waiting { deadline, .. } => Some(*deadline),
         }
     }
@@ -76,7 +86,8 @@ impl<A> Answers<A> {
         let Some(oldest) = self.entries.front_mut() else { return Poll::Pending };
         if let Entry::Waiting { answer, .. } = oldest {
             let Poll::Ready(answer) = answer.as_mut().poll(context) else { return Poll::Pending };
-            *oldest = Entry::Ready(answer);
+            // It is sent before the next request begins.
+            *oldest = Entry::Ready(answer, 0);
         }
         Poll::Ready(())
     }
@@ -84,11 +95,14 @@ impl<A> Answers<A> {
     /// Takes the oldest request's answer, if it has one.
     pub(crate) fn pop_ready(&mut self) -> Option<A> {
         match self.entries.front()? {
-            Entry::Ready(_) => {}
+            Entry::Ready(..) => {}
             Entry::Waiting { .. } => return None,
         }
         match self.entries.pop_front() {
-            Some(Entry::Ready(answer)) => Some(answer),
+            Some(Entry::Ready(answer, bytes)) => {
+                self.unsent_bytes -= bytes;
+                Some(answer)
+            }
             Some(Entry::Waiting { .. }) | None => unreachable!("the oldest entry was ready"),
         }
     }
@@ -133,7 +147,7 @@ mod tests {
         let (second, second_done) = later(2);
         answers.push_waiting(first, Behind::Proceeds, LATER);
         answers.push_waiting(second, Behind::Proceeds, LATER);
-        answers.push_ready(3);
+        answers.push_ready(3, 0);
         second_done.store(true, Ordering::Relaxed);
         assert_eq!(drain(&mut answers), []);
         first_done.store(true, Ordering::Relaxed);
@@ -161,6 +175,17 @@ mod tests {
         assert_eq!(answers.oldest_deadline(), Some(LATER));
         fetched.store(true, Ordering::Relaxed);
         assert_eq!(drain(&mut answers), [1]);
+        assert!(answers.takes_more());
+    }
+
+    #[test]
+    fn queue_takes_no_request_while_too_many_bytes_are_unsent() {
+        let mut answers = Answers::new(500);
+        answers.push_ready(1, UNSENT_BYTES_MAX - 1);
+        assert!(answers.takes_more());
+        answers.push_ready(2, 1);
+        assert!(!answers.takes_more());
+        assert_eq!(answers.pop_ready(), Some(1));
         assert!(answers.takes_more());
     }
 

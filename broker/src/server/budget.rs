@@ -1,8 +1,8 @@
-//! The bytes of requests that this process holds before it has handled them, over all connections.
+//! The bytes of requests that the connections of one listener hold before they have handled them.
 //!
-//! It never allocates them: connections say what they hold. When the sum reaches the limit, one connection at a time
-//! goes on reading (it has the turn), so that memory stays within the limit and one request, and somebody always
-//! finishes (`queued.max.request.bytes`, KIP-72).
+//! It never allocates them: connections report what they hold. When the sum reaches the limit, one connection at a time goes on
+//! reading a large request (it has the turn), so that one request always completes (`queued.max.request.bytes`, KIP-72). Small
+//! requests need no turn. Memory stays within the limit, one large request, and one read buffer a connection.
 
 use runtime::sync::{OwnedSemaphorePermit, Semaphore};
 use std::sync::{
@@ -10,7 +10,7 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-/// One budget for all connections of a broker.
+/// One budget for all connections of a listener.
 pub(super) struct RequestBudget {
     limit: usize,
     held: AtomicUsize,

@@ -21,6 +21,7 @@ use protocol::{
 use runtime::{
     net::{ReadHalf, Slice, Stream, WriteHalf},
     sync::Notify,
+    task,
     time::{self, Instant, Sleep},
 };
 use std::{
@@ -39,6 +40,10 @@ const GROUP_MAX: Duration = Duration::from_millis(i32::MAX as u64);
 const GRACE: Duration = Duration::from_secs(5);
 /// How long a connection that reads although the budget is spent may take to complete its request.
 const TURN_MAX: Duration = Duration::from_secs(10);
+/// How long such a connection may send nothing.
+const TURN_STALL_MAX: Duration = Duration::from_secs(1);
+/// Requests up to this size are read although the budget is spent: one read from a socket can return as much.
+const SMALL_REQUEST_BYTES: usize = 64 << 10;
 /// How often a connection that is never idle for too long looks at the clock.
 const LONG: Duration = Duration::from_secs(3_600);
 /// The buffers of a connection that were larger are given back when they are empty.
@@ -74,7 +79,6 @@ pub(super) struct Limits {
     pub(super) request_bytes_max: usize,
     pub(super) queued_requests_max: usize,
     pub(super) idle_max: Option<Duration>,
-    pub(super) budget: Arc<RequestBudget>,
 }
 
 /// One open connection.
@@ -96,15 +100,42 @@ pub(super) struct Connection {
     sending: BytesMut,
     budget: Arc<RequestBudget>,
     share: Share,
-    /// The right to read on although the budget is spent, and since when.
-    turn: Option<(Turn, Instant)>,
+    turn: Option<HeldTurn>,
+    running: Option<RunningRequest>,
     /// When the last whole request arrived, or the last answer left.
     active: Instant,
     timer: Sleep,
 }
 
+/// The right to complete one request although the budget is spent.
+struct HeldTurn {
+    _turn: Turn,
+    since: Instant,
+    last_read: Instant,
+}
+
+impl HeldTurn {
+    fn deadline(&self) -> Instant {
+        (self.since + TURN_MAX).min(self.last_read + TURN_STALL_MAX)
+    }
+}
+
+/// The task of a request with [`Outcome::Running`]. It ends with the connection: a late append could follow the client's retry.
+struct RunningRequest {
+    task: task::JoinHandle<Outcome>,
+    deadline: Instant,
+}
+
+impl Drop for RunningRequest {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
 /// What woke a connection.
 enum Woken {
+    Turn(Turn),
+    Outcome(Outcome, Instant),
     Answer,
     Received(usize),
     Alarm,
@@ -112,7 +143,13 @@ enum Woken {
 
 impl Connection {
     /// A connection that was just accepted.
-    pub(super) fn new(stream: Stream, info: ConnectionInfo, services: Arc<Services>, limits: &Limits) -> Self {
+    pub(super) fn new(
+        stream: Stream,
+        info: ConnectionInfo,
+        services: Arc<Services>,
+        limits: &Limits,
+        budget: Arc<RequestBudget>,
+    ) -> Self {
         let (reader, writer) = stream.into_split();
         let active = time::now();
         Self {
@@ -127,9 +164,10 @@ impl Connection {
             answers: Answers::new(limits.queued_requests_max),
             reading: true,
             sending: BytesMut::new(),
-            budget: limits.budget.clone(),
-            share: limits.budget.share(),
+            share: budget.share(),
+            budget,
             turn: None,
+            running: None,
             active,
             timer: time::sleep_until(active + limits.idle_max.unwrap_or(LONG)),
         }
@@ -141,20 +179,30 @@ impl Connection {
         stopped.as_mut().enable();
         loop {
             self.handle_requests();
-            if let Err(closed) = self.send_answers().await {
+            if let Err(closed) = self.send_answers(stopped.as_mut()).await {
                 return closed;
             }
             // Sending may have made room for requests that have arrived already.
-            if self.reading
-                && self.answers.takes_more()
-                && matches!(self.frames.missing(&self.received), Ok(0) | Err(_))
-            {
+            if self.takes_requests() && matches!(self.frames.missing(&self.received), Ok(0) | Err(_)) {
+                task::yield_now().await;
                 continue;
             }
             match self.wait(stopped.as_mut()).await {
                 Ok(Woken::Answer) => {}
                 Ok(Woken::Received(0)) => return Closed::Peer,
-                Ok(Woken::Received(_)) => self.share.set(self.received.len()),
+                Ok(Woken::Received(_)) => {
+                    if let Some(turn) = &mut self.turn {
+                        turn.last_read = time::now();
+                    }
+                }
+                Ok(Woken::Turn(turn)) => {
+                    let now = time::now();
+                    self.turn = Some(HeldTurn { _turn: turn, since: now, last_read: now });
+                }
+                Ok(Woken::Outcome(outcome, deadline)) => {
+                    self.running = None;
+                    self.push_outcome(outcome, deadline, 0, None);
+                }
                 Ok(Woken::Alarm) => {
                     if let Some(closed) = self.on_alarm() {
                         return closed;
@@ -165,9 +213,13 @@ impl Connection {
         }
     }
 
+    fn takes_requests(&self) -> bool {
+        self.reading && self.running.is_none() && self.answers.takes_more()
+    }
+
     /// Handles what has arrived, as far as requests may begin.
     fn handle_requests(&mut self) {
-        while self.reading && self.answers.takes_more() {
+        while self.takes_requests() {
             match self.handle_next() {
                 Ok(true) => {}
                 Ok(false) => break,
@@ -178,7 +230,7 @@ impl Connection {
             }
         }
         self.share.set(self.received.len());
-        if self.turn.is_some() && (self.received.is_empty() || !self.budget.is_spent()) {
+        if self.turn.is_some() && !self.budget.is_spent() {
             self.turn = None;
         }
         if self.received.is_empty() && self.received.capacity() > KEPT_BYTES_MAX {
@@ -190,6 +242,7 @@ impl Connection {
     fn handle_next(&mut self) -> Result<bool, FrameError> {
         let Some(frame) = self.frames.next(&mut self.received)? else { return Ok(false) };
         self.active = time::now();
+        let (frame_bytes, turn) = (frame.len(), self.turn.take());
         if frame.len() >= ALONE_BYTES_MIN && self.received.is_empty() {
             // A large request has its memory for itself, so that its records can be stamped in place.
             self.received = BytesMut::new();
@@ -197,7 +250,7 @@ impl Connection {
         let head = parse_request_head(frame, self.info.plane)?;
         if head.is_unsupported_api_versions() {
             let head = encode_unsupported_api_versions(head.correlation_id).freeze();
-            self.answers.push_ready(Answer::Send { head, body: Vec::new() });
+            self.push_ready(Answer::Send { head, body: Vec::new() });
             return Ok(true);
         }
         let deadline = self.active + longest(head.api_key);
@@ -205,29 +258,49 @@ impl Connection {
             self.client_id = head.client_id.as_deref().map(Arc::from);
         }
         let context = RequestContext::new(self.info.clone(), &head, self.client_id.clone(), deadline);
-        match handlers::handle(&self.services, context, head)? {
-            Outcome::Done(answer) => self.answers.push_ready(answer),
+        let outcome = handlers::handle(&self.services, context, head)?;
+        self.push_outcome(outcome, deadline, frame_bytes, turn);
+        Ok(true)
+    }
+
+    /// A request that is still running keeps its part of the budget, and the turn that let it exceed the budget.
+    fn push_outcome(&mut self, outcome: Outcome, deadline: Instant, frame_bytes: usize, turn: Option<HeldTurn>) {
+        match outcome {
+            Outcome::Done(answer) => self.push_ready(answer),
             Outcome::Parked(answer) => self.answers.push_waiting(answer, Behind::Proceeds, millis(deadline)),
             Outcome::Waiting(answer) => self.answers.push_waiting(answer, Behind::Waits, millis(deadline)),
+            Outcome::Running(work) => {
+                let mut share = self.budget.share();
+                share.set(frame_bytes);
+                let task = task::spawn(async move {
+                    let _held = (share, turn);
+                    work.await
+                });
+                self.running = Some(RunningRequest { task, deadline });
+            }
         }
-        Ok(true)
+    }
+
+    fn push_ready(&mut self, answer: Answer) {
+        let bytes = answer.memory_bytes();
+        self.answers.push_ready(answer, bytes);
     }
 
     /// Reads no more, and ends the connection once the answers before this have left.
     fn close(&mut self, why: &'static str) {
         self.reading = false;
-        self.answers.push_ready(Answer::Close(why));
+        self.push_ready(Answer::Close(why));
     }
 
     /// Sends every answer whose turn it is.
-    async fn send_answers(&mut self) -> Result<(), Closed> {
+    async fn send_answers(&mut self, mut stopped: Pin<&mut impl Future<Output = ()>>) -> Result<(), Closed> {
         let mut close = None;
         while let Some(answer) = self.answers.pop_ready() {
             match answer {
                 Answer::Send { head, body } => {
                     self.sending.extend_from_slice(&head);
                     if !body.is_empty() {
-                        self.send(&body).await?;
+                        self.send(&body, stopped.as_mut()).await?;
                     }
                 }
                 Answer::Nothing => {}
@@ -238,26 +311,30 @@ impl Connection {
             }
         }
         if !self.sending.is_empty() {
-            self.send(&[]).await?;
+            self.send(&[], stopped).await?;
         }
         close.map_or(Ok(()), Err)
     }
 
     /// Sends what is gathered and these slices after it.
-    async fn send(&mut self, body: &[Slice]) -> Result<(), Closed> {
-        let patience = self.idle_max.unwrap_or(LONG);
+    async fn send(&mut self, body: &[Slice], mut stopped: Pin<&mut impl Future<Output = ()>>) -> Result<(), Closed> {
         let begun = time::now();
+        let deadline = self.turn.as_ref().map_or(begun + self.idle_max.unwrap_or(LONG), HeldTurn::deadline);
+        if deadline < self.timer.deadline() {
+            self.timer.reset(deadline);
+        }
         {
             let mut sending = pin!(self.writer.send(&self.sending, body));
             loop {
                 let sent = runtime::select! {
                     sent = sending.as_mut() => Some(sent),
                     () = &mut self.timer => None,
+                    () = stopped.as_mut() => return Err(Closed::Stopping),
                 };
                 match sent {
                     Some(sent) => break sent?,
-                    None if time::now() >= begun + patience => return Err(Closed::Stuck),
-                    None => self.timer.reset(begun + patience),
+                    None if time::now() >= deadline => return Err(Closed::Stuck),
+                    None => self.timer.reset(deadline),
                 }
             }
         }
@@ -275,29 +352,49 @@ impl Connection {
         if alarm < self.timer.deadline() {
             self.timer.reset(alarm);
         }
-        let may_read = self.reading && self.answers.takes_more();
+        let may_read = self.takes_requests();
         let owes = !self.answers.is_empty();
-        let Self { answers, reader, received, budget, turn, timer, .. } = self;
+        let needs_turn = self.turn.is_none() && self.has_large_request() && self.budget.is_spent();
+        let Self { answers, reader, received, budget, timer, running, .. } = self;
+        let running = async {
+            let Some(running) = running else { return std::future::pending().await };
+            let outcome = (&mut running.task).await.map_err(|_| Closed::Answer("its handler panicked"))?;
+            Ok(Woken::Outcome(outcome, running.deadline))
+        };
         let reading = async {
-            if turn.is_none() && budget.is_spent() {
-                *turn = Some((budget.turn().await, time::now()));
+            if needs_turn {
+                Ok(Woken::Turn(budget.turn().await))
+            } else {
+                reader.read(received).await.map(Woken::Received)
             }
-            reader.read(received).await
         };
         runtime::select! {
             () = poll_fn(|context| answers.poll_oldest(context)), if owes => Ok(Woken::Answer),
-            read = reading, if may_read => Ok(Woken::Received(read?)),
+            read = reading, if may_read => Ok(read?),
+            outcome = running => outcome,
             () = timer => Ok(Woken::Alarm),
             () = stopped => Err(Closed::Stopping),
         }
     }
 
+    /// By the bytes that have arrived: announcing a length costs a client nothing.
+    fn has_large_request(&self) -> bool {
+        self.received.len() > SMALL_REQUEST_BYTES
+    }
+
+    /// A connection that waits for a response is not idle.
+    fn idle_deadline(&self) -> Option<Instant> {
+        self.idle_max.filter(|_| self.answers.is_empty() && self.running.is_none()).map(|limit| self.active + limit)
+    }
+
     /// When the clock must be looked at next, if nothing else happens.
     fn next_alarm(&self) -> Instant {
-        let idle = self.active + self.idle_max.unwrap_or(LONG);
+        let idle = self.idle_deadline();
+        // A stalled request must notice when the budget is spent: it then gets the turn, and is closed.
+        let stalled = (self.has_large_request() && !self.budget.is_spent()).then(|| time::now() + TURN_STALL_MAX);
         let unanswered = self.answers.oldest_deadline().map(|deadline| instant(deadline) + GRACE);
-        let turn = self.turn.as_ref().map(|(_, since)| *since + TURN_MAX);
-        [unanswered, turn].into_iter().flatten().fold(idle, Instant::min)
+        let turn = self.turn.as_ref().map(HeldTurn::deadline);
+        [idle, stalled, unanswered, turn].into_iter().flatten().min().unwrap_or_else(|| time::now() + LONG)
     }
 
     /// The clock is looked at: is anything overdue?
@@ -307,15 +404,13 @@ impl Connection {
         if self.answers.oldest_deadline().is_some_and(|deadline| overdue(instant(deadline), GRACE)) {
             return Some(Closed::Unanswered);
         }
-        if self.turn.as_ref().is_some_and(|(_, since)| overdue(*since, TURN_MAX)) {
+        if self.turn.as_ref().is_some_and(|turn| now >= turn.deadline()) {
             return Some(Closed::SlowRequest);
         }
-        let idle = self.answers.is_empty() && self.idle_max.is_some_and(|limit| overdue(self.active, limit));
-        if idle {
+        if self.idle_deadline().is_some_and(|deadline| now >= deadline) {
             return Some(Closed::Idle);
         }
-        // While an answer is owed, idleness is not counted.
-        self.timer.reset(self.next_alarm().max(now + Duration::from_secs(1)));
+        self.timer.reset(self.next_alarm());
         None
     }
 }

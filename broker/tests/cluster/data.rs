@@ -21,7 +21,13 @@ use runtime::{task, time};
 use std::time::Duration;
 
 /// A fetch of one partition, by name and by id, so that it fits every version.
-fn fetch_request(topic: &str, topic_id: TopicId, offset: i64, min_bytes: i32, max_wait_ms: i32) -> FetchRequest {
+pub(crate) fn fetch_request(
+    topic: &str,
+    topic_id: TopicId,
+    offset: i64,
+    min_bytes: i32,
+    max_wait_ms: i32,
+) -> FetchRequest {
     let partition =
         FetchPartition::default().with_partition(0).with_fetch_offset(offset).with_partition_max_bytes(1 << 20);
     let topic =

@@ -42,7 +42,7 @@ pub(crate) async fn coordinator_id(id: i32, name: &str) -> Result<i32, ErrorCode
 }
 
 /// A connection to a group's coordinator, once it has read its groups; not to node `gone`.
-async fn coordinator(asked: i32, name: &str, gone: Option<i32>) -> (i32, Connection) {
+pub(crate) async fn coordinator(asked: i32, name: &str, gone: Option<i32>) -> (i32, Connection) {
     let mut found = None;
     eventually("a coordinator", async || {
         let Ok(id) = coordinator_id(asked, name).await else { return false };
@@ -103,7 +103,7 @@ async fn heartbeat(connection: &Connection, name: &str, member: &str, generation
 }
 
 /// Commits for partition 0 and 99 of `orders`, and says what became of each.
-async fn commit(
+pub(crate) async fn commit(
     connection: &Connection,
     name: &str,
     (member, generation): (&str, i32),
@@ -130,7 +130,7 @@ async fn commit(
 }
 
 /// What is committed for a partition of `orders`, with what was noted beside it.
-async fn fetch(connection: &Connection, name: &str, partition: i32) -> Result<(i64, String), ErrorCode> {
+pub(crate) async fn fetch(connection: &Connection, name: &str, partition: i32) -> Result<(i64, String), ErrorCode> {
     let topic =
         OffsetFetchRequestTopics::default().with_name(topic_name("orders")).with_partition_indexes(vec![partition]);
     let asked = OffsetFetchRequestGroup::default().with_group_id(group(name)).with_topics(Some(vec![topic]));
@@ -145,7 +145,7 @@ async fn fetch(connection: &Connection, name: &str, partition: i32) -> Result<(i
     }
 }
 
-async fn cluster(nodes: i32) -> Cluster {
+pub(crate) async fn cluster(nodes: i32) -> Cluster {
     let replicas = nodes.to_string();
     let cluster = Cluster::start_with(
         nodes,

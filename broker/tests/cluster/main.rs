@@ -13,6 +13,7 @@ mod data;
 mod groups;
 mod logs;
 mod members;
+mod neighbours;
 mod quorum;
 mod restarts;
 mod support;

@@ -32,7 +32,10 @@ impl ClassicGroup {
         let mut out = Effects::default();
         match self.check_join(&request) {
             Ok(()) => self.admit(request, ticket, fresh, at, &mut out),
-            Err(ErrorCode::GroupMaxSizeReached) => {
+            // A member whose request is only too large stays as it was.
+            Err(ErrorCode::GroupMaxSizeReached)
+                if !self.has_room_for(&request.member) || self.roster.get(&request.member).is_none() =>
+            {
                 refuse(MemberId::default(), ErrorCode::GroupMaxSizeReached, ticket, &mut out);
                 self.forget(&request.member);
                 // Kafka leaves the rest to the rebalance timeout, though nobody else may be waited for.

@@ -59,7 +59,7 @@ impl Member {
 
 /// How many bytes a record takes at most of a member that says this. Its id is named for it, and has a UUID and a few numbers
 /// beside it.
-pub(super) fn said(client_id: &str, client_host: &str, protocols: &[(String, Bytes)]) -> usize {
+pub(crate) fn said(client_id: &str, client_host: &str, protocols: &[(String, Bytes)]) -> usize {
     const BESIDES: usize = 100;
     let protocols: usize = protocols.iter().map(|(name, metadata)| name.len() + metadata.len()).sum();
     BESIDES + 2 * client_id.len() + client_host.len() + protocols

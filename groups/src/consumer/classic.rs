@@ -8,7 +8,8 @@ use super::heartbeat::{Changed, Heard, Stepped, take_over, update_member};
 use super::topics::Topics;
 use super::{ConsumerGroup, Surroundings, millis};
 use crate::classic::{
-    CONSUMER, JoinAnswer, JoinRequest, Left, MemberIdentity, SyncAnswer, SyncRequest, rebalance_timeout_ms,
+    CONSUMER, JoinAnswer, JoinRequest, Left, MemberIdentity, SyncAnswer, SyncRequest, member_record_bytes,
+    rebalance_timeout_ms,
 };
 use crate::embedded::{self, Subscription};
 use crate::ids::{Generation, InstanceId, MemberEpoch, MemberId};
@@ -86,6 +87,12 @@ impl ConsumerGroup {
         let member = if is_new { around.random.to_string().into() } else { request.member.clone() };
         let members = self.state().members();
         if members.len() >= around.config.size_max && !members.contains_key(&member) {
+            return Err(ErrorCode::GroupMaxSizeReached);
+        }
+        // The record holds the subscription twice: as the member sent it, and parsed.
+        if 2 * member_record_bytes(&request.client_id, &request.client_host, &request.protocols)
+            > around.config.record_bytes_max
+        {
             return Err(ErrorCode::GroupMaxSizeReached);
         }
         if !self.supports(&request.protocol_type, &request.protocols) {

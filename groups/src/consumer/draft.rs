@@ -77,7 +77,7 @@ impl<'a> Draft<'a> {
     pub fn raise_epoch(&mut self, due: bool, topics: &dyn Topics) {
         let metadata_hash = metadata_hash(&self.known_topics(topics));
         if due || metadata_hash != self.metadata_hash() {
-            let value = ConsumerGroupValue { epoch: self.group_epoch().next(), metadata_hash };
+            let value = ConsumerGroupValue { epoch: self.group_epoch().next(), metadata_hash, empty_since: None };
             self.add(Record::ConsumerGroup { group: self.id().clone(), value: Some(value) });
         }
     }

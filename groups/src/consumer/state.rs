@@ -164,6 +164,11 @@ impl State {
         self.group.as_ref().map_or(0, |group| group.metadata_hash)
     }
 
+    /// The value of the group's own record, if it has one.
+    pub(crate) fn value(&self) -> Option<&ConsumerGroupValue> {
+        self.group.as_ref()
+    }
+
     /// The epoch of the target assignment: zero before the first.
     pub fn target_epoch(&self) -> GroupEpoch {
         self.target_epoch.unwrap_or(GroupEpoch(0))

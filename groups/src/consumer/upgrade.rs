@@ -69,7 +69,7 @@ pub(crate) fn upgraded(
         currents.push(Record::CurrentAssignment { group, member, value: Some(current(generation, assigned)) });
     }
     let epoch = GroupEpoch(generation.0);
-    let value = Some(ConsumerGroupValue { epoch, metadata_hash: 0 });
+    let value = Some(ConsumerGroupValue { epoch, metadata_hash: 0, empty_since: None });
     let mut records = values;
     records.push(Record::ConsumerGroup { group: group.clone(), value });
     records.extend(targets);

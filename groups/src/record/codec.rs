@@ -6,7 +6,12 @@ use super::{
 };
 use crate::ids::{Generation, GroupEpoch, MemberEpoch};
 use bytes::{BufMut, Bytes};
-use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, WallMillis};
+use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, WallMillis};
+
+/// Tagged fields of gregor's own, which Kafka skips. Kafka has a tag for the topic id too, but topics get new ids when their
+/// logs move from or to Kafka, and their offsets must survive that.
+const TOPIC_ID_TAG: usize = 10_000;
+const EMPTY_SINCE_TAG: usize = 10_000;
 
 /// Why bytes are no record that this version knows.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -135,16 +140,22 @@ fn wall(millis: i64) -> Option<WallMillis> {
 
 fn offset_value(committed: &CommittedOffset) -> Bytes {
     // Only version 1 can say when it ends, and it cannot say the leader epoch.
-    let version = if committed.expires_at.is_some() { 1 } else { 3 };
-    let mut writer = Writer::new(version, false);
+    let version = match (committed.expires_at, committed.topic_id) {
+        (Some(_), _) => 1,
+        (None, None) => 3,
+        (None, Some(_)) => 4,
+    };
+    let mut writer = Writer::new(version, version == 4);
     writer.bytes.put_i64(committed.offset.0);
-    if version == 3 {
+    if version >= 3 {
         writer.bytes.put_i32(committed.leader_epoch.unwrap_or(LeaderEpoch::UNKNOWN).0);
     }
     writer.string(&committed.metadata);
     writer.bytes.put_i64(committed.committed_at.0);
     if let Some(expires_at) = committed.expires_at {
         writer.bytes.put_i64(expires_at.0);
+    } else if let Some(topic_id) = committed.topic_id {
+        writer.tagged(TOPIC_ID_TAG, |writer| writer.bytes.put_slice(topic_id.0.as_bytes()));
     }
     writer.finish()
 }
@@ -156,9 +167,15 @@ fn read_offset(bytes: &[u8]) -> Decoded<CommittedOffset> {
     let metadata = reader.string()?.to_owned();
     let committed_at = WallMillis(reader.i64()?);
     let expires_at = if version == 1 { wall(reader.i64()?) } else { None };
-    reader.skip_tagged()?;
+    let mut topic_id = None;
+    reader.tagged(|tag, field| {
+        if tag == TOPIC_ID_TAG {
+            topic_id = Some(TopicId(field.uuid()?));
+        }
+        Ok(())
+    })?;
     let leader_epoch = leader_epoch.filter(|epoch| *epoch != LeaderEpoch::UNKNOWN);
-    Ok(CommittedOffset { offset, leader_epoch, metadata, committed_at, expires_at })
+    Ok(CommittedOffset { offset, leader_epoch, metadata, committed_at, expires_at, topic_id })
 }
 
 fn classic_value(group: &ClassicGroupValue) -> Bytes {
@@ -214,24 +231,24 @@ fn read_classic(bytes: &[u8]) -> Decoded<ClassicGroupValue> {
 fn consumer_value(group: &ConsumerGroupValue) -> Bytes {
     let mut writer = Writer::new(0, true);
     writer.bytes.put_i32(group.epoch.0);
-    match group.metadata_hash {
-        0 => writer.no_tagged(),
-        hash => writer.tagged(0, |writer| writer.bytes.put_i64(hash)),
-    }
+    let hash = Some(group.metadata_hash).filter(|hash| *hash != 0);
+    writer.tagged_i64s(&[(0, hash), (EMPTY_SINCE_TAG, group.empty_since.map(|since| since.0))]);
     writer.finish()
 }
 
 fn read_consumer(bytes: &[u8]) -> Decoded<ConsumerGroupValue> {
     let (mut reader, _) = value(bytes, 0, 0)?;
     let epoch = GroupEpoch(reader.i32()?);
-    let mut metadata_hash = 0;
+    let (mut metadata_hash, mut empty_since) = (0, None);
     reader.tagged(|tag, field| {
-        if tag == 0 {
-            metadata_hash = field.i64()?;
+        match tag {
+            0 => metadata_hash = field.i64()?,
+            EMPTY_SINCE_TAG => empty_since = Some(WallMillis(field.i64()?)),
+            _ => {}
         }
         Ok(())
     })?;
-    Ok(ConsumerGroupValue { epoch, metadata_hash })
+    Ok(ConsumerGroupValue { epoch, metadata_hash, empty_since })
 }
 
 fn member_value(member: &MemberValue) -> Bytes {

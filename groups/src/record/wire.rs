@@ -87,7 +87,7 @@ impl<'a> Reader<'a> {
         self.nullable_bytes()?.ok_or(RecordError::Malformed)
     }
 
-    fn uuid(&mut self) -> Result<Uuid, RecordError> {
+    pub fn uuid(&mut self) -> Result<Uuid, RecordError> {
         self.array().map(Uuid::from_bytes)
     }
 
@@ -200,9 +200,20 @@ impl Writer {
 
     /// The only tagged field of a structure.
     pub fn tagged(&mut self, tag: usize, field: impl FnOnce(&mut Self)) {
+        self.varint(1);
+        self.tagged_field(tag, field);
+    }
+
+    /// All tagged fields of a structure, by ascending tag; those without a value are left out.
+    pub fn tagged_i64s(&mut self, fields: &[(usize, Option<i64>)]) {
+        let present = fields.iter().filter_map(|(tag, value)| Some((*tag, (*value)?)));
+        self.varint(present.clone().count());
+        present.for_each(|(tag, value)| self.tagged_field(tag, |writer| writer.bytes.put_i64(value)));
+    }
+
+    fn tagged_field(&mut self, tag: usize, field: impl FnOnce(&mut Self)) {
         let mut inner = Self { bytes: BytesMut::new(), flexible: true };
         field(&mut inner);
-        self.varint(1);
         self.varint(tag);
         self.varint(inner.bytes.len());
         self.bytes.put_slice(&inner.bytes);

@@ -3,6 +3,7 @@
 use super::{Answer, Clock, Group, GroupShard};
 use crate::{
     classic::CommitClaim,
+    consumer::Topics,
     effects::Effects,
     ids::{Generation, GroupId, InstanceId, MemberEpoch, MemberId, TopicName},
     offsets::forget,
@@ -10,7 +11,7 @@ use crate::{
 };
 use protocol::{
     error_code::ErrorCode,
-    ids::{LeaderEpoch, Offset, PartitionIndex, WallMillis},
+    ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, WallMillis},
 };
 
 /// What is to be committed for one partition.
@@ -18,6 +19,8 @@ use protocol::{
 pub struct Commit {
     /// Of which topic.
     pub topic: TopicName,
+    /// The id of that topic when the request arrived.
+    pub topic_id: TopicId,
     /// Of which partition.
     pub partition: PartitionIndex,
     /// The next offset to read.
@@ -57,6 +60,7 @@ impl GroupShard {
         who: &Committer,
         commits: Vec<Commit>,
         retention_ms: Option<i64>,
+        topics: &dyn Topics,
         clock: Clock,
     ) -> (Result<Vec<ErrorCode>, ErrorCode>, Effects<Answer>) {
         let mut effects = Effects::default();
@@ -67,6 +71,10 @@ impl GroupShard {
         let expires_at = retention_ms.map(|retention_ms| WallMillis(clock.wall.0.saturating_add(retention_ms)));
         let mut codes = Vec::with_capacity(commits.len());
         for commit in commits {
+            if topics.topic(&commit.topic).is_none_or(|topic| topic.id != commit.topic_id) {
+                codes.push(ErrorCode::UnknownTopicOrPartition);
+                continue;
+            }
             if too_large(&commit) {
                 codes.push(ErrorCode::OffsetMetadataTooLarge);
                 continue;
@@ -78,6 +86,7 @@ impl GroupShard {
                 metadata: commit.metadata,
                 committed_at: clock.wall,
                 expires_at,
+                topic_id: expires_at.is_none().then_some(commit.topic_id),
             };
             let (topic, partition) = (commit.topic, commit.partition);
             effects.records.push(Record::Offset { group: group.clone(), topic, partition, value: Some(value) });

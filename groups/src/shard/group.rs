@@ -5,7 +5,7 @@ use crate::{
     consumer::{ConsumerGroup, GroupState},
     ids::{GroupId, TopicName},
     offsets::Ageing,
-    record::Record,
+    record::{ConsumerGroupValue, Record},
 };
 use protocol::{
     error_code::ErrorCode,
@@ -141,8 +141,19 @@ impl Group {
                 Some(OffsetExpiration::SinceCommit) => Ageing::SinceCommitted,
                 Some(OffsetExpiration::Since(since)) => Ageing::Since(since),
             },
+            // Kafka counts from the commit, so an application loses the offsets of quiet partitions when it restarts.
+            Self::Consumer(group) if self.is_unused() => {
+                group.state().value().and_then(|value| value.empty_since).map_or(Ageing::Not, Ageing::Since)
+            }
             Self::Consumer(_) => Ageing::SinceCommitted,
         }
+    }
+
+    /// The record that starts the offset retention of an empty consumer group, unless it has started.
+    pub(super) fn start_retention(&self, id: &GroupId, now: WallMillis) -> Option<Record> {
+        let value = self.consumer()?.state().value().filter(|value| self.is_unused() && value.empty_since.is_none())?;
+        let value = ConsumerGroupValue { empty_since: Some(now), ..*value };
+        Some(Record::ConsumerGroup { group: id.clone(), value: Some(value) })
     }
 
     pub(super) fn next_deadline(&self) -> Option<MonotonicMillis> {

@@ -84,8 +84,14 @@ mod tests {
     fn offset(at: i64) -> Record {
         let (group, topic, partition) = ("a".into(), "orders".into(), PartitionIndex(0));
         let (leader_epoch, metadata, expires_at) = (None, String::new(), None);
-        let value =
-            CommittedOffset { offset: Offset(at), leader_epoch, metadata, committed_at: WallMillis(0), expires_at };
+        let value = CommittedOffset {
+            offset: Offset(at),
+            leader_epoch,
+            metadata,
+            committed_at: WallMillis(0),
+            expires_at,
+            topic_id: None,
+        };
         Record::Offset { group, topic, partition, value: Some(value) }
     }
 
@@ -102,7 +108,7 @@ mod tests {
     }
 
     fn consumer(epoch: i32) -> Record {
-        let value = Some(ConsumerGroupValue { epoch: GroupEpoch(epoch), metadata_hash: 0 });
+        let value = Some(ConsumerGroupValue { epoch: GroupEpoch(epoch), metadata_hash: 0, empty_since: None });
         Record::ConsumerGroup { group: "b".into(), value }
     }
 

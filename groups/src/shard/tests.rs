@@ -25,6 +25,7 @@ fn shard() -> GroupShard {
 fn commit(partition: i32, offset: i64) -> Commit {
     Commit {
         topic: "orders".into(),
+        topic_id: ORDERS,
         partition: PartitionIndex(partition),
         offset: Offset(offset),
         leader_epoch: None,
@@ -38,7 +39,7 @@ fn nobody() -> Committer {
 
 /// Commits for whoever assigns its partitions by itself, and applies what comes of it.
 fn committed(shard: &mut GroupShard, group: &str, now: u64) -> Vec<Record> {
-    let (told, effects) = shard.commit(&group.into(), &nobody(), vec![commit(0, 7)], None, clock(now));
+    let (told, effects) = shard.commit(&group.into(), &nobody(), vec![commit(0, 7)], None, &Orders, clock(now));
     assert_eq!(told, Ok(vec![ErrorCode::None]));
     effects.records.iter().for_each(|record| shard.apply(record));
     effects.records
@@ -80,7 +81,7 @@ fn whoever_only_commits_has_a_group_until_its_offsets_are_too_old() {
 fn a_group_that_is_not_there_takes_no_commit_of_a_member() {
     let mut shard = shard();
     let claim = Committer { member: "m".into(), generation_or_member_epoch: 3, ..nobody() };
-    let (told, effects) = shard.commit(&"g".into(), &claim, vec![commit(0, 7)], None, clock(0));
+    let (told, effects) = shard.commit(&"g".into(), &claim, vec![commit(0, 7)], None, &Orders, clock(0));
     assert_eq!(told, Err(ErrorCode::IllegalGeneration));
     assert_eq!((effects, shard.list()), (Effects::default(), vec![]));
 }
@@ -89,7 +90,7 @@ fn a_group_that_is_not_there_takes_no_commit_of_a_member() {
 fn a_text_that_is_too_long_is_refused_by_itself() {
     let mut shard = shard();
     let long = Commit { metadata: "x".repeat(4_097), ..commit(1, 8) };
-    let (told, effects) = shard.commit(&"g".into(), &nobody(), vec![commit(0, 7), long], None, clock(0));
+    let (told, effects) = shard.commit(&"g".into(), &nobody(), vec![commit(0, 7), long], None, &Orders, clock(0));
     assert_eq!(told, Ok(vec![ErrorCode::None, ErrorCode::OffsetMetadataTooLarge]));
     assert_eq!(effects.records.len(), 1);
 }
@@ -221,7 +222,7 @@ fn a_commit_names_the_epoch_of_its_member() {
     assert_eq!(heard(&mut shard, &beat("m", 0), 0).0, Ok(1));
     let commits = |shard: &mut GroupShard, epoch| {
         let who = Committer { member: "m".into(), generation_or_member_epoch: epoch, api_version: 9, ..nobody() };
-        shard.commit(&"g".into(), &who, vec![commit(0, 7)], None, clock(1)).0
+        shard.commit(&"g".into(), &who, vec![commit(0, 7)], None, &Orders, clock(1)).0
     };
     assert_eq!(commits(&mut shard, 1), Ok(vec![ErrorCode::None]));
     assert_eq!(commits(&mut shard, 0), Err(ErrorCode::StaleMemberEpoch));
@@ -259,4 +260,42 @@ fn a_consumer_group_is_loaded_as_it_was() {
     let state = |shard: &GroupShard| shard.groups["g"].consumer().map(|group| group.state().clone());
     assert_eq!(state(&other), state(&first));
     assert!(other.due_of.contains_key("g"));
+}
+
+#[test]
+fn consumer_group_refuses_a_classic_join_that_no_record_holds() {
+    let mut shard = shard();
+    shard.config.consumer.record_bytes_max = 10_000;
+    assert_eq!(heard(&mut shard, &beat("m", 0), 0).0, Ok(1));
+    let request = JoinRequest { protocols: vec![("range".into(), vec![0; 20_000].into())], ..join("n") };
+    let joined = shard.join(&"g".into(), request, Ticket(1), Uuid::nil(), &Orders, clock(1));
+    assert!(
+        matches!(&joined.answers[..], [(_, Answer::Join(response))] if response.error == ErrorCode::GroupMaxSizeReached)
+    );
+    assert_eq!(joined.records, []);
+}
+
+#[test]
+fn commit_is_refused_when_its_topic_was_recreated_meanwhile() {
+    let stale = Commit { topic_id: TopicId(Uuid::max()), ..commit(0, 7) };
+    let (codes, effects) = shard().commit(&"g".into(), &nobody(), vec![stale], None, &Orders, clock(0));
+    assert_eq!((codes, effects.records), (Ok(vec![ErrorCode::UnknownTopicOrPartition]), vec![]));
+}
+
+#[test]
+fn offset_retention_of_a_consumer_group_starts_when_it_is_empty_and_survives_a_failover() {
+    let mut first = shard();
+    let mut log = committed(&mut first, "g", 0);
+    log.extend(heard(&mut first, &beat("m", 0), 0).1);
+    log.extend(heard(&mut first, &HeartbeatRequest { topics: None, ..beat("m", -1) }, 100_000).1);
+    log.extend(first.expire(clock(101_000), &Orders).records);
+    let mut second = GroupShard::new(first.config.clone());
+    for (key, value) in log.iter().map(Record::encode) {
+        second.load(Record::decode(&key, value.as_deref()).unwrap());
+    }
+    let _ = second.loaded(clock(150_000));
+    for (now, is_kept) in [(160_000, true), (161_000, false)] {
+        second.expire(clock(now), &Orders).records.iter().for_each(|record| second.apply(record));
+        assert_eq!(second.offsets_of("g").is_some(), is_kept, "at {now}");
+    }
 }

@@ -1,7 +1,7 @@
 use super::*;
 use bytes::{BufMut, BytesMut};
 
-const CAPS: Caps = Caps { array_elements_max: 5, total_elements_max: 8, tagged_fields_max: 2 };
+const CAPS: Caps = Caps { total_elements_max: 8, tagged_fields_max: 2 };
 
 /// A struct with one of everything: flexible from version 1.
 const EXAMPLE: Schema = Schema {
@@ -49,8 +49,8 @@ fn text_is_utf_8_or_refused() {
 fn an_announced_count_is_measured_against_what_remains_and_against_the_caps() {
     let billions = [0, 0, 0, 0, 0, 0, 127, 255, 255, 255, 1, 2, 3];
     assert_eq!(walk(0, &billions), Err(GuardError::Truncated { field: "numbers" }));
-    let six = [&[0, 0, 0, 0, 0, 0, 0, 0, 0, 6][..], &[0; 24]].concat();
-    assert_eq!(walk(0, &six), Err(GuardError::TooMany { field: "numbers", count: 6 }));
+    let long = [&[0, 0, 0, 0, 0, 0, 0, 0, 0, 9][..], &[0; 36]].concat();
+    assert_eq!(walk(0, &long), Err(GuardError::TooMany { field: "numbers", count: 9 }));
     // Five numbers, then three parts of one name each: one element too many in all.
     let mut nine = BytesMut::from(&[0, 0, 6][..]);
     nine.put_bytes(0, 20);

@@ -32,6 +32,16 @@ impl<'a> Unpacked<'a> {
         Ok(Self { header, payload: payload(&header, batch, budget)? })
     }
 
+    /// As [`Self::of`], and every record parses.
+    ///
+    /// # Errors
+    /// As there, or the first malformed record.
+    pub fn checked(batch: &'a [u8], budget: usize) -> Result<Self, BatchError> {
+        let unpacked = Self::of(batch, budget)?;
+        unpacked.records().try_for_each(|record| record.map(drop))?;
+        Ok(unpacked)
+    }
+
     /// The records, one after another.
     pub fn records(&self) -> RecordViews<'_> {
         RecordViews::new(&self.header, &self.payload)

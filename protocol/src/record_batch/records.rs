@@ -87,6 +87,7 @@ impl<'a> RecordViews<'a> {
         }
     }
 
+    #[inline]
     fn take(&mut self) -> Result<RecordView<'a>, &'static str> {
         let length = take_i32(&mut self.rest).ok_or("its length is cut off")?;
         let length = usize::try_from(length).map_err(|_| "its length is negative")?;
@@ -107,6 +108,7 @@ impl<'a> RecordViews<'a> {
 impl<'a> Iterator for RecordViews<'a> {
     type Item = Result<RecordView<'a>, BatchError>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         if self.done {
             return None;
@@ -124,6 +126,7 @@ impl<'a> Iterator for RecordViews<'a> {
     }
 }
 
+#[inline]
 fn take_body<'a>(body: &mut &'a [u8]) -> Result<RecordView<'a>, &'static str> {
     // The attributes of a record are not used.
     *body = body.get(1..).ok_or("its attributes are cut off")?;
@@ -146,6 +149,7 @@ fn take_header<'a>(bytes: &mut &'a [u8]) -> Result<(&'a [u8], Option<&'a [u8]>),
     Ok((key, value))
 }
 
+#[inline]
 fn take_nullable<'a>(bytes: &mut &'a [u8], cut: &'static str) -> Result<Option<&'a [u8]>, &'static str> {
     match take_i32(bytes).ok_or(cut)? {
         -1 => Ok(None),
@@ -170,10 +174,13 @@ pub(super) fn payload<'a>(header: &BatchHeader, batch: &'a [u8], budget: usize) 
     if codec == Compression::None || stored.is_empty() {
         return if stored.len() <= budget { Ok(Cow::Borrowed(stored)) } else { Err(BatchError::OverBudget { budget }) };
     }
-    match compression::decompress(codec, stored, budget) {
-        Ok(bytes) => Ok(Cow::Owned(bytes)),
-        Err(CompressionError::Corrupt) => Err(BatchError::CorruptCompression),
-        Err(CompressionError::OverBudget) => Err(BatchError::OverBudget { budget }),
+    compression::decompress(codec, stored, budget).map(Cow::Owned).map_err(|error| batch_error(error, budget))
+}
+
+pub(super) fn batch_error(error: CompressionError, budget: usize) -> BatchError {
+    match error {
+        CompressionError::Corrupt => BatchError::CorruptCompression,
+        CompressionError::OverBudget => BatchError::OverBudget { budget },
     }
 }
 

@@ -1,12 +1,12 @@
 //! Pure. What a broker checks before a batch enters its log: from a producer, and from a partition's leader.
 //!
 //! Source: `ProduceRequest.validateRecords`, `UnifiedLog.analyzeAndValidateRecords` and `LogValidator.java`, in that order.
-//! Where Kafka walks the records of every batch, this looks at the header and the CRC; records are walked only where a rule is
-//! about them (keys of a compacted topic).
+//! Every record of a produced batch is parsed, because a consumer cannot read past a malformed one. A follower checks only
+//! headers and CRCs.
 
-use super::records::{RecordViews, payload};
+use super::records::{RecordViews, batch_error};
 use super::{BatchError, BatchHeader, HEADER_BYTES, RECORD_BYTES_MIN, TimestampType, batches, check_crc};
-use crate::compression::Compression;
+use crate::compression::{Compression, with_decompressed};
 use crate::ids::{Offset, WallMillis};
 
 /// How much a batch may grow when it is decompressed for a check, against `max.message.bytes`.
@@ -50,6 +50,18 @@ pub struct ProduceLimits {
 /// # Errors
 /// Says the first rule that was broken; [`BatchError::error_code`] is what the client is told.
 pub fn validate_produced(bytes: &[u8], limits: &ProduceLimits) -> Result<BatchHeader, BatchError> {
+    validate_produced_within(bytes, limits, usize::MAX)
+}
+
+/// As [`validate_produced`], for a caller that has time to decompress no more than `budget` bytes.
+///
+/// # Errors
+/// As there, but `OverBudget` does not prove that the batch is invalid.
+pub fn validate_produced_within(
+    bytes: &[u8],
+    limits: &ProduceLimits,
+    budget: usize,
+) -> Result<BatchHeader, BatchError> {
     let header = the_one_batch(bytes, limits.produce_version)?;
     if header.base_offset != Offset::ZERO {
         return Err(BatchError::BaseOffsetNotZero(header.base_offset));
@@ -66,8 +78,11 @@ pub fn validate_produced(bytes: &[u8], limits: &ProduceLimits) -> Result<BatchHe
         return Err(BatchError::BadSequence { producer_id: header.producer_id, base_sequence: header.base_sequence });
     }
     check_timestamps(&header, limits.timestamps)?;
-    if limits.keys_required {
-        check_keys(&header, bytes, decompression_budget(limits.max_message_bytes))?;
+    let check = |payload: &[u8]| check_records(&header, payload, limits.keys_required);
+    let (stored, budget) = (&bytes[HEADER_BYTES..], budget.min(decompression_budget(limits.max_message_bytes)));
+    match header.compression().unwrap_or_default() {
+        Compression::None => check(stored)?,
+        codec => with_decompressed(codec, stored, budget, check).map_err(|error| batch_error(error, budget))??,
     }
     Ok(header)
 }
@@ -126,10 +141,10 @@ fn check_timestamps(header: &BatchHeader, rule: TimestampRule) -> Result<(), Bat
     Ok(())
 }
 
-fn check_keys(header: &BatchHeader, batch: &[u8], budget: usize) -> Result<(), BatchError> {
-    let bytes = payload(header, batch, budget)?;
-    for (index, record) in RecordViews::new(header, &bytes).enumerate() {
-        if record?.key.is_none() {
+/// Offset deltas must increase, and [`check_count`] leaves room for no gap, so they are 0, 1, 2 and so on.
+fn check_records(header: &BatchHeader, payload: &[u8], keys_required: bool) -> Result<(), BatchError> {
+    for (index, record) in RecordViews::new(header, payload).enumerate() {
+        if record?.key.is_none() && keys_required {
             return Err(BatchError::NoKey { index: index as i32 });
         }
     }

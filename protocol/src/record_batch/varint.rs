@@ -5,23 +5,27 @@
 use bytes::BufMut;
 
 /// Takes an unsigned 32-bit number off the front of `bytes`; nothing if they end too early or hold more than 32 bits.
+#[inline]
 pub fn take_unsigned(bytes: &mut &[u8]) -> Option<u32> {
     let value = take(bytes, 5)?;
     u32::try_from(value).ok()
 }
 
 /// Takes a signed 32-bit number off the front of `bytes`; nothing if they end too early or hold more than 32 bits.
+#[inline]
 pub fn take_i32(bytes: &mut &[u8]) -> Option<i32> {
     let zigzag = take_unsigned(bytes)?;
     Some((zigzag >> 1) as i32 ^ -((zigzag & 1) as i32))
 }
 
 /// Takes a signed 64-bit number off the front of `bytes`; nothing if they end too early or hold more than 64 bits.
+#[inline]
 pub fn take_i64(bytes: &mut &[u8]) -> Option<i64> {
     let zigzag = take(bytes, 10)?;
     Some((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))
 }
 
+#[inline]
 fn take(bytes: &mut &[u8], bytes_max: usize) -> Option<u64> {
     let mut value = 0u64;
     for at in 0..bytes_max {

@@ -2,8 +2,7 @@
 //! group whose partition changes has another coordinator, and that one knows nothing of its members and of its offsets
 //! (`GroupCoordinatorService.partitionFor`: the hash of its name modulo the number of partitions).
 //!
-//! It excuses nothing. What breaks it is the known bug `grown-consumer-offsets`: an operation that adds partitions to
-//! `__consumer_offsets`, which only runs that look for it carry out.
+//! It excuses nothing: the controller refuses to add partitions to `__consumer_offsets`.
 
 use super::Invariant;
 use crate::{

@@ -254,6 +254,7 @@ pub fn commit(offset: i64, metadata: &str) -> GroupRecord {
         metadata: metadata.into(),
         committed_at: WallMillis(0),
         expires_at: None,
+        topic_id: None,
     };
     let PartitionName { topic, partition } = named();
     GroupRecord::Offset { group: "readers".into(), topic: topic.as_ref().into(), partition, value: Some(value) }
@@ -290,7 +291,7 @@ pub fn given(member: &str, epoch: i32, assigned: &[i32], pending_revocation: &[i
 
 /// The group, a consumer group, is in this epoch.
 pub fn epoch(epoch: i32) -> GroupRecord {
-    let value = ConsumerGroupValue { epoch: GroupEpoch(epoch), metadata_hash: 0 };
+    let value = ConsumerGroupValue { epoch: GroupEpoch(epoch), metadata_hash: 0, empty_since: None };
     GroupRecord::ConsumerGroup { group: "readers".into(), value: Some(value) }
 }
 

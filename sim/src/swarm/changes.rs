@@ -7,10 +7,8 @@ use super::Draws;
 use crate::{
     faults,
     scenario::{Acks, Scenario, Span, Step, Workload, WorkloadKind},
-    strict::Strict,
 };
 
-mod bugs;
 mod quorum;
 mod returns;
 
@@ -26,8 +24,8 @@ pub fn draws(kind: &str) -> bool {
     quorum::draws(kind) || MAINTENANCE.contains(&kind) || OF_DIRECTORIES.contains(&kind)
 }
 
-/// Adds the changes that the seed draws; those that show a known bug only where the run looks for it.
-pub fn add(draws: &Draws, strict: &Strict, scenario: &mut Scenario) {
+/// Adds the changes that the seed draws.
+pub fn add(draws: &Draws, scenario: &mut Scenario) {
     uneven_properties(draws, scenario);
     directories(draws, scenario);
     if draws.chance("maintenance", 0, 15) {
@@ -49,7 +47,11 @@ pub fn add(draws: &Draws, strict: &Strict, scenario: &mut Scenario) {
         lowered_min_isr(draws, scenario);
     }
     returns::add(draws, scenario);
-    bugs::add(draws, strict, scenario);
+    if draws.chance("grown-consumer-offsets", 0, 3) {
+        let count = draws.between("grown-to", 0, 3, 9);
+        let at = draws.between("grown-at", 0, 4_000, returns::BEGINS_MAX);
+        scenario.timeline.push(operation(format!("grow __consumer_offsets to {count}"), at));
+    }
     if draws.chance("uneven-min-isr", 0, 5) {
         uneven_min_isr(draws, scenario);
     }

@@ -20,13 +20,12 @@ const HOLD_MS_MAX: u64 = 6_000;
 /// Changes a scenario that was drawn, for a run that looks for these known bugs.
 pub fn draw(draws: &Draws, strict: &Strict, scenario: &mut Scenario) {
     scenario.workloads.extend(more(draws, strict, &scenario.workloads));
-    if strict.has("unfinished-requests") && scenario.workloads.iter().any(|workload| workload.kind == WorkloadKind::Raw)
-    {
+    if scenario.workloads.iter().any(|workload| workload.kind == WorkloadKind::Raw) {
         let limit = draws.log_between("queued-bytes", 0, 65_536, 1 << 20);
         scenario.cluster.properties.insert("queued.max.request.bytes".into(), limit.to_string());
     }
     for (nth, workload) in scenario.workloads.iter_mut().enumerate() {
-        options(draws, nth as u64, strict, workload);
+        options(draws, nth as u64, workload);
     }
     let steps = kills(draws).into_iter().chain(holds(draws, scenario));
     scenario.timeline.extend(steps.collect::<Vec<_>>());
@@ -51,13 +50,12 @@ fn more(draws: &Draws, strict: &Strict, workloads: &[Workload]) -> Vec<Workload>
     more
 }
 
-fn options(draws: &Draws, nth: u64, strict: &Strict, workload: &mut Workload) {
+fn options(draws: &Draws, nth: u64, workload: &mut Workload) {
     if draws.chance("metadata-age", nth, 60) {
         workload.metadata_age = Some(Span::millis(draws.log_between("metadata-age-ms", nth, 1_000, 10_000)));
     }
     let reads = matches!(workload.kind, WorkloadKind::Consume | WorkloadKind::Reread | WorkloadKind::Group);
-    // Who waits at the end of each small segment falls behind for ever.
-    if reads && strict.has("segment-end-wait") && draws.chance("fetch-min-bytes", nth, 25) {
+    if reads && draws.chance("fetch-min-bytes", nth, 25) {
         workload.fetch_min_bytes = Some(draws.log_between("fetch-min-bytes-are", nth, 100, 1 << 20) as i32);
     }
     if workload.kind == WorkloadKind::Group && draws.chance("pattern", nth, 25) {

@@ -6,7 +6,6 @@ mod batches;
 use crate::{
     event::{BadBatch, ClientEvent, NamedPartition, RawReply, RawRequest},
     scenario::Workload,
-    strict::Strict,
 };
 use bytes::{BufMut, Bytes, BytesMut};
 use client::{PartitionName, cluster::Cluster};
@@ -37,7 +36,7 @@ const MANY_GROUPS: usize = 10_500;
 /// Requests whose responses it does not read.
 const UNREAD: usize = 20;
 /// What it sends of an unfinished request, and what that announces, in bytes.
-const UNFINISHED: (usize, i32) = (40_000, 100_000);
+const UNFINISHED: (usize, i32) = (70_000, 100_000);
 /// The versions in which it speaks: the first that are flexible and name topics.
 const PRODUCE: i16 = 9;
 const METADATA: i16 = 9;
@@ -50,8 +49,8 @@ const INTERNAL_TOPIC: &str = "__consumer_offsets";
 const CLIENT_ID: &str = "raw";
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
-pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, strict: Strict, stopping: Shutdown) {
-    let raw = Raw { cluster, strict };
+pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, stopping: Shutdown) {
+    let raw = Raw { cluster };
     let mut kept = VecDeque::new();
     loop {
         runtime::select! {
@@ -74,13 +73,12 @@ pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, 
 
 struct Raw {
     cluster: Cluster,
-    strict: Strict,
 }
 
 impl Raw {
     /// Sends a request that has to be refused, and records the reply.
     async fn ask(&self, name: &PartitionName) {
-        let request = self.draw();
+        let request = Self::draw();
         let at = match request {
             RawRequest::ToInternalTopic { .. } => PartitionName::new(INTERNAL_TOPIC, PartitionIndex(0)),
             _ => name.clone(),
@@ -103,13 +101,12 @@ impl Raw {
         observe::emit(|| ClientEvent::RawReplied { at, request, reply });
     }
 
-    /// What finds a bug that is not fixed yet is sent only in runs that look for it.
-    fn draw(&self) -> RawRequest {
+    fn draw() -> RawRequest {
         let one_of = |all: &[BadBatch]| RawRequest::Batch(all[rand::range(0..all.len() as u64) as usize]);
         match rand::range(0..8) {
-            0 | 1 if self.strict.has("malformed-records") => one_of(&BadBatch::INSIDE),
-            2 if self.strict.has("admin-writes-internal") => RawRequest::ToInternalTopic { as_admin: true },
-            3 if self.strict.has("many-groups") => RawRequest::ManyGroups(MANY_GROUPS),
+            0 | 1 => one_of(&BadBatch::INSIDE),
+            2 => RawRequest::ToInternalTopic { as_admin: true },
+            3 => RawRequest::ManyGroups(MANY_GROUPS),
             4 => RawRequest::ToInternalTopic { as_admin: false },
             5 => RawRequest::FirstSequence,
             6 => RawRequest::AbsurdCount,

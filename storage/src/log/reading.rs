@@ -9,10 +9,14 @@ use crate::{
 };
 use protocol::{
     ids::{LeaderEpoch, Offset, WallMillis},
-    record_batch::{BatchHeader, HEADER_BYTES, Record, check_crc, records},
+    record_batch::{BatchHeader, HEADER_BYTES, TimestampType, Unpacked, check_crc},
 };
 use runtime::disk::{File, FileSlice};
-use std::{io, ops::Range, sync::Arc};
+use std::{
+    io,
+    ops::Range,
+    sync::{Arc, atomic::Ordering},
+};
 
 /// The most that one batch may grow to when it is decompressed to look for a timestamp.
 const DECOMPRESSED_BYTES_MAX: usize = 100 << 20;
@@ -29,6 +33,8 @@ pub struct LogSlice {
     pub base_offset: Offset,
     /// One past the last batch: where to read on.
     pub next_offset: Offset,
+    /// Whether the slice ends with its segment's last batch.
+    pub ends_segment: bool,
     /// What its batches must be; nothing for what this process wrote a moment ago.
     expected: Option<Box<Expected>>,
 }
@@ -184,7 +190,7 @@ impl Log {
         let base_offset = start.base_offset;
         let known = before.is_none() && segment.is_fresh(start.position);
         let expected = (!known).then(|| self.expected(segment, base_offset..next_offset, before));
-        Ok(LogSlice { slice, base_offset, next_offset, expected })
+        Ok(LogSlice { slice, base_offset, next_offset, ends_segment: end == segment.size, expected })
     }
 
     fn expected(&self, segment: &Segment, offsets: Range<Offset>, before: Option<Before>) -> Box<Expected> {
@@ -241,8 +247,9 @@ impl Log {
                 if header.max_timestamp < timestamp || header.last_offset() < self.log_start_offset {
                     continue;
                 }
-                let matches = |record: &Record| record.timestamp >= timestamp && record.offset >= self.log_start_offset;
-                if let Some(found) = find_record(segment, &header, position, matches)? {
+                let matches =
+                    |record: &FoundOffset| record.timestamp >= timestamp && record.offset >= self.log_start_offset;
+                if let Some(found) = self.find_record(segment, &header, position, matches)? {
                     return Ok((found.offset < bound).then_some(found));
                 }
             }
@@ -266,7 +273,8 @@ impl Log {
         let Some(span) = segment.find(largest.offset)? else { return Ok(None) };
         let bytes = segment.read(&span)?;
         let header = BatchHeader::parse(&bytes).map_err(|error| broken(segment, span.position, error))?;
-        let found = find_record(segment, &header, span.position, |record| record.timestamp >= largest.timestamp)?;
+        let found =
+            self.find_record(segment, &header, span.position, |record| record.timestamp >= largest.timestamp)?;
         let found = if header.record_count == 0 { self.scan_for_max_timestamp()? } else { found };
         Ok(found.filter(|found| found.offset < bound))
     }
@@ -289,33 +297,43 @@ impl Log {
             }
         }
         let Some((segment, header, position)) = best else { return Ok(None) };
-        find_record(segment, &header, position, |record| record.timestamp >= largest)
+        self.find_record(segment, &header, position, |record| record.timestamp >= largest)
+    }
+
+    /// The first record of a batch that matches. A batch with a valid CRC that cannot be decoded has none: its producer is at
+    /// fault, not the disk.
+    fn find_record(
+        &self,
+        segment: &Segment,
+        header: &BatchHeader,
+        position: u64,
+        matches: impl Fn(&FoundOffset) -> bool,
+    ) -> Result<Option<FoundOffset>, LogError> {
+        let bytes = segment.read(&Span::of(header, position))?;
+        check_crc(header, &bytes).map_err(|error| broken(segment, position, error))?;
+        let unpacked = Unpacked::checked(&bytes, DECOMPRESSED_BYTES_MAX).inspect_err(|error| {
+            let offset = header.base_offset.0;
+            if self.undecodable_logged.fetch_max(offset, Ordering::Relaxed) < offset {
+                tracing::warn!(path = segment.path("log"), offset, %error, "offset lookup skips an undecodable batch");
+            }
+        });
+        let mut records = unpacked.iter().flat_map(Unpacked::records).flatten().map(|record| FoundOffset {
+            offset: header.base_offset.plus(i64::from(record.offset_delta)),
+            timestamp: match header.timestamp_type() {
+                TimestampType::LogAppendTime => header.max_timestamp,
+                TimestampType::CreateTime => WallMillis(header.base_timestamp.0.wrapping_add(record.timestamp_delta)),
+            },
+            leader_epoch: header.leader_epoch,
+        });
+        Ok(records.find(matches))
     }
 }
 
 fn empty(segment: &Segment, from: Offset) -> LogSlice {
     let slice = FileSlice { file: segment.file.clone(), position: segment.size, length: 0 };
-    LogSlice { slice, base_offset: from, next_offset: from, expected: None }
+    LogSlice { slice, base_offset: from, next_offset: from, ends_segment: false, expected: None }
 }
 
 fn broken(segment: &Segment, position: u64, error: protocol::record_batch::BatchError) -> LogError {
     LogError::Corrupt { path: segment.path("log"), position, what: error.to_string() }
-}
-
-/// The first record of a batch that matches.
-fn find_record(
-    segment: &Segment,
-    header: &BatchHeader,
-    position: u64,
-    matches: impl Fn(&Record) -> bool,
-) -> Result<Option<FoundOffset>, LogError> {
-    let bytes = segment.read(&Span::of(header, position))?;
-    check_crc(header, &bytes).map_err(|error| broken(segment, position, error))?;
-    let records = records(&bytes, DECOMPRESSED_BYTES_MAX).map_err(|error| broken(segment, position, error))?;
-    let found = records.iter().find(|record| matches(record));
-    Ok(found.map(|record| FoundOffset {
-        offset: record.offset,
-        timestamp: record.timestamp,
-        leader_epoch: header.leader_epoch,
-    }))
 }

@@ -957,3 +957,33 @@ fn a_damaged_segment_that_was_about_to_take_anothers_place_is_not_used() {
         });
     }
 }
+
+#[test]
+fn undecodable_batch_is_skipped_by_lookups_and_kept_by_compaction() {
+    simulated(1, |disk, _| async move {
+        let mut log = create(&disk, compacted()).await;
+        put(&mut log, &[(0, true), (1, true)], 1);
+        let mut poisoned = keyed(Compression::None, (-1, -1, -1), false, &[(0, true), (2, true)], 2);
+        *poisoned.last_mut().expect("the header count") = 126;
+        BatchHeader { crc: crc32c(&poisoned[21..]), ..header(&poisoned) }.write(&mut poisoned);
+        follow(&mut log, poisoned);
+        put(&mut log, &[(1, true)], 3);
+        let found = log.offset_for_timestamp(WallMillis(2), Offset(5)).expect("the disk is not at fault");
+        assert_eq!(found.map(|found| found.offset), Some(Offset(4)));
+        log.roll(NOW).expect("a healthy disk");
+        clean_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
+        let bytes = log.read(Offset(0), Offset(5), 1 << 20, true).expect("in range").slice.read().expect("healthy");
+        let counts: Vec<_> = batches(&bytes).map(|batch| batch.expect("whole").0.record_count).collect();
+        assert_eq!(counts, [1, 2, 1], "key 0 keeps its readable value");
+    });
+}
+
+#[test]
+fn closing_a_log_aborts_its_compaction() {
+    simulated(1, |disk, _| async move {
+        let mut log = busy(&disk, compacted()).await;
+        let mut cleaning = log.begin_cleaning(CleanerConfig::default(), log.log_end_offset(), NOW).expect("compacted");
+        log.close().expect("a healthy disk").await.expect("a healthy disk");
+        assert!(matches!(cleaning.prepare(), Err(CleanError::Changed)));
+    });
+}

@@ -164,11 +164,25 @@ fn append_unreadable(partition: &Arc<Partition>) {
 }
 
 #[test]
+fn undecodable_batch_does_not_make_a_log_uncleanable() {
+    run(|| async {
+        let (fixture, partition) = compacted(1).await;
+        append_unreadable(&partition);
+        (0..60).for_each(|at| append_keyed(&partition, at % 4));
+        fixture.partitions().clean_due_logs().await;
+        assert_eq!(said(&fixture, "uncleanable_partitions_count"), Some(0.0));
+        assert!(partition.due_cleaning().is_none() && !partition.is_damaged());
+    });
+}
+
+#[test]
 fn a_log_that_cannot_be_cleaned_is_told_of_and_not_tried_again() {
     run(|| async {
         let (story, partition) = compacted(1).await;
         assert_eq!((said(&story, "time_since_last_run_ms"), said(&story, "recopy_percent")), (None, None));
-        append_unreadable(&partition);
+        // The cleaner cannot create its output file.
+        let blocked = "orders-0/00000000000000000000.log.cleaned";
+        runtime::disk::Disk::simulated(story.platter.clone()).create_directory(blocked).unwrap();
         for at in 0..60 {
             append_keyed(&partition, at % 4);
         }

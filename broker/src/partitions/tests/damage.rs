@@ -12,7 +12,9 @@ const CLOSED: &str = "orders-0/00000000000000000000.log";
 fn read(partition: &Arc<Partition>, from: i64) -> Result<Fetched, FetchError> {
     let position = FetchPosition { current_leader_epoch: None, fetch_offset: Offset(from), last_fetched_epoch: None };
     let reader = Reader::Consumer { isolation: Isolation::ReadUncommitted, leader_only: true };
-    partition.fetch(&position, &reader, FetchLimits { bytes_max: 1 << 20, at_least_one: true }, Arrival::First)
+    let limits = FetchLimits { bytes_max: 1 << 20, at_least_one: true };
+    let fetched = partition.fetch(&position, &reader, limits, Arrival::First)?;
+    partition.verify(&fetched).map(|()| fetched)
 }
 
 /// A broker that leads topic 1, alone in sync, with a bit flipped in the first of several segments.

@@ -14,6 +14,7 @@ use protocol::ids::{BrokerId, PartitionIndex};
 use protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, StrBytes};
+use protocol::topic_name::OFFSETS_TOPIC;
 use std::collections::BTreeSet;
 
 /// Adds partitions to topics.
@@ -101,6 +102,11 @@ fn expand_one(
 fn check_count(topic: &TopicImage, count: i32) -> Result<usize, Refusal> {
     let there = topic.partition_count();
     let wanted = usize::try_from(count).unwrap_or(0);
+    // Kafka allows it, and most groups then map to a partition that does not have their offsets.
+    if wanted > there && &*topic.name == OFFSETS_TOPIC {
+        let why = format!("Cannot add partitions to {OFFSETS_TOPIC}: groups would lose their committed offsets.");
+        return Err((ErrorCode::InvalidPartitions, why));
+    }
     if wanted > there {
         return Ok(wanted - there);
     }

@@ -464,3 +464,13 @@ fn members_say_together_no_more_than_a_record_holds() {
     let again = story.join(JoinRequest { member: ann, ..wordy("ann") });
     assert_eq!(story.joined(again).generation, Generation(1));
 }
+
+#[test]
+fn member_stays_when_its_rejoin_is_too_large() {
+    let fixture = Story::with(Config { record_bytes_max: 10_000, ..Config::default() });
+    let (mut fixture, ids) = fixture.stabilized(vec![newcomer("ann")]);
+    let protocols = vec![("range".to_owned(), vec![0; 20_000].into())];
+    let ticket = fixture.join(JoinRequest { protocols, ..consumer(&ids[0]) });
+    assert_eq!(fixture.refused_join(ticket), ErrorCode::GroupMaxSizeReached);
+    assert_eq!(fixture.heartbeat(&ids[0]), Ok(()));
+}

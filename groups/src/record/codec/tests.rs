@@ -25,6 +25,7 @@ fn committed(expires_at: Option<i64>) -> Record {
             metadata: "note".into(),
             committed_at: WallMillis(1_700_000_000_000),
             expires_at: expires_at.map(WallMillis),
+            topic_id: None,
         }),
     }
 }
@@ -154,7 +155,7 @@ fn record() -> impl Strategy<Value = Record> {
             let of = of.clone();
             move |(epoch, metadata_hash)| Record::ConsumerGroup {
                 group: of(),
-                value: Some(ConsumerGroupValue { epoch: GroupEpoch(epoch), metadata_hash }),
+                value: Some(ConsumerGroupValue { epoch: GroupEpoch(epoch), metadata_hash, empty_since: None }),
             }
         }),
         Just(Record::PartitionMetadata { group: of() }),

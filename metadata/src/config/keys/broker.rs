@@ -197,7 +197,7 @@ keys! { KEYS
     public honoured "producer.id.expiration.ms", Int, Some("86400000"), AtLeast(1),
         "How long an idle idempotent producer is remembered.";
     public honoured "queued.max.request.bytes", Long, Some("-1"), Any,
-        "How many bytes of requests may wait to be handled; -1 is a quarter of a GiB.";
+        "How many bytes of requests may wait to be handled on each listener; -1 is a quarter of a GiB.";
     public mapped "queued.max.requests", Int, Some("500"), AtLeast(1),
         "How many requests may be in progress before reading stops.";
     public mapped "remote.log.storage.system.enable", Boolean, Some("false"), Any,

@@ -99,18 +99,13 @@ fn two_members_have_a_partition(history: &mut History) {
 }
 
 fn a_commit_of_an_older_generation_is_accepted(history: &mut History) {
-    let accepted = last(history, |what| match what {
-        MemberDid::CommitAcknowledged { attempt, generation } => {
-            *generation = 0;
-            Some(*attempt)
-        }
+    *last(history, |what| match what {
+        MemberDid::CommitAcknowledged { generation, .. } => Some(generation),
         _ => None,
-    });
+    }) = 0;
+    // Any commit in a later generation would show that the member had reached it.
     for kept in history.iter_mut() {
-        if let Owned::Member(MemberEvent { what: MemberDid::CommitInvoked { attempt, generation, .. }, .. }) =
-            &mut kept.event
-            && *attempt == accepted
-        {
+        if let Owned::Member(MemberEvent { what: MemberDid::CommitInvoked { generation, .. }, .. }) = &mut kept.event {
             *generation = 0;
         }
     }

@@ -89,10 +89,10 @@ mod tests {
     }
 
     #[test]
-    fn what_the_header_shows_is_refused_and_what_the_records_show_cannot_be_read() {
+    fn validation_refuses_every_bad_batch() {
         let timestamps = TimestampRule::CreateTime { now: NOW, before_ms_max: 1_000, after_ms_max: 1_000 };
         let limits = ProduceLimits { max_message_bytes: 1 << 20, produce_version: 9, keys_required: false, timestamps };
-        for what in BadBatch::OUTSIDE {
+        for what in BadBatch::OUTSIDE.into_iter().chain(BadBatch::INSIDE) {
             assert!(validate_produced(&bad(what, NOW, &[7; 40]), &limits).is_err(), "{what:?}");
         }
         for what in [BadBatch::KeyLength, BadBatch::NegativeLength, BadBatch::HeaderCount, BadBatch::Compressed] {

@@ -173,7 +173,7 @@ fn a_commit_names_the_generation_of_a_classic_member() {
             generation_or_member_epoch: generation,
             api_version: 2,
         };
-        story.shard.commit(&"g".into(), &who, vec![], None, clock(0)).0
+        story.shard.commit(&"g".into(), &who, vec![], None, &Orders, clock(0)).0
     };
     assert_eq!(commits(generation), Ok(vec![]));
     assert_eq!(commits(generation - 1), Err(ErrorCode::IllegalGeneration));

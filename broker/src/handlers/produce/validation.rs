@@ -1,0 +1,107 @@
+//! Validates and recompresses produced batches: on the connection's task while that is cheap, otherwise on a blocking thread.
+//!
+//! A batch of a few KiB can decompress to 64 MiB. Inline work is bounded by the bytes that the client sent, so that such a batch
+//! delays only its own connection.
+
+use super::Refusal;
+use bytes::Bytes;
+use metadata::config::{CompressionType, TimestampType, TopicConfig};
+use protocol::{
+    compression::Compression,
+    error_code::ErrorCode,
+    ids::WallMillis,
+    record_batch::{BatchError, BatchHeader, ProduceLimits, TimestampRule, recompress, validate_produced_within},
+};
+use runtime::{sync::Semaphore, task, time};
+use std::sync::Arc;
+
+/// How many batches a broker validates on blocking threads at once; this bounds the memory for decompression.
+pub(crate) const VALIDATION_THREADS: usize = 4;
+/// How many bytes go through a codec on an async thread before other tasks run.
+const INLINE_BYTES_MAX: usize = 128 << 10;
+/// The highest compression ratio of a batch that is validated inline.
+const INLINE_RATIO_MAX: usize = 32;
+
+/// Validates the batches of one request.
+pub(super) struct Validator<'a> {
+    slots: &'a Arc<Semaphore>,
+    api_version: i16,
+    /// Since the task last yielded.
+    inline_bytes: usize,
+}
+
+impl<'a> Validator<'a> {
+    pub fn new(slots: &'a Arc<Semaphore>, api_version: i16) -> Self {
+        Self { slots, api_version, inline_bytes: 0 }
+    }
+
+    /// Returns the batch in the topic's codec, with its header.
+    pub async fn validate(
+        &mut self,
+        mut records: Bytes,
+        config: Arc<TopicConfig>,
+    ) -> Result<(Bytes, BatchHeader), Refusal> {
+        let version = self.api_version;
+        let compression = BatchHeader::parse(&records).ok().and_then(|header| header.compression());
+        let codecs = [compression, codec(&config).map(|(codec, _)| codec)];
+        let uses_codec = codecs.into_iter().flatten().any(|codec| codec != Compression::None);
+        let cost = if uses_codec { records.len() } else { 0 };
+        if cost <= INLINE_BYTES_MAX {
+            self.inline_bytes += cost;
+            if self.inline_bytes > INLINE_BYTES_MAX {
+                self.inline_bytes = cost;
+                task::yield_now().await;
+            }
+            match validate(&mut records, &config, version, cost * INLINE_RATIO_MAX) {
+                Err(BatchError::OverBudget { .. }) => {}
+                result => return result.map(|header| (records, header)).map_err(Refusal::Batch),
+            }
+        }
+        let slot = self.slots.clone().acquire_owned().await.expect("the semaphore is never closed");
+        let validation = task::blocking(move || {
+            let _slot = slot;
+            validate(&mut records, &config, version, usize::MAX).map(|header| (records, header))
+        });
+        validation.await.map_err(|_| Refusal::Code(ErrorCode::UnknownServerError))?.map_err(Refusal::Batch)
+    }
+}
+
+fn validate(records: &mut Bytes, config: &TopicConfig, version: i16, budget: usize) -> Result<BatchHeader, BatchError> {
+    let header = validate_produced_within(records, &limits(config, version), budget)?;
+    match codec(config) {
+        Some((codec, level)) if header.compression() != Some(codec) => {
+            *records = recompress(records, codec, level, config.max_message_bytes as usize)?.freeze();
+            BatchHeader::parse(records)
+        }
+        _ => Ok(header),
+    }
+}
+
+/// The codec in which the topic keeps its batches, and at which level, unless it keeps them as they come.
+fn codec(config: &TopicConfig) -> Option<(Compression, Option<i32>)> {
+    match config.compression_type {
+        CompressionType::Producer => None,
+        CompressionType::Uncompressed => Some((Compression::None, None)),
+        CompressionType::Gzip => Some((Compression::Gzip, Some(config.compression_gzip_level))),
+        CompressionType::Snappy => Some((Compression::Snappy, None)),
+        CompressionType::Lz4 => Some((Compression::Lz4, None)),
+        CompressionType::Zstd => Some((Compression::Zstd, Some(config.compression_zstd_level))),
+    }
+}
+
+fn limits(config: &TopicConfig, version: i16) -> ProduceLimits {
+    let bounded = |millis: u64| i64::try_from(millis).unwrap_or(i64::MAX);
+    ProduceLimits {
+        max_message_bytes: config.max_message_bytes as usize,
+        produce_version: version,
+        keys_required: config.cleanup_policy.compact,
+        timestamps: match config.message_timestamp_type {
+            TimestampType::LogAppendTime => TimestampRule::LogAppendTime,
+            TimestampType::CreateTime => TimestampRule::CreateTime {
+                now: WallMillis(time::wall_now()),
+                before_ms_max: bounded(config.message_timestamp_before_max_ms),
+                after_ms_max: bounded(config.message_timestamp_after_max_ms),
+            },
+        },
+    }
+}

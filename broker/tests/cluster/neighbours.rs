@@ -1,0 +1,252 @@
+//! What one client does must not harm the others. Durations are virtual time.
+
+use crate::data::fetch_request;
+use crate::groups::{cluster, commit, coordinator, fetch};
+use crate::support::{
+    Cluster, Raw, batch, connect_to_leader, create_topic, eventually, list_offset, metadata, produce, produce_request,
+    run,
+};
+use bytes::Bytes;
+use client::Connection;
+use protocol::{
+    compression::{Compression, compress},
+    error_code::ErrorCode,
+    frame::{decode_response, encode_request},
+    ids::TopicId,
+    messages::{
+        ConsumerGroupHeartbeatRequest, CreatePartitionsRequest, DeleteTopicsRequest, FindCoordinatorRequest, GroupId,
+        ProduceRequest, StrBytes, create_partitions_request::CreatePartitionsTopic, topic_name,
+    },
+    record_batch::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD, crc32c},
+};
+use runtime::time;
+use std::time::Duration;
+
+/// One node with the topic `orders`.
+async fn single_node(settings: &[(&str, &str)]) -> (Cluster, Connection) {
+    let cluster = Cluster::start_with(1, settings);
+    cluster.whole().await;
+    let connection = Cluster::connect(1).await;
+    create_topic(&connection, "orders", 1, 1, &[]).await;
+    (cluster, connect_to_leader(&connection, "orders").await)
+}
+
+/// A batch with a valid CRC whose header announces two records.
+fn batch_with(codec: Compression, stored: &[u8]) -> Bytes {
+    let mut bytes = [&batch(&["a", "b"])[..HEADER_BYTES], stored].concat();
+    let mut header = BatchHeader::parse(&bytes).unwrap();
+    (header.attributes, header.batch_length) = (codec.code().into(), (bytes.len() - LOG_OVERHEAD) as i32);
+    header.write(&mut bytes);
+    header.crc = crc32c(&bytes[21..]);
+    header.write(&mut bytes);
+    bytes.into()
+}
+
+async fn produce_error(connection: &Connection, batch: Bytes) -> ErrorCode {
+    ErrorCode::from_wire(produce(connection, "orders", 0, batch, 1).await.error_code)
+}
+
+#[test]
+fn broker_refuses_malformed_records_in_every_codec() {
+    run(1, || async {
+        let (_cluster, connection) = single_node(&[]).await;
+        // Zigzag varints: length, attributes, timestamp delta, offset delta, key length, value length, header count.
+        let first: &[u8] = &[12, 0, 0, 0, 1, 1, 0];
+        let cases: [(&str, &[u8], ErrorCode); 7] = [
+            ("valid", &[12, 0, 0, 2, 1, 1, 0], ErrorCode::None),
+            ("repeated offset", first, ErrorCode::InvalidRecord),
+            ("skipped offset", &[12, 0, 0, 4, 1, 1, 0], ErrorCode::InvalidRecord),
+            ("negative length", &[12, 0, 0, 2, 9, 1, 0], ErrorCode::InvalidRecord),
+            ("huge key", &[20, 0, 0, 2, 254, 255, 255, 255, 7, 1, 0], ErrorCode::InvalidRecord),
+            ("huge header count", &[20, 0, 0, 2, 1, 1, 254, 255, 255, 255, 15], ErrorCode::InvalidRecord),
+            ("trailing bytes", &[12, 0, 0, 2, 1, 1, 0, 0], ErrorCode::InvalidRecord),
+        ];
+        assert_eq!(
+            produce_error(&connection, batch_with(Compression::Zstd, &[7; 40])).await,
+            ErrorCode::CorruptMessage
+        );
+        for codec in Compression::ALL {
+            for (what, second, expected) in cases {
+                let batch = batch_with(codec, &compress(codec, &[first, second].concat()));
+                assert_eq!(produce_error(&connection, batch).await, expected, "{what}, {codec:?}");
+            }
+        }
+        assert_eq!(list_offset(&connection, "orders", -1, 7).await, (0, 10));
+    });
+}
+
+#[test]
+fn batch_may_decompress_to_64_times_the_largest_message() {
+    run(2, || async {
+        let (_cluster, connection) = single_node(&[("message.max.bytes", "10000")]).await;
+        for (size, expected) in [(650_000, ErrorCode::MessageTooLarge), (630_000, ErrorCode::None)] {
+            let stored = compress(Compression::Zstd, &batch(&["a", &"x".repeat(size)])[HEADER_BYTES..]);
+            assert_eq!(produce_error(&connection, batch_with(Compression::Zstd, &stored)).await, expected);
+        }
+    });
+}
+
+#[test]
+fn admin_client_id_cannot_write_to_the_offsets_topic() {
+    run(3, || async {
+        let _cluster = cluster(1).await;
+        coordinator(1, "g", None).await;
+        let mut raw = Raw::connect(&Cluster::address(1)).await;
+        let request = produce_request("__consumer_offsets", 0, batch(&["a"]), 1);
+        raw.send(&encode_request(1, Some("__admin_client"), 9, &request).unwrap()).await;
+        let response = decode_response::<ProduceRequest>(9, raw.next().await.unwrap()).unwrap();
+        assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::InvalidTopicException.code());
+    });
+}
+
+#[test]
+fn controller_refuses_to_grow_the_offsets_topic() {
+    run(4, || async {
+        let _cluster = cluster(1).await;
+        let (_, connection) = coordinator(1, "g", None).await;
+        let topic = CreatePartitionsTopic::default().with_name(topic_name("__consumer_offsets")).with_assignments(None);
+        let request = CreatePartitionsRequest::default().with_topics(vec![topic.with_count(5)]).with_timeout_ms(20_000);
+        assert_eq!(connection.call(&request).await.unwrap().results[0].error_code, ErrorCode::InvalidPartitions.code());
+    });
+}
+
+#[test]
+fn unfinished_requests_do_not_delay_small_ones() {
+    run(5, || async {
+        let (_cluster, connection) = single_node(&[("queued.max.request.bytes", "1000")]).await;
+        let mut stalled = Raw::connect(&Cluster::address(1)).await;
+        stalled.send(&[&10_000_000i32.to_be_bytes()[..], &vec![0; 70_000]].concat()).await;
+        time::sleep(Duration::from_millis(50)).await;
+        let begun = time::now();
+        for _ in 0..3 {
+            metadata(&connection, &["orders"]).await;
+        }
+        assert!(begun.elapsed() < Duration::from_millis(200), "{:?}", begun.elapsed());
+        assert_eq!(produce_error(&connection, batch(&[&"x".repeat(500_000)])).await, ErrorCode::None);
+        assert_eq!(stalled.next().await, None);
+        assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
+    });
+}
+
+#[test]
+fn find_coordinator_takes_more_than_ten_thousand_groups() {
+    run(6, || async {
+        let _cluster = cluster(1).await;
+        let groups = (0..20_000).map(|group| StrBytes::from_string(format!("g{group}"))).collect();
+        let request = FindCoordinatorRequest::default().with_coordinator_keys(groups);
+        assert_eq!(Cluster::connect(1).await.call(&request).await.unwrap().coordinators.len(), 20_000);
+    });
+}
+
+#[test]
+fn invalid_utf8_is_replaced() {
+    run(7, || async {
+        let _cluster = cluster(1).await;
+        let mut raw = Raw::connect(&Cluster::address(1)).await;
+        let latin1 = |version, request: FindCoordinatorRequest| -> Vec<u8> {
+            let frame = encode_request(1, Some("caf~"), version, &request).unwrap();
+            frame.iter().map(|byte| if *byte == b'~' { 0xe9 } else { *byte }).collect()
+        };
+        raw.send(&latin1(2, FindCoordinatorRequest::default().with_key("~t~".into()))).await;
+        assert!(raw.next().await.is_some());
+        let keys = ["~t~", "plain", "caf~"].map(StrBytes::from_static_str).into();
+        raw.send(&latin1(4, FindCoordinatorRequest::default().with_coordinator_keys(keys))).await;
+        let response = decode_response::<FindCoordinatorRequest>(4, raw.next().await.unwrap()).unwrap();
+        let keys: Vec<_> = response.coordinators.iter().map(|found| found.key.as_str()).collect();
+        assert_eq!(keys, ["\u{fffd}t\u{fffd}", "plain", "caf\u{fffd}"]);
+    });
+}
+
+#[test]
+fn fetch_does_not_wait_at_the_end_of_a_segment() {
+    run(8, || async {
+        let (_cluster, connection) = single_node(&[("log.segment.bytes", "1048576")]).await;
+        for _ in 0..2 {
+            assert_eq!(produce_error(&connection, batch(&[&"x".repeat(600_000)])).await, ErrorCode::None);
+        }
+        for (offset, waits) in [(0, false), (1, true)] {
+            let begun = time::now();
+            connection.call_at(12, &fetch_request("orders", TopicId::ZERO, offset, 900_000, 5_000)).await.unwrap();
+            assert_eq!(begun.elapsed() >= Duration::from_secs(5), waits, "offset {offset}");
+        }
+    });
+}
+
+#[test]
+fn consumer_that_does_not_read_does_not_delay_shutdown() {
+    run(9, || async {
+        let (mut cluster, connection) = single_node(&[]).await;
+        assert_eq!(produce_error(&connection, batch(&[&"x".repeat(900_000)])).await, ErrorCode::None);
+        let mut raw = Raw::connect(&Cluster::address(1)).await;
+        for id in 0..4 {
+            raw.ask(id, 12, &fetch_request("orders", TopicId::ZERO, 0, 1, 0)).await;
+        }
+        time::sleep(Duration::from_secs(1)).await;
+        assert!(time::timeout(Duration::from_secs(10), cluster.stop(1)).await.is_ok());
+    });
+}
+
+#[test]
+fn offsets_are_removed_when_their_topic_is_recreated_while_the_coordinator_is_down() {
+    run(10, || async {
+        let settings = [("offsets.topic.num.partitions", "1"), ("offsets.topic.replication.factor", "1")];
+        let mut cluster = Cluster::start_with(3, &settings);
+        cluster.whole().await;
+        create_topic(&Cluster::connect(1).await, "orders", 1, 3, &[]).await;
+        let (id, connection) = coordinator(1, "g", None).await;
+        eventually("a commit", async || commit(&connection, "g", ("", -1), 505, "").await.0 == ErrorCode::None).await;
+        cluster.stop(id).await;
+        let other = Cluster::connect(id % 3 + 1).await;
+        let deletion =
+            DeleteTopicsRequest::default().with_topic_names(vec![topic_name("orders")]).with_timeout_ms(20_000);
+        assert_eq!(other.call_at(4, &deletion).await.unwrap().responses[0].error_code, 0);
+        create_topic(&other, "orders", 1, 2, &[]).await;
+        cluster.boot(id);
+        let (_, connection) = coordinator(id, "g", None).await;
+        assert_eq!(fetch(&connection, "g", 0).await, Ok((-1, String::new())));
+    });
+}
+
+#[test]
+fn pipelined_batches_keep_their_order_when_some_are_validated_off_the_connection() {
+    run(11, || async {
+        let (_cluster, _) = single_node(&[]).await;
+        let mut raw = Raw::connect(&Cluster::address(1)).await;
+        let zstd = |size| {
+            batch_with(
+                Compression::Zstd,
+                &compress(Compression::Zstd, &batch(&["a", &"x".repeat(size)])[HEADER_BYTES..]),
+            )
+        };
+        let pair = [zstd(50_000), zstd(1)]
+            .map(|batch| encode_request(1, None, 9, &produce_request("orders", 0, batch, -1)).unwrap());
+        raw.send(&pair.concat().repeat(100)).await;
+        for index in 0..200 {
+            let response = decode_response::<ProduceRequest>(9, raw.next().await.unwrap()).unwrap();
+            assert_eq!(response.responses[0].partition_responses[0].base_offset, 2 * index);
+        }
+    });
+}
+
+#[test]
+fn member_stays_while_the_offsets_partition_is_below_min_isr() {
+    run(12, || async {
+        let mut cluster =
+            Cluster::start_with(3, &[("offsets.topic.num.partitions", "1"), ("min.insync.replicas", "3")]);
+        cluster.whole().await;
+        let (id, connection) = coordinator(1, "g", None).await;
+        let join = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(GroupId("g".into()))
+            .with_member_id("m".into())
+            .with_rebalance_timeout_ms(60_000)
+            .with_subscribed_topic_names(Some(vec![topic_name("orders")]))
+            .with_topic_partitions(Some(Vec::new()));
+        let heartbeat = join.clone().with_member_epoch(connection.call(&join).await.unwrap().member_epoch);
+        cluster.stop(id % 3 + 1).await;
+        time::sleep(Duration::from_secs(50)).await;
+        assert_eq!(connection.call(&heartbeat).await.unwrap().error_code, ErrorCode::CoordinatorNotAvailable.code());
+        cluster.boot(id % 3 + 1);
+        time::sleep(Duration::from_secs(10)).await;
+        assert_eq!(connection.call(&heartbeat).await.unwrap().error_code, 0);
+    });
+}
