@@ -187,17 +187,19 @@ impl Coordinator {
     /// `COORDINATOR_NOT_AVAILABLE` while the topic does not exist, `NOT_COORDINATOR` where another broker leads.
     pub fn of_group(&self, image: &Image, group: &str) -> Result<Arc<Shard>, ErrorCode> {
         let topic = image.topic_by_name(OFFSETS_TOPIC).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-        let partition = partition_for(group, topic.partition_count());
+        let partition = partition_for(image, group, topic.partition_count());
         self.shards.lock().get(&partition).cloned().ok_or(ErrorCode::NotCoordinator)
     }
 }
 
 /// The partition of `__consumer_offsets` in which a group lives: Java's hash of its name, without the sign
-/// (`GroupCoordinatorService.partitionFor`).
-pub fn partition_for(group: &str, partitions: usize) -> PartitionIndex {
+/// (`GroupCoordinatorService.partitionFor`, `Utils.abs`).
+pub fn partition_for(image: &Image, group: &str, partitions: usize) -> PartitionIndex {
     let hash = group.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
     let count = i32::try_from(partitions).expect("as many partitions as there are").max(1);
-    PartitionIndex((hash & i32::MAX) % count)
+    let unsigned =
+        if image.features.has_legacy_group_hash() { hash & i32::MAX } else { hash.checked_abs().unwrap_or(0) };
+    PartitionIndex(unsigned % count)
 }
 
 /// What a decision comes to: an answer for whoever asked, and what is to be done.
@@ -211,20 +213,37 @@ impl<T, F: FnOnce(&mut GroupShard, Clock) -> Decision<T>> Decide<T> for F {}
 #[cfg(test)]
 mod tests {
     use super::*;
+    use metadata::{delta::Delta, image::METADATA_VERSION, record::Record};
+
+    /// A cluster that finalized these levels in turn, as loaded from its snapshot.
+    fn finalized(levels: &[i16]) -> Image {
+        let empty = Image::default();
+        let mut delta = Delta::new(&empty);
+        levels
+            .iter()
+            .for_each(|level| delta.apply(&Record::FeatureLevel { name: METADATA_VERSION.into(), level: *level }));
+        Image::decode(&delta.finish().0.encode()).unwrap()
+    }
 
     #[test]
     fn a_group_lives_where_kafka_puts_it() {
-        // As Java 17 says: (name.hashCode() & 0x7fffffff) % 50.
+        // The hash of "my-group" is negative, and that of "polygenelubricants" is Integer.MIN_VALUE.
         for (group, partition) in [
             ("", 0),
             ("a", 47),
-            ("my-group", 36),
-            ("console-consumer-1", 24),
+            ("my-group", 12),
+            ("polygenelubricants", 0),
             ("gr\u{fc}\u{df}e", 23),
             ("\u{1f600}", 49),
         ] {
-            assert_eq!(partition_for(group, 50), PartitionIndex(partition), "{group}");
+            assert_eq!(partition_for(&finalized(&[29]), group, 50), PartitionIndex(partition), "{group}");
         }
-        assert_eq!(partition_for("a", 1), PartitionIndex(0));
+    }
+
+    #[test]
+    fn group_stays_in_its_partition_when_an_older_cluster_is_upgraded() {
+        for levels in [&[27][..], &[28], &[27, 29], &[28, 29, 29]] {
+            assert_eq!(partition_for(&finalized(levels), "my-group", 50), PartitionIndex(36), "{levels:?}");
+        }
     }
 }

@@ -18,6 +18,7 @@ pub mod flushing;
 pub mod isr;
 pub mod moving;
 pub mod position;
+mod prefetching;
 mod preserving;
 pub mod refusal;
 pub mod settings;
@@ -36,6 +37,7 @@ use runtime::sync::{Guard, Lock, Notify};
 use runtime::{buggify, mutant, mutant_diverged, observe, rand, sometimes, task, time};
 use settings::{Settings, Throttled};
 use state::{Answered, Effects, PartitionState, PartitionUpdate, Role, Transition, initial_high_watermark};
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -67,6 +69,9 @@ struct Replica {
     throttled: Throttled,
     /// How often the log was cut.
     cuts: u64,
+    /// How often the log moved to another directory.
+    moves: u64,
+    loads: BTreeMap<BrokerId, prefetching::FollowerLoad>,
     /// When the controller was last told that stored bytes are not what was written, if they are not. The log is used as
     /// far as it can be read, until the controller says that another replica has it all.
     damage_told: Option<MonotonicMillis>,
@@ -168,6 +173,8 @@ impl Partition {
             low_watermark_moved,
             throttled: Throttled::default(),
             cuts: 0,
+            moves: 0,
+            loads: BTreeMap::new(),
             damage_told: None,
             held: false,
             unsettled: 0,

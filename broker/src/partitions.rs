@@ -76,8 +76,10 @@ struct Directory {
     is_behind: AtomicBool,
     /// How many logs, and parts of logs, were set aside in it, as of the last look.
     strays: AtomicUsize,
-    /// The right to wait for the device.
-    device: Arc<Semaphore>,
+    /// Limits the logs that are being created.
+    creations: Semaphore,
+    /// Limits the leader epochs that are being made durable. Elections must not queue behind creations.
+    elections: Arc<Semaphore>,
     /// What the checkpoint files hold, and the right to replace them.
     checkpoints: AsyncMutex<Checkpoints>,
     _lock: DirectoryLock,
@@ -141,6 +143,7 @@ struct Replicas {
     creating: BTreeSet<String>,
     /// How many creations have begun.
     creations: u64,
+    load: creation::DirectoryLoad,
     /// Logs that were found at the start and that no metadata has spoken of yet.
     found: BTreeMap<TopicPartition, Arc<Partition>>,
     /// Replicas whose log could not be opened, or not be created; and whether it only waits for space to be repaired.
@@ -420,9 +423,9 @@ impl Partitions {
             }
             Updated::Elected(election) => {
                 self.change_fetching(FetchChange::Stop { partition: partition.id() });
-                let device = self.directories[partition.directory()].device.clone();
+                let elections = self.directories[partition.directory()].elections.clone();
                 task::spawn(async move {
-                    let _turn = device.acquire().await;
+                    let _turn = elections.acquire().await;
                     election.finish().await;
                 });
             }

@@ -252,7 +252,7 @@ impl Node {
         let broker = match &self.broker {
             Some(listeners) => {
                 let config = self.broker_config(cluster_id, listeners);
-                let disks = self.log_directories.iter().map(Disk::real).collect::<Result<_, _>>()?;
+                let disks = self.log_directories.iter().map(Disk::real_unchecked).collect();
                 Some(Arc::new(Broker::start(config, disks).await?))
             }
             None => None,
@@ -285,7 +285,7 @@ impl Node {
             let place = directory.display().to_string();
             let unformatted =
                 || Failure::new(format!("{place} is not formatted: run `gregor storage format -t ID -c FILE` first"));
-            let meta = match MetaProperties::read(&Disk::real(&directory)?) {
+            let meta = match MetaProperties::read(&Disk::real_unchecked(&directory)) {
                 Err(error) if self.can_start_without(&directory, &error) => continue,
                 meta => meta.map_err(|error| Failure::new(format!("{place}: {error}")))?.ok_or_else(unformatted)?,
             };

@@ -281,6 +281,7 @@ impl Consumer {
     /// Goes to a position that was known before: with its leader epoch it is validated first, so that a truncation meanwhile
     /// is reported (KIP-320). False when the partition is not assigned.
     pub fn seek_to_position(&self, partition: &PartitionName, position: Position) -> bool {
+        self.shared.reset_recreated();
         self.shared.state.lock().positions.seek(partition, position)
     }
 

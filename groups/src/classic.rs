@@ -190,6 +190,11 @@ impl ClassicGroup {
         }
     }
 
+    /// A group whose last consumer left at this time, from which the retention of its offsets counts (KIP-211).
+    pub(crate) fn of_consumers(group: GroupId, config: Config, empty_since: WallMillis) -> Self {
+        Self { protocol_type: Some(CONSUMER.to_owned()), ..Self::new(group, config, empty_since) }
+    }
+
     /// The group as its last record says, coordinated here from now on: every member's session starts anew. If it has more
     /// members than are allowed, it is rebalanced, and whoever joins last is turned away (`GroupMetadataManager.replay`,
     /// `onLoaded`). It is rebalanced too if it had just been a consumer group.

@@ -204,7 +204,7 @@ impl GroupShard {
         if request.protocols.len() > PROTOCOLS_MAX {
             return refused(request.member, ErrorCode::InconsistentGroupProtocol);
         }
-        let mut effects = Effects::default();
+        let (mut effects, mut replaced) = (Effects::default(), None);
         match self.groups.get(group) {
             None if !request.member.is_empty() => return refused(request.member, ErrorCode::UnknownMemberId),
             Some(Group::Consumer(there)) if there.validate_delete().is_err() => {
@@ -213,12 +213,21 @@ impl GroupShard {
             // Nobody is left in it, and whoever comes now speaks the other protocol (`maybeDeleteEmptyConsumerGroup`).
             Some(Group::Consumer(there)) => {
                 effects.records = there.delete();
-                self.groups.remove(group);
+                let empty_since = there.state().value().and_then(|value| value.empty_since);
+                let classic =
+                    ClassicGroup::of_consumers(group.clone(), self.config.classic, empty_since.unwrap_or(clock.wall));
+                effects.records.push(Record::ClassicGroup { group: group.clone(), value: Some(classic.to_value()) });
+                replaced = self.groups.insert(group.clone(), Group::Classic(classic));
             }
             None | Some(Group::Classic(_)) => {}
         }
         let joining = self.or_create(group, clock.wall).classic_mut().expect("any other was given up above");
         effects.extend(joining.join(request, ticket, fresh, clock.now, clock.wall));
+        // A refused join changes nothing.
+        if let Some(replaced) = replaced.filter(|_| joining.size() + joining.pending() == 0) {
+            effects.records.clear();
+            self.groups.insert(group.clone(), replaced);
+        }
         self.note_due(group);
         self.drop_if_unused(group);
         effects

@@ -443,7 +443,15 @@ pub fn patch_log_append_time(batch: &mut [u8], now: WallMillis) {
     assert!(batch.len() >= HEADER_BYTES, "{} bytes are no batch", batch.len());
     let attributes = i16::from_be_bytes(field(batch, ATTRIBUTES_AT)) | LOG_APPEND_TIME_BIT;
     batch[ATTRIBUTES_AT..23].copy_from_slice(&attributes.to_be_bytes());
-    batch[MAX_TIMESTAMP_AT..43].copy_from_slice(&now.0.to_be_bytes());
+    patch_max_timestamp(batch, now);
+}
+
+/// Sets the largest timestamp of one whole batch, and its CRC.
+///
+/// # Panics
+/// If `batch` is shorter than a header.
+pub fn patch_max_timestamp(batch: &mut [u8], timestamp: WallMillis) {
+    batch[MAX_TIMESTAMP_AT..43].copy_from_slice(&timestamp.0.to_be_bytes());
     let crc = crc32c(&batch[ATTRIBUTES_AT..]);
     batch[CRC_AT..21].copy_from_slice(&crc.to_be_bytes());
 }

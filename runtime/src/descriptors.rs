@@ -1,10 +1,26 @@
-//! The process's limit on file descriptors, which log segments and connections share.
+//! The process's limit on file descriptors, which log files and connections share.
+//!
+//! Files use at most half of the limit: idle ones are closed, and reopened when they are needed. The last descriptors below the
+//! limit are a reserve. Client connections get none of it, other connections its first half, and files all of it.
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use std::{io, os::fd::AsRawFd};
+mod cache;
 
-/// The last descriptors below the limit are kept for logs and other nodes: an eighth, and at most this many.
+pub(crate) use cache::{CachedDescriptor, close_idle, remove, rename, tick};
+
+use rustix::{
+    io::Errno,
+    process::{Resource, Rlimit, getrlimit, setrlimit},
+};
+use std::{fmt, io, os::fd::AsRawFd, sync::OnceLock, time::Duration};
+
+/// The reserve is an eighth of the limit, and at most this many descriptors.
 const RESERVED_MAX: u64 = 4_096;
+/// The pause before a system call is repeated that lacked descriptors or memory.
+const SHORTAGE_PAUSE: Duration = Duration::from_millis(5);
+/// A call reports a shortage each time that it has paused this often.
+const SHORTAGE_REPORT_EVERY: u64 = 1_000;
+
+static SHORTAGE_HANDLER: OnceLock<fn(&io::Error)> = OnceLock::new();
 
 /// Raises the soft limit to the hard limit, as the JVM does for Kafka.
 ///
@@ -15,8 +31,82 @@ pub fn raise_limit() -> io::Result<()> {
     Ok(setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?)
 }
 
+/// Sets the function that is called every five seconds while a file operation waits for descriptors or memory. The first one stays.
+pub fn set_shortage_handler(handler: fn(&io::Error)) {
+    let _ = SHORTAGE_HANDLER.set(handler);
+}
+
+/// The error of a file that this process removed and then had to close, although it still had readers.
+#[derive(Debug)]
+struct RemovedFile;
+
+impl fmt::Display for RemovedFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the file was removed, and closed for lack of file descriptors")
+    }
+}
+
+impl std::error::Error for RemovedFile {}
+
+/// Whether an operation failed because this process removed the file and had no descriptor to spare for it. The disk is sound.
+pub fn is_removed_file(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|cause| cause.is::<RemovedFile>())
+}
+
+fn limit() -> u64 {
+    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+}
+
+fn reserve(limit: u64) -> u64 {
+    (limit / 8).min(RESERVED_MAX)
+}
+
 /// POSIX assigns the lowest free number, so a new descriptor's number shows that all below it are in use.
+fn is_in_reserve(descriptor: &impl AsRawFd, divisor: u64) -> bool {
+    let limit = limit();
+    descriptor.as_raw_fd() as u64 >= limit - reserve(limit) / divisor
+}
+
+/// Whether a client connection must not have this new descriptor.
 pub(crate) fn is_reserved(descriptor: &impl AsRawFd) -> bool {
-    let limit = getrlimit(Resource::Nofile).current;
-    limit.is_some_and(|limit| descriptor.as_raw_fd() as u64 >= limit - (limit / 8).min(RESERVED_MAX))
+    is_in_reserve(descriptor, 1)
+}
+
+/// Whether no connection may have this new descriptor.
+pub(crate) fn is_reserved_for_files(descriptor: &impl AsRawFd) -> bool {
+    is_in_reserve(descriptor, 2)
+}
+
+/// Repeats an idempotent file operation while the system lacks descriptors or memory, which says nothing about the disk.
+/// Not for `fsync`: a second one would hide the pages that the first one dropped.
+pub(crate) fn retry_while_busy<T>(mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    let mut pauses = 0u64;
+    loop {
+        let error = match operation() {
+            Ok(value) => return Ok(value),
+            Err(error) => error,
+        };
+        match Errno::from_io_error(&error) {
+            Some(Errno::MFILE | Errno::NFILE) if close_idle() => continue,
+            Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM | Errno::AGAIN) => {}
+            _ => return Err(error),
+        }
+        std::thread::sleep(SHORTAGE_PAUSE);
+        pauses += 1;
+        if let Some(handler) = SHORTAGE_HANDLER.get().filter(|_| pauses.is_multiple_of(SHORTAGE_REPORT_EVERY)) {
+            handler(&error);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn operation_is_repeated_after_a_shortage_but_not_after_a_disk_error() {
+        let mut errors = [Errno::NOMEM, Errno::AGAIN, Errno::IO].into_iter();
+        let result = retry_while_busy(|| errors.next().map_or(Ok(()), |errno| Err(errno.into())));
+        assert_eq!(Errno::from_io_error(&result.unwrap_err()), Some(Errno::IO));
+    }
 }

@@ -2,21 +2,25 @@
 //!
 //! What touches only the page cache (`append`, `read_at`, `truncate`, `rename`, `list`) is synchronous: a trip to a
 //! thread pool would cost more than the work. Only what waits for the device (`sync`, `sync_directory`,
-//! `write_atomically`) is async; none of it may run under a partition's lock.
+//! `write_atomically`) is async; none of it may run under a partition's lock. Reads that may miss the page cache go through
+//! [`cached_only`]. Each disk has its own threads ([`DiskWork`]), so that a slow disk does not delay another.
 //!
 //! A [`Disk`] is a value that somebody is given: it belongs to one node and outlives that node's crashes. Paths are
 //! relative to its root, with `/` between names; the empty path is the root itself.
 
+mod page_cache;
+mod real;
+
+pub use page_cache::{CacheMiss, cached_only, prefetch};
+
+use crate::descriptors::{self, retry_while_busy};
+use real::{RealDisk, RealFile};
 use std::{
     fmt, fs,
     future::Future,
     io,
-    os::unix::fs::FileExt,
-    path::{Path, PathBuf},
-    sync::{
-        Arc, Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+    path::PathBuf,
+    sync::Arc,
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -29,7 +33,7 @@ pub struct Disk(Place);
 
 #[derive(Clone)]
 enum Place {
-    Real(Arc<Path>),
+    Real(Arc<RealDisk>),
     #[cfg(madsim)]
     Simulated(simulated::Disk),
 }
@@ -66,13 +70,21 @@ enum Handle {
     Simulated(simulated::File),
 }
 
-struct RealFile {
-    file: fs::File,
-    /// Where the next append goes. After a failed append it is where that append began, so that a later one would
-    /// overwrite what was half written.
-    length: AtomicU64,
-    /// Held while the length changes.
-    writing: Mutex<()>,
+/// A kind of blocking work. A disk limits the threads of each kind separately, so that one kind cannot starve another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskWork {
+    /// Syncs, and the creation of files that are synced next.
+    Sync,
+    /// Lookups of names and of free space.
+    Lookup,
+    /// Reads of bounded size that a client waits for.
+    Read,
+    /// Reads for replication and for coordinators, which must not queue behind consumers.
+    InternalRead,
+    /// Searches whose cost a client controls. They get half of the processors at most.
+    Scan,
+    /// Compaction, copies and removals.
+    Maintenance,
 }
 
 /// A range of a file, to be sent without passing through this process's memory.
@@ -109,15 +121,6 @@ pub struct Space {
     pub usable_bytes: u64,
 }
 
-/// Where a relative path is on the machine.
-fn at(root: &Path, path: &str) -> PathBuf {
-    debug_assert!(
-        !path.starts_with('/') && path.split('/').all(|name| name != ".." && name != "."),
-        "{path:?} leaves the disk"
-    );
-    root.join(path)
-}
-
 /// The directory that holds `path`; the root holds names without a `/`.
 fn parent(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(directory, _)| directory)
@@ -131,7 +134,31 @@ impl Disk {
     pub fn real(root: impl Into<PathBuf>) -> io::Result<Self> {
         let root = root.into();
         fs::create_dir_all(&root)?;
-        Ok(Self(Place::Real(root.into())))
+        Ok(Self::real_unchecked(root))
+    }
+
+    /// A directory of this machine that is not touched yet: if it is missing or its mount is dead, its operations fail.
+    pub fn real_unchecked(root: impl Into<PathBuf>) -> Self {
+        Self(Place::Real(Arc::new(RealDisk::new(root.into()))))
+    }
+
+    /// As [`crate::task::blocking`], on one of this disk's threads for that kind of work.
+    ///
+    /// # Errors
+    /// When the work panicked, or the runtime is shutting down.
+    pub async fn blocking<T: Send + 'static>(
+        &self,
+        kind: DiskWork,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> io::Result<T> {
+        match &self.0 {
+            Place::Real(real) => real.run(kind, work).await,
+            // Operations on names take no time on a simulated disk.
+            #[cfg(madsim)]
+            Place::Simulated(_) if matches!(kind, DiskWork::Sync | DiskWork::Lookup) => Ok(work()),
+            #[cfg(madsim)]
+            Place::Simulated(_) => crate::task::blocking(|| simulated::as_if_cached(work)).await,
+        }
     }
 
     /// Wraps a simulated disk, which the scenario keeps a clone of to break it.
@@ -143,7 +170,7 @@ impl Disk {
     /// The root's path for messages and metrics.
     pub fn root(&self) -> String {
         match &self.0 {
-            Place::Real(root) => root.display().to_string(),
+            Place::Real(real) => real.root.display().to_string(),
             #[cfg(madsim)]
             Place::Simulated(disk) => disk.root(),
         }
@@ -155,22 +182,7 @@ impl Disk {
     /// `NotFound` and `AlreadyExists` as [`Open`] says; otherwise whatever the system says.
     pub fn open(&self, path: &str, how: Open) -> io::Result<File> {
         match &self.0 {
-            Place::Real(root) => {
-                let mut options = fs::File::options();
-                options.read(true).write(true);
-                match how {
-                    Open::Existing => {}
-                    Open::Create => {
-                        options.create(true);
-                    }
-                    Open::CreateNew => {
-                        options.create_new(true);
-                    }
-                }
-                let file = options.open(at(root, path))?;
-                let length = AtomicU64::new(file.metadata()?.len());
-                Ok(File(Handle::Real(Arc::new(RealFile { file, length, writing: Mutex::new(()) }))))
-            }
+            Place::Real(real) => real.open(path, how, true).map(|file| File(Handle::Real(file))),
             #[cfg(madsim)]
             Place::Simulated(disk) => disk.open(path, how).map(|file| File(Handle::Simulated(file))),
         }
@@ -183,7 +195,7 @@ impl Disk {
     /// Whatever the system says.
     pub fn create_directory(&self, path: &str) -> io::Result<()> {
         match &self.0 {
-            Place::Real(root) => fs::create_dir_all(at(root, path)),
+            Place::Real(real) => retry_while_busy(|| fs::create_dir_all(real.at(path))),
             #[cfg(madsim)]
             Place::Simulated(disk) => disk.create_directory(path),
         }
@@ -195,9 +207,9 @@ impl Disk {
     /// `NotFound` when there is no such directory.
     pub fn list(&self, path: &str) -> io::Result<Vec<Entry>> {
         match &self.0 {
-            Place::Real(root) => {
+            Place::Real(real) => {
                 let mut entries = Vec::new();
-                for entry in fs::read_dir(at(root, path))? {
+                for entry in retry_while_busy(|| fs::read_dir(real.at(path)))? {
                     let entry = entry?;
                     let name = entry.file_name().to_string_lossy().into_owned();
                     entries.push(Entry { name, is_directory: entry.file_type()?.is_dir() });
@@ -218,7 +230,7 @@ impl Disk {
     pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         assert_eq!(parent(from), parent(to), "a rename stays in its directory: {from:?} to {to:?}");
         match &self.0 {
-            Place::Real(root) => fs::rename(at(root, from), at(root, to)),
+            Place::Real(real) => descriptors::rename(&real.at(from), &real.at(to)),
             #[cfg(madsim)]
             Place::Simulated(disk) => disk.rename(from, to),
         }
@@ -230,7 +242,7 @@ impl Disk {
     /// `NotFound` when there is no such file.
     pub fn remove_file(&self, path: &str) -> io::Result<()> {
         match &self.0 {
-            Place::Real(root) => fs::remove_file(at(root, path)),
+            Place::Real(real) => descriptors::remove(&real.at(path), |path| fs::remove_file(path)),
             #[cfg(madsim)]
             Place::Simulated(disk) => disk.remove_file(path),
         }
@@ -242,7 +254,7 @@ impl Disk {
     /// `NotFound` when there is no such directory.
     pub fn remove_directory(&self, path: &str) -> io::Result<()> {
         match &self.0 {
-            Place::Real(root) => fs::remove_dir_all(at(root, path)),
+            Place::Real(real) => descriptors::remove(&real.at(path), |path| fs::remove_dir_all(path)),
             #[cfg(madsim)]
             Place::Simulated(disk) => disk.remove_directory(path),
         }
@@ -251,7 +263,7 @@ impl Disk {
     /// Whether a file or a directory has this name.
     pub fn exists(&self, path: &str) -> bool {
         match &self.0 {
-            Place::Real(root) => at(root, path).exists(),
+            Place::Real(real) => real.at(path).exists(),
             #[cfg(madsim)]
             Place::Simulated(disk) => disk.exists(path),
         }
@@ -271,11 +283,7 @@ impl Disk {
     /// As `open(path, Existing)`, for files that this process may not be allowed to write.
     fn open_to_read(&self, path: &str) -> io::Result<File> {
         match &self.0 {
-            Place::Real(root) => {
-                let file = fs::File::open(at(root, path))?;
-                let length = AtomicU64::new(file.metadata()?.len());
-                Ok(File(Handle::Real(Arc::new(RealFile { file, length, writing: Mutex::new(()) }))))
-            }
+            Place::Real(real) => real.open(path, Open::Existing, false).map(|file| File(Handle::Real(file))),
             #[cfg(madsim)]
             Place::Simulated(disk) => disk.open(path, Open::Existing).map(|file| File(Handle::Simulated(file))),
         }
@@ -287,8 +295,8 @@ impl Disk {
     /// Whatever the system says; `Unsupported` of a simulated disk, which has no size.
     pub fn space(&self) -> io::Result<Space> {
         match &self.0 {
-            Place::Real(root) => {
-                let found = rustix::fs::statvfs(&**root)?;
+            Place::Real(real) => {
+                let found = rustix::fs::statvfs(&real.root)?;
                 let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
                 Ok(Space { total_bytes: bytes(found.f_blocks), usable_bytes: bytes(found.f_bavail) })
             }
@@ -304,8 +312,8 @@ impl Disk {
     /// `Unsupported` where the file system cannot; otherwise whatever the system says. Then there is no such file.
     pub fn reserve(&self, path: &str, bytes: u64) -> io::Result<()> {
         match &self.0 {
-            Place::Real(root) => {
-                let path = at(root, path);
+            Place::Real(real) => {
+                let path = real.at(path);
                 let file = fs::File::create_new(&path)?;
                 let reserved = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, bytes);
                 if reserved.is_err() {
@@ -326,10 +334,7 @@ impl Disk {
         let (disk, path) = (self.clone(), path.to_owned());
         async move {
             match disk.0 {
-                Place::Real(root) => {
-                    let sync = move || fs::File::open(at(&root, &path))?.sync_all();
-                    crate::task::blocking(sync).await?
-                }
+                Place::Real(real) => real.clone().run(DiskWork::Sync, move || real.sync_directory(&path)).await?,
                 #[cfg(madsim)]
                 Place::Simulated(disk) => disk.sync_directory(&path).await,
             }
@@ -348,13 +353,19 @@ impl Disk {
     ) -> impl Future<Output = io::Result<()>> + Send + 'static + use<> {
         let (disk, path, contents) = (self.clone(), path.to_owned(), contents.to_vec());
         async move {
-            let temporary = format!("{path}.tmp");
-            let file = disk.open(&temporary, Open::Create)?;
-            file.truncate(0)?;
-            file.append(&contents)?;
-            file.sync().await?;
-            disk.rename(&temporary, &path)?;
-            disk.sync_directory(parent(&path)).await
+            match &disk.0 {
+                Place::Real(real) => real.clone().write_atomically(path, contents).await,
+                #[cfg(madsim)]
+                Place::Simulated(_) => {
+                    let temporary = format!("{path}.tmp");
+                    let file = disk.open(&temporary, Open::Create)?;
+                    file.truncate(0)?;
+                    file.append(&contents)?;
+                    file.sync().await?;
+                    disk.rename(&temporary, &path)?;
+                    disk.sync_directory(parent(&path)).await
+                }
+            }
         }
     }
 
@@ -364,8 +375,10 @@ impl Disk {
     /// `WouldBlock` when another process holds it.
     pub fn lock(&self, path: &str) -> io::Result<DirectoryLock> {
         let held = match &self.0 {
-            Place::Real(root) => {
-                let file = fs::File::options().create(true).truncate(false).write(true).open(at(root, path))?;
+            Place::Real(real) => {
+                let file = retry_while_busy(|| {
+                    fs::File::options().create(true).truncate(false).write(true).open(real.at(path))
+                })?;
                 rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive)?;
                 Held::Real(file)
             }
@@ -389,13 +402,7 @@ impl File {
     /// Whatever the system says. A part of the data may then have been written past the end that [`Self::len`] tells.
     pub fn append(&self, data: &[u8]) -> io::Result<u64> {
         match &self.0 {
-            Handle::Real(real) => {
-                let _writing = real.writing.lock().unwrap_or_else(PoisonError::into_inner);
-                let position = real.length.load(Ordering::Relaxed);
-                real.file.write_all_at(data, position)?;
-                real.length.store(position + data.len() as u64, Ordering::Release);
-                Ok(position)
-            }
+            Handle::Real(real) => real.write(data, None),
             #[cfg(madsim)]
             Handle::Simulated(file) => file.append(data),
         }
@@ -406,22 +413,7 @@ impl File {
     /// # Errors
     /// Whatever the system says.
     pub fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        match &self.0 {
-            Handle::Real(real) => {
-                let mut filled = 0;
-                while filled < buffer.len() {
-                    match real.file.read_at(&mut buffer[filled..], position + filled as u64) {
-                        Ok(0) => break,
-                        Ok(count) => filled += count,
-                        Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                        Err(error) => return Err(error),
-                    }
-                }
-                Ok(filled)
-            }
-            #[cfg(madsim)]
-            Handle::Simulated(file) => file.read_at(buffer, position),
-        }
+        page_cache::read_at(self, buffer, position)
     }
 
     /// Fills the buffer from a position.
@@ -439,12 +431,7 @@ impl File {
     /// Whatever the system says; a part of the data may then have been written.
     pub fn write_at(&self, data: &[u8], position: u64) -> io::Result<()> {
         match &self.0 {
-            Handle::Real(real) => {
-                let _writing = real.writing.lock().unwrap_or_else(PoisonError::into_inner);
-                real.file.write_all_at(data, position)?;
-                real.length.fetch_max(position + data.len() as u64, Ordering::AcqRel);
-                Ok(())
-            }
+            Handle::Real(real) => real.write(data, Some(position)).map(drop),
             #[cfg(madsim)]
             Handle::Simulated(file) => file.write_at(data, position),
         }
@@ -456,12 +443,7 @@ impl File {
     /// Whatever the system says; the length is then as before.
     pub fn truncate(&self, length: u64) -> io::Result<()> {
         match &self.0 {
-            Handle::Real(real) => {
-                let _writing = real.writing.lock().unwrap_or_else(PoisonError::into_inner);
-                real.file.set_len(length)?;
-                real.length.store(length, Ordering::Release);
-                Ok(())
-            }
+            Handle::Real(real) => real.truncate(length),
             #[cfg(madsim)]
             Handle::Simulated(file) => file.truncate(length),
         }
@@ -473,7 +455,7 @@ impl File {
     /// Only when the asker's node has crashed.
     pub fn len(&self) -> io::Result<u64> {
         match &self.0 {
-            Handle::Real(real) => Ok(real.length.load(Ordering::Acquire)),
+            Handle::Real(real) => Ok(real.len()),
             #[cfg(madsim)]
             Handle::Simulated(file) => file.len(),
         }
@@ -486,7 +468,8 @@ impl File {
     pub fn modified(&self) -> io::Result<i64> {
         match &self.0 {
             Handle::Real(real) => {
-                let since = real.file.metadata()?.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
+                let since =
+                    real.descriptor.get()?.metadata()?.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
                 Ok(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
             }
             #[cfg(madsim)]
@@ -502,7 +485,7 @@ impl File {
         match &self.0 {
             Handle::Real(real) => {
                 let since = Duration::from_millis(u64::try_from(millis).unwrap_or(0));
-                real.file.set_modified(UNIX_EPOCH + since)
+                real.descriptor.get()?.set_modified(UNIX_EPOCH + since)
             }
             #[cfg(madsim)]
             Handle::Simulated(file) => file.set_modified(millis),
@@ -532,17 +515,17 @@ impl File {
         let handle = self.0.clone();
         async move {
             match handle {
-                Handle::Real(real) => crate::task::blocking(move || real.file.sync_data()).await?,
+                Handle::Real(real) => real.disk.clone().run(DiskWork::Sync, move || real.sync()).await?,
                 #[cfg(madsim)]
                 Handle::Simulated(file) => file.sync(begun.expect("taken above for a simulated file")).await,
             }
         }
     }
 
-    /// The machine's own file, for `sendfile`; none when simulated.
-    pub(crate) fn real(&self) -> Option<&fs::File> {
+    /// The machine's own file, for one call of `sendfile`; none when simulated.
+    pub(crate) fn real(&self) -> Option<io::Result<Arc<fs::File>>> {
         match &self.0 {
-            Handle::Real(real) => Some(&real.file),
+            Handle::Real(real) => Some(real.descriptor.get()),
             #[cfg(madsim)]
             Handle::Simulated(_) => None,
         }
@@ -633,6 +616,27 @@ mod tests {
         block_on_real(disk.sync_directory("a")).expect("synced");
         disk.remove_file("a/g").expect("removed");
         assert!(disk.exists("a") && !disk.exists("a/g"));
+    }
+
+    #[test]
+    fn disk_syncs_while_another_disk_and_its_own_reads_hang() {
+        let ((_one, hung), (_other, healthy)) = (Temporary::new("hung"), Temporary::new("healthy"));
+        let device = Arc::new(crate::sync::AsyncRwLock::new(()));
+        block_on_real(async {
+            let _hangs = device.write().await;
+            let mut waiting = Vec::new();
+            for (disk, kind) in
+                [(&hung, DiskWork::Sync), (&healthy, DiskWork::Read)].repeat(crate::task::BLOCKING_THREADS_MAX)
+            {
+                let device = device.clone();
+                let mut work =
+                    Box::pin(tokio::task::unconstrained(disk.blocking(kind, move || drop(device.blocking_read()))));
+                assert!(work.as_mut().poll(&mut std::task::Context::from_waker(std::task::Waker::noop())).is_pending());
+                waiting.push(work);
+            }
+            let written = crate::time::timeout(Duration::from_secs(60), healthy.write_atomically("f", b"x")).await;
+            written.expect("it gets a thread").expect("written");
+        });
     }
 
     #[test]

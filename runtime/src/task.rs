@@ -9,6 +9,9 @@ use std::{
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+/// Each disk limits its own threads. This limit is only reached when some 16 disks hang at once.
+pub(crate) const BLOCKING_THREADS_MAX: usize = 4_096;
+
 /// The right to await a task's end. Dropping it lets the task go on, as in tokio.
 pub struct JoinHandle<T>(Joining<T>);
 
@@ -92,16 +95,20 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 
 /// Lets every other task that is ready run before this one goes on.
 pub async fn yield_now() {
-    let mut yielded = false;
-    poll_fn(|context| {
-        if yielded {
-            return Poll::Ready(());
-        }
-        yielded = true;
-        context.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
+    #[cfg(madsim)]
+    if crate::simulation::here().is_some() {
+        let mut yielded = false;
+        return poll_fn(|context| {
+            if std::mem::replace(&mut yielded, true) {
+                return Poll::Ready(());
+            }
+            context.waker().wake_by_ref();
+            Poll::Pending
+        })
+        .await;
+    }
+    // Unlike a task that wakes itself, this lets the worker look at its sockets first.
+    tokio::task::yield_now().await;
 }
 
 /// Runs a future to its end in the real world, on a new pool with a thread for each core. For `main`, and for tests of
@@ -116,8 +123,13 @@ pub fn block_on_real<F: Future>(future: F) -> F::Output {
 }
 
 fn block_on_boxed<T>(future: Pin<Box<dyn Future<Output = T> + '_>>) -> T {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    runtime.expect("the operating system gives threads and an event queue").block_on(future)
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().max_blocking_threads(BLOCKING_THREADS_MAX).enable_all().build();
+    let runtime = runtime.expect("the operating system gives threads and an event queue");
+    let output = runtime.block_on(future);
+    // Abandoned work on a disk that hangs must not keep the process alive.
+    runtime.shutdown_timeout(std::time::Duration::from_secs(2));
+    output
 }
 
 /// How many processors this process may use; one if that cannot be said.

@@ -313,11 +313,6 @@ impl Ledger {
         self.image.offset() == MetadataOffset(0)
     }
 
-    /// Whether a topic of this name was deleted and another one created.
-    pub fn is_recreated(&self, topic: &str) -> bool {
-        self.names.get(topic).is_some_and(|ids| ids.len() > 1)
-    }
-
     /// The metadata as far as a broker has applied it.
     pub fn image_of(&self, broker: BrokerId) -> &Image {
         let applied = self.nodes.get(&broker).and_then(|node| self.images.get(&node.applied));

@@ -24,14 +24,6 @@ pub const ALL: &[KnownBug] = &[
         about: "a replica that begins again at its leader's log start knows no producers, and takes a retried batch twice",
     },
     KnownBug {
-        name: "unanswered-alter-partition",
-        about: "a leader whose AlterPartition requests go unanswered leads on, and waits for a follower that is away",
-    },
-    KnownBug {
-        name: "recreated-topic-offsets",
-        about: "a topic that is deleted and created again keeps the offsets that groups had committed",
-    },
-    KnownBug {
         name: "offset-flip-in-gap",
         about: "a flipped bit in a base offset, which no CRC covers, moves a batch of a compacted log within a gap unnoticed",
     },

@@ -48,14 +48,14 @@ pub fn scenario(seed: u64) -> Scenario {
     scenario_with(seed, &Strict::default())
 }
 
-/// As [`scenario`], for a run that looks for known bugs: what finds them is drawn too.
+/// As [`scenario`], for a run that looks for known bugs.
 pub fn scenario_with(seed: u64, strict: &Strict) -> Scenario {
     let draws = Draws { seed };
     let mut scenario = match draws.draw("varied", 0).is_multiple_of(VARIED_EVERY) {
         true => variation::scenario(&draws),
         false => {
             let mut scenario = drawn(&draws);
-            clients::draw(&draws, strict, &mut scenario);
+            clients::draw(&draws, &mut scenario);
             scenario.timeline.extend(facts::steps(&draws, scenario.cluster.brokers));
             sparse::stretch(&draws, &mut scenario);
             scenario
@@ -431,7 +431,11 @@ mod tests {
     #[test]
     fn the_coordinator_is_the_group_s() {
         let partitions = crate::world::OFFSETS_PARTITIONS.parse().expect("a number");
-        let at = broker::coordinator::partition_for(&load(1).workloads[0].group(), partitions);
+        let at = broker::coordinator::partition_for(
+            &metadata::image::Image::default(),
+            &load(1).workloads[0].group(),
+            partitions,
+        );
         assert_eq!(COORDINATOR, format!("leader of __consumer_offsets-{}", at.0));
     }
 

@@ -80,6 +80,11 @@ impl LogError {
         matches!(self, Self::Io { source, .. } if !of_a_file(source.kind()))
     }
 
+    /// Whether a file could not be read because this process has removed it.
+    pub fn is_of_removed_file(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if runtime::descriptors::is_removed_file(source))
+    }
+
     /// Whether the disk is full.
     pub fn is_for_lack_of_space(&self) -> bool {
         match self {

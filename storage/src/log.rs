@@ -15,6 +15,7 @@ mod deletion;
 mod flushing;
 mod gaps;
 mod reading;
+mod timestamps;
 mod truncation;
 
 use crate::{
@@ -43,7 +44,8 @@ use std::{
 pub use deletion::DeletedFiles;
 pub use gaps::Gap;
 pub(crate) use reading::read;
-pub use reading::{FoundOffset, LogSlice};
+pub use reading::{LogSlice, UnsoundSlice};
+pub use timestamps::{FoundOffset, TimestampLookup};
 
 /// How the log was left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,7 +102,7 @@ pub struct Log {
     /// How often something was cut off its end: whoever cleans it meanwhile begins anew.
     pub(crate) cuts: Arc<AtomicU64>,
     /// The highest offset of an undecodable batch that a lookup has logged, or -1.
-    pub(crate) undecodable_logged: AtomicI64,
+    pub(crate) undecodable_logged: Arc<AtomicI64>,
 }
 
 impl Log {
@@ -172,6 +174,11 @@ impl Log {
     /// The partition, by its topic's identity.
     pub fn topic_partition(&self) -> TopicPartition {
         self.partition
+    }
+
+    /// The disk that holds it.
+    pub fn disk(&self) -> &Disk {
+        &self.disk
     }
 
     /// The directory on its disk.

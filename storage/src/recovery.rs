@@ -35,7 +35,7 @@ use protocol::{
     ids::{Offset, PartitionIndex, TopicId, TopicPartition, WallMillis},
     record_batch::BatchHeader,
 };
-use runtime::disk::{Disk, File, Open};
+use runtime::disk::{Disk, DiskWork, File, Open};
 use std::{
     collections::BTreeSet,
     io,
@@ -57,6 +57,17 @@ pub(crate) fn exists(disk: &Disk, directory: &str) -> std::io::Result<bool> {
     Ok(disk.list(directory)?.iter().any(|entry| entry.name == PARTITION_METADATA || has_records(&entry.name)))
 }
 
+/// Creates a log's directory and opens its first segment; `None` if a log is there already.
+fn create_first_segment(disk: &Disk, directory: &str, now: WallMillis) -> Result<Option<Segment>, LogError> {
+    let io = |action| move |error| LogError::io(action, directory, error);
+    disk.create_directory(directory).map_err(io("create"))?;
+    // What a crash left of an earlier attempt has no records: they come only after the metadata.
+    if exists(disk, directory).map_err(io("list"))? {
+        return Ok(None);
+    }
+    Segment::open(disk, directory, Offset::ZERO, Open::Create, now).map(Some)
+}
+
 /// See [`Log::create`].
 pub(crate) async fn create(
     disk: &Disk,
@@ -65,10 +76,9 @@ pub(crate) async fn create(
     config: LogConfig,
     now: WallMillis,
 ) -> Result<Log, LogError> {
-    let io = |action| move |error| LogError::io(action, directory, error);
-    disk.create_directory(directory).map_err(io("create"))?;
-    // What a crash left of an earlier attempt has no records: they come only after the metadata.
-    if exists(disk, directory).map_err(io("list"))? {
+    let (on, name) = (disk.clone(), directory.to_owned());
+    let created = disk.blocking(DiskWork::Sync, move || create_first_segment(&on, &name, now)).await;
+    let Some(segment) = created.map_err(|error| LogError::io("create", directory, error))?? else {
         // Z12 of the bug zoo is the rule before KAFKA-14616.
         if !runtime::mutant!("Z12") {
             return Err(LogError::AlreadyExists { directory: directory.to_owned() });
@@ -77,8 +87,7 @@ pub(crate) async fn create(
         write_partition(disk, directory, partition).await?;
         let unclean = Recovery::Unclean { recovery_point: Offset::ZERO };
         return open(disk, directory, config, (unclean, Offset::ZERO), now).await;
-    }
-    let segment = Segment::open(disk, directory, Offset::ZERO, Open::Create, now)?;
+    };
     if segment.size > 0 {
         return Err(LogError::Malformed {
             path: directory.to_owned(),
@@ -106,7 +115,7 @@ pub(crate) async fn create(
         truncated_segment: None,
         first_dirty_offset: Offset::ZERO,
         cuts: Arc::new(AtomicU64::new(0)),
-        undecodable_logged: (-1).into(),
+        undecodable_logged: Arc::new((-1).into()),
     };
     emit_opened(&log, 0);
     Ok(log)
@@ -366,7 +375,7 @@ impl Loading {
             truncated_segment,
             first_dirty_offset: log_start_offset,
             cuts: Arc::new(AtomicU64::new(0)),
-            undecodable_logged: (-1).into(),
+            undecodable_logged: Arc::new((-1).into()),
         };
         unsynced.into_iter().for_each(|(useful_from, file)| log.durability.to_sync(useful_from, file));
         log.note_truncation()?;

@@ -11,6 +11,7 @@ use protocol::{
     ids::{LeaderEpoch, Offset, TopicPartition},
     record_batch::{batches, records},
 };
+use runtime::disk::DiskWork;
 use runtime::{buggify, rand, sometimes, task, time};
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,7 +67,8 @@ pub(super) async fn load(
         if buggify!("a group coordinator takes its time to load") {
             time::sleep(Duration::from_millis(rand::range(1..300))).await;
         }
-        let (slice, cuts) = match replica.read_in(leader_epoch, at, config.load_bytes) {
+        replica.prefetch(DiskWork::InternalRead, at..end, config.load_bytes).await;
+        let (slice, generation) = match replica.read_in(leader_epoch, at, config.load_bytes) {
             Ok(Some(slice)) => slice,
             Ok(None) => break,
             Err(FetchError::Refused(_)) => return Err(NotLoaded::NotLeader),
@@ -76,8 +78,9 @@ pub(super) async fn load(
             }
         };
         at = slice.next_offset;
-        let checked = task::blocking(move || (slice.check(), slice.slice.read()));
-        match checked.await {
+        let checked =
+            replica.disk().blocking(DiskWork::InternalRead, move || (slice.check(), slice.slice.read())).await;
+        match checked {
             Ok((Ok(()), Ok(bytes))) => {
                 replay(&bytes, &mut groups, &mut read);
                 read.pieces += 1;
@@ -88,7 +91,7 @@ pub(super) async fn load(
             }
             Ok((Err(error), _)) => {
                 // The log was cut meanwhile: what was read is not there any more.
-                if !replica.on_unreadable(&error, cuts) {
+                if !replica.on_unreadable(&error, generation) {
                     return Err(NotLoaded::NotLeader);
                 }
                 tracing::error!(partition = %of, %error, "the groups of a partition are damaged");

@@ -328,12 +328,17 @@ impl Shard {
         let (mut batch, mut first) = (BatchBuilder::new(Compression::None), 0);
         for (at, record) in records.iter().enumerate() {
             let (key, value) = record.encode();
-            batch.push(wall_now(), Some(&key), value.as_deref(), &[]);
-            if at + 1 < records.len() && batch.size_estimate() >= BATCH_BYTES {
+            // The changes of one group's members, as in a migration, stay together if they fit.
+            let continues =
+                at > 0 && !matches!(record, Record::Offset { .. }) && records[at - 1].group() == record.group();
+            let size = batch.size_estimate() + key.len() + value.as_ref().map_or(0, |value| value.len());
+            let fits = size <= self.config.groups.consumer.record_bytes_max;
+            if batch.size_estimate() >= BATCH_BYTES && !(continues && fits) {
                 let full = std::mem::replace(&mut batch, BatchBuilder::new(Compression::None));
-                self.append_batch(replica, full, &records[first..=at])?;
-                first = at + 1;
+                self.append_batch(replica, full, &records[first..at])?;
+                first = at;
             }
+            batch.push(wall_now(), Some(&key), value.as_deref(), &[]);
         }
         self.append_batch(replica, batch, &records[first..])
     }

@@ -3,6 +3,7 @@
 //! Nothing here knows what any API means. Made by `server`, read by every handler.
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use protocol::{
     api::{Api, Plane},
     frame::{RequestHead, encode_response},
@@ -81,6 +82,18 @@ pub enum Outcome {
     Waiting(PendingAnswer),
     /// It has not taken effect yet. It goes on at once, and requests behind it wait until it has its next outcome.
     Running(Pin<Box<dyn Future<Output = Outcome> + Send>>),
+}
+
+impl Outcome {
+    /// `Done` if the response is ready without waiting, as it usually is; otherwise `Running`.
+    pub fn done_or_running(answer: impl Future<Output = Answer> + Send + 'static) -> Self {
+        let mut answer = Box::pin(answer);
+        match answer.as_mut().now_or_never() {
+            Some(answer) => Self::Done(answer),
+            // It may be queued for a thread of a disk, which it must take or leave even while its connection is busy sending.
+            None => Self::Running(Box::pin(answer.map(Self::Done))),
+        }
+    }
 }
 
 impl Answer {

@@ -16,7 +16,8 @@ use protocol::{
         topic_name,
     },
 };
-use runtime::{disk::Space, task};
+use runtime::disk::DiskWork;
+use runtime::disk::Space;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -81,7 +82,7 @@ async fn describe(
     };
     let result = result.with_topics(topics.into_iter().map(topic).collect());
     let disk = directory.disk;
-    match task::blocking(move || disk.space()).await {
+    match disk.clone().blocking(DiskWork::Maintenance, move || disk.space()).await {
         Ok(Ok(Space { total_bytes, usable_bytes })) => {
             let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
             result.with_total_bytes(signed(total_bytes)).with_usable_bytes(signed(usable_bytes))

@@ -16,11 +16,12 @@ use crate::{
         Partition,
         context::monotonic_now,
         fetch_wait::FetchWait,
-        fetching::{Arrival, FetchLimits, Fetched},
+        fetching::{Arrival, FetchLimits, Fetched, INLINE_CHECK_BYTES_MAX},
         isr::FollowerFetch,
         state::{FetchPosition, Isolation, Reader},
     },
 };
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use metadata::image::TopicImage;
 use protocol::{
     api::Plane,
@@ -33,13 +34,13 @@ use protocol::{
 };
 use runtime::{
     buggify,
-    disk::FileSlice,
+    disk::{DiskWork, FileSlice},
     mutant, mutant_diverged,
     net::Slice,
-    rand, reachable, sometimes,
+    rand, reachable, sometimes, task,
     time::{self, Instant},
 };
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 /// The first version in which consumers may read from followers (KIP-392).
 const FOLLOWER_READS_SINCE: i16 = 11;
@@ -47,6 +48,10 @@ const FOLLOWER_READS_SINCE: i16 = 11;
 const TOPIC_IDS_SINCE: i16 = 13;
 /// The first version in which a follower says who it is with its broker epoch (KIP-903).
 const REPLICA_STATE_SINCE: i16 = 15;
+/// The pause of a delayed fetch whose partitions changed while it read them.
+const BUSY_PAUSE: Duration = Duration::from_millis(1);
+/// How many partitions of one fetch wait for the device at once.
+const PREFETCHES_AT_ONCE: usize = 4;
 
 /// A fetch, as long as it goes on.
 struct Fetch {
@@ -90,6 +95,8 @@ struct Reading {
     is_final: bool,
     /// Whether there is a high watermark that the follower does not know.
     tells_high_watermark: bool,
+    /// Whether a partition has records that could not be located from the page cache.
+    is_uncached: bool,
 }
 
 /// Reads, and answers at once if there is enough or nothing to wait for; otherwise when there is, or when the client's
@@ -110,7 +117,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     let satisfied = reading.is_final || reading.available >= fetch.bytes_min;
     let impatient = buggify!("a long poll is answered at once");
     if satisfied || impatient || fetch.topics.is_empty() || fetch.deadline <= time::now() {
-        return Outcome::Done(fetch.answer(reading));
+        return Outcome::done_or_running(fetch.complete(reading));
     }
     Outcome::Waiting(Box::pin(fetch.wait(reading)))
 }
@@ -128,6 +135,11 @@ fn begin(
         let topic = topic(asked.topic_id, asked.topic.as_str());
         let of = |partition: &FetchPartition| (topic.clone(), PartitionIndex(partition.partition));
         named.extend(asked.partitions.iter().map(|partition| (of(partition), Asked::from(partition))));
+    }
+    // A partition counts once, as in `FetchRequest.fetchData`: each entry costs a lookup in its log.
+    if !named.is_sorted_by(|(one, _), (next, _)| one < next) {
+        let mut seen = BTreeSet::new();
+        named.retain(|(tp, _)| seen.insert(tp.clone()));
     }
     let mut forgotten = Vec::new();
     for gone in &request.forgotten_topics_data {
@@ -283,6 +295,7 @@ impl Fetch {
             match &fetched {
                 Ok(fetched) => {
                     reading.bytes += length(fetched);
+                    reading.is_uncached |= fetched.uncached_bytes.is_some();
                     let partial = fetched.records.as_ref().filter(|records| records.next_offset < fetched.upto);
                     reading.available += length(fetched).max(if partial.is_some() { limits.bytes_max } else { 0 });
                     reading.is_final |=
@@ -301,31 +314,95 @@ impl Fetch {
     /// Parks until there is enough or the deadline passes, and answers. A follower is also told of a new high watermark, once
     /// it has gone untold for a little.
     async fn wait(self, mut reading: Reading) -> Answer {
+        let mut is_repeated = false;
         loop {
+            if reading.is_uncached {
+                reading = Box::pin(self.prefetch(reading)).await;
+                if self.is_satisfied(&reading) {
+                    return self.complete(reading).await;
+                }
+            }
             let wait = FetchWait::new();
             for (wanted, fetched) in self.wanted().zip(&reading.partitions) {
                 if let (Ok(replica), Ok(fetched)) = (&wanted.replica, fetched) {
                     replica.park(&wait, &wanted.position, &wanted.reader, fetched.upto);
                 }
             }
-            let rung = time::timeout_at(self.deadline, wait.ready()).await.is_ok();
+            // Appends may come faster than a wide fetch reads.
+            if std::mem::replace(&mut is_repeated, true) && wait.is_notified() {
+                time::sleep(BUSY_PAUSE).await;
+            }
+            let rung = time::timeout_at(self.deadline, wait.ready()).await.is_ok() && time::now() < self.deadline;
             reading = self.read(Arrival::Again);
-            let satisfied = reading.is_final || reading.tells_high_watermark || reading.available >= self.bytes_min;
-            if !rung || satisfied {
-                return self.answer(reading);
+            if !rung || self.is_satisfied(&reading) {
+                return self.complete(reading).await;
             }
         }
     }
 
-    fn answer(self, mut reading: Reading) -> Answer {
-        // Only here: a delayed fetch locates its records again at each append.
+    fn is_satisfied(&self, reading: &Reading) -> bool {
+        reading.is_final || reading.tells_high_watermark || reading.available >= self.bytes_min
+    }
+
+    /// Loads what a reading missed in the page cache, as far as one response has room, and reads again.
+    async fn prefetch(&self, mut reading: Reading) -> Reading {
+        reachable!("a fetch waits for the page cache");
+        for arrival in [Arrival::Prefetched, Arrival::Prefetched, Arrival::Prefetched, Arrival::Blocking] {
+            let (mut loads, mut loading_bytes) = (FuturesUnordered::new(), 0);
+            for (wanted, fetched) in self.wanted().zip(&reading.partitions) {
+                if let (Ok(replica), Ok(Fetched { uncached_bytes: Some(bytes), upto, .. })) = (&wanted.replica, fetched)
+                {
+                    loads.push(replica.prefetch(self.disk_work(), wanted.position.fetch_offset..*upto, *bytes));
+                    loading_bytes += bytes;
+                    if loading_bytes >= self.bytes_max {
+                        break;
+                    }
+                }
+                if loads.len() == PREFETCHES_AT_ONCE {
+                    loads.next().await;
+                }
+            }
+            loads.count().await;
+            reading = self.read(arrival);
+            if !reading.is_uncached || reading.bytes > 0 {
+                break;
+            }
+        }
+        // The next fetch gets the rest.
+        Reading { is_final: reading.is_final || reading.is_uncached, is_uncached: false, ..reading }
+    }
+
+    fn disk_work(&self) -> DiskWork {
+        if self.follower.is_some() { DiskWork::InternalRead } else { DiskWork::Read }
+    }
+
+    /// Verifies the records and responds. Only here: a delayed fetch locates its records again at each append.
+    async fn complete(self, mut reading: Reading) -> Answer {
+        if reading.is_uncached {
+            reading = Box::pin(self.prefetch(reading)).await;
+        }
+        let mut checked_bytes = 0;
         for (wanted, result) in self.wanted().zip(&mut reading.partitions) {
-            if let (Ok(replica), Ok(fetched)) = (&wanted.replica, &*result)
-                && let Err(error) = replica.verify(fetched)
-            {
+            let (Ok(replica), Ok(fetched)) = (&wanted.replica, &mut *result) else { continue };
+            let Some(records) = &fetched.records else { continue };
+            if checked_bytes > INLINE_CHECK_BYTES_MAX {
+                checked_bytes = 0;
+                task::yield_now().await;
+            }
+            checked_bytes += records.bytes_to_check();
+            if let Err(error) = replica.verify(self.disk_work(), fetched).await {
                 *result = Err(error.error_code());
             }
         }
+        for (wanted, result) in self.wanted().zip(&mut reading.partitions) {
+            if matches!((&wanted.replica, &*result), (Ok(replica), Ok(fetched)) if replica.is_stale(fetched)) {
+                *result = Err(ErrorCode::NotLeaderOrFollower);
+            }
+        }
+        self.answer(reading)
+    }
+
+    fn answer(self, reading: Reading) -> Answer {
         let Some((session_id, sent)) = self.settle(&reading) else {
             return encode(&self.context, empty(&self.context, ErrorCode::InvalidFetchSessionEpoch));
         };

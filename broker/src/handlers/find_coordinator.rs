@@ -65,7 +65,7 @@ fn find<'a>(view: View<'a>, key_type: i8, key: &str) -> Result<(BrokerId, &'a En
         _ => return Err(ErrorCode::InvalidRequest),
     }
     let topic = view.image.topic_by_name(OFFSETS_TOPIC).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-    let partition = topic.partition(partition_for(key, topic.partition_count()));
+    let partition = topic.partition(partition_for(view.image, key, topic.partition_count()));
     let leader = partition.and_then(|partition| view.leader(partition)).ok_or(ErrorCode::CoordinatorNotAvailable)?;
     let broker = view.image.broker(leader).and_then(|broker| broker.listener(view.listener));
     broker.map(|endpoint| (leader, endpoint)).ok_or(ErrorCode::CoordinatorNotAvailable)

@@ -2,7 +2,7 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
+    context::{Answer, Outcome, RequestContext},
     locate::{self, Named},
 };
 use crate::partition::{
@@ -16,7 +16,7 @@ use protocol::{
     ids::{LeaderEpoch, Offset, PartitionIndex, WallMillis},
     messages::{
         ListOffsetsRequest, ListOffsetsResponse,
-        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+        list_offsets_request::ListOffsetsPartition,
         list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse},
     },
 };
@@ -37,9 +37,13 @@ enum Wanted {
     Unsupported,
 }
 
-/// Answers at once. A partition that is named twice gets `INVALID_REQUEST`. Only a follower, on the brokers' listener, sees
+/// Only a lookup by timestamp waits. A partition that is named twice gets `INVALID_REQUEST`. Only a follower, on the brokers' listener, sees
 /// past the high watermark.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ListOffsetsRequest) -> Outcome {
+    Outcome::done_or_running(respond(services.clone(), context.clone(), request))
+}
+
+async fn respond(services: Arc<Services>, context: RequestContext, request: ListOffsetsRequest) -> Answer {
     let image = services.metadata.image();
     let follower = context.connection.plane == Plane::InterBroker && request.replica_id.0 >= 0;
     let asker = match request.isolation_level {
@@ -48,24 +52,22 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         _ => Asker::Client(Isolation::ReadUncommitted),
     };
     let named = how_often(&request);
-    let topic = |topic: &ListOffsetsTopic| {
-        let partition = |partition: &ListOffsetsPartition| {
-            let twice = named[&(topic.name.as_str(), partition.partition_index)] > 1;
-            let found = if twice {
+    let mut response = ListOffsetsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
+    for topic in &request.topics {
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for partition in &topic.partitions {
+            let found = if named[&(topic.name.as_str(), partition.partition_index)] > 1 {
                 Err(ErrorCode::InvalidRequest)
             } else {
-                look(services, &image, topic.name.as_str(), partition, asker, context.api_version)
+                look(&services, &image, topic.name.as_str(), partition, asker, context.api_version).await
             };
-            answer(partition, found, context.api_version)
-        };
-        ListOffsetsTopicResponse::default()
-            .with_name(topic.name.clone())
-            .with_partitions(topic.partitions.iter().map(partition).collect())
-    };
-    let response = ListOffsetsResponse::default()
-        .with_throttle_time_ms(context.throttle_time_ms())
-        .with_topics(request.topics.iter().map(topic).collect());
-    context.done(&response)
+            partitions.push(answer(partition, found, context.api_version));
+        }
+        response
+            .topics
+            .push(ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions));
+    }
+    context.answer(&response)
 }
 
 fn how_often(request: &ListOffsetsRequest) -> BTreeMap<(&str, i32), usize> {
@@ -91,7 +93,7 @@ fn wanted(timestamp: i64, version: i16) -> Wanted {
     }
 }
 
-fn look(
+async fn look(
     services: &Services,
     image: &Image,
     topic: &str,
@@ -104,7 +106,7 @@ fn look(
     let current_leader_epoch = (asked.current_leader_epoch >= 0).then_some(LeaderEpoch(asked.current_leader_epoch));
     match wanted(asked.timestamp, version) {
         Wanted::Look(spec) => {
-            replica.list_offset(current_leader_epoch, spec, asker).map_err(|error| error.error_code())
+            replica.list_offset(current_leader_epoch, spec, asker).await.map_err(|error| error.error_code())
         }
         Wanted::Tiered => Ok(None),
         Wanted::Unsupported => Err(ErrorCode::UnsupportedVersion),

@@ -52,9 +52,9 @@ impl Partition {
             return Err(FetchRefusal::NotLeader.into());
         }
         let from = from.max(replica.state.log_start_offset());
-        let cuts = replica.cuts;
+        let generation = replica.log_generation();
         match replica.log.read(from, replica.state.log_end_offset(), bytes_max, true) {
-            Ok(found) => Ok((!found.slice.is_empty()).then_some((found, cuts))),
+            Ok(found) => Ok((!found.slice.is_empty()).then_some((found, generation))),
             Err(error) => {
                 if let ReadError::Log(cause) = &error {
                     self.fail(&mut replica, cause);
@@ -64,15 +64,16 @@ impl Partition {
         }
     }
 
-    /// What was read of this log cannot be used. That means nothing where the log was cut since: whoever follows again writes
+    /// What was read of this log cannot be used. That means nothing where the log was truncated or moved since: whoever follows again writes
     /// something else in that place. Answers whether it does mean something.
-    pub fn on_unreadable(&self, error: &LogError, cuts: u64) -> bool {
+    pub fn on_unreadable(&self, error: &LogError, generation: u64) -> bool {
         let mut replica = self.replica.lock();
-        let is_uncut = replica.cuts == cuts;
-        if is_uncut {
+        let is_current = replica.log_generation() == generation;
+        // A segment that retention or compaction removed may have been closed for lack of descriptors.
+        if is_current && !error.is_of_removed_file() {
             self.fail(&mut replica, error);
         }
-        is_uncut
+        is_current
     }
 
     /// What to wait for until everything below `end` is committed; nothing if it is. In another leader epoch than that in

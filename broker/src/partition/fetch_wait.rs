@@ -54,6 +54,11 @@ impl FetchWait {
         }
     }
 
+    /// Whether [`Self::ready`] would return without waiting.
+    pub fn is_notified(&self) -> bool {
+        self.0.state.load(Ordering::Acquire) & READY != 0
+    }
+
     /// What a partition needs in order to end the wait.
     pub fn ringer(&self) -> Ringer {
         Ringer(self.0.clone())

@@ -6,17 +6,23 @@
 use super::context::monotonic_now;
 use super::fetch_wait::FetchWait;
 use super::isr::FollowerFetch;
+use super::prefetching::FollowerLoad;
 use super::refusal::FetchRefusal;
 use super::state::{EpochEnd, FetchPlan, FetchPosition, Isolation, Reader};
 use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{LeaderEpoch, Offset, ProducerId, WallMillis};
+use runtime::disk::{self, CacheMiss, DiskWork};
 use runtime::sync::Guard;
 use runtime::{buggify, mutant, mutant_diverged, observe, sometimes};
-use storage::log::FoundOffset;
+use std::{ops::ControlFlow, sync::Arc};
+use storage::log::{FoundOffset, UnsoundSlice};
 use storage::producer_state::ProducerEntry;
-use storage::{LogSlice, ReadError};
+use storage::{LogError, LogSlice, ReadError};
+
+/// How many cached bytes a fetch verifies on an async thread before other tasks run.
+pub const INLINE_CHECK_BYTES_MAX: u64 = 2 << 20;
 
 /// How much a fetch may take from this partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +40,10 @@ pub enum Arrival {
     First,
     /// It was parked, and looks again.
     Again,
+    /// It looks again after it has waited for the page cache.
+    Prefetched,
+    /// It looks again after prefetching did not help, and may wait for the device.
+    Blocking,
 }
 
 /// What a fetch got of one partition.
@@ -51,8 +61,10 @@ pub struct Fetched {
     pub log_start_offset: Offset,
     /// What could have been read, exclusive: what to park at.
     pub upto: Offset,
-    /// How often the log had been truncated when the records were located.
-    cuts: u64,
+    /// Set if the records could not be located from the page cache: [`Partition::prefetch`] so many bytes, and fetch again.
+    pub uncached_bytes: Option<usize>,
+    /// Of the log when the records were located.
+    generation: u64,
 }
 
 /// Why a fetch got nothing.
@@ -110,23 +122,45 @@ pub struct ListedOffset {
 }
 
 impl Partition {
-    /// Checks the CRCs of what is about to be sent, without the lock. Kafka leaves that to the receiver.
+    /// Checks the CRCs of what is about to be sent, without the lock, and drops a corrupt batch and all after it. Kafka leaves
+    /// that to the receiver. It waits only for records that are large or not in the page cache.
     ///
     /// # Errors
-    /// `Read` when the records are corrupt or the disk fails.
-    pub fn verify(&self, fetched: &Fetched) -> Result<(), FetchError> {
-        let Some(Err(error)) = fetched.records.as_ref().map(LogSlice::check) else { return Ok(()) };
-        // S16 of the bug zoo is what Kafka does.
+    /// `Read` when the first batch is corrupt or the disk fails.
+    pub async fn verify(&self, kind: DiskWork, fetched: &mut Fetched) -> Result<(), FetchError> {
+        let Some(records) = &fetched.records else { return Ok(()) };
+        let is_small = records.bytes_to_check() <= INLINE_CHECK_BYTES_MAX;
+        let checked = match is_small.then(|| disk::cached_only(|| records.check_prefix())) {
+            Some(Ok(checked)) => checked,
+            Some(Err(_)) | None => {
+                let records = records.clone();
+                self.on_disk_thread(kind, move || records.check_prefix()).await?
+            }
+        };
+        let Err(unsound) = checked else { return Ok(()) };
+        // Mutant S16 is what Kafka does.
         if mutant!("S16") {
             mutant_diverged!("S16");
             return Ok(());
         }
-        let mut replica = self.replica.lock();
-        // What was cut meanwhile need not be what it was.
-        if replica.cuts == fetched.cuts {
-            self.fail(&mut replica, &error);
-        }
-        Err(ReadError::Log(error).into())
+        let UnsoundSlice { error, prefix } = *unsound;
+        let is_current = self.on_unreadable(&error, fetched.generation);
+        fetched.records = Some(prefix.filter(|_| is_current).ok_or(ReadError::Log(error))?);
+        Ok(())
+    }
+
+    /// Whether the log was truncated or moved since these records were located: others may be in their place.
+    pub fn is_stale(&self, fetched: &Fetched) -> bool {
+        fetched.records.is_some() && self.replica.lock().log_generation() != fetched.generation
+    }
+
+    async fn on_disk_thread<T: Send + 'static>(
+        &self,
+        kind: DiskWork,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, ReadError> {
+        let done = self.disk().blocking(kind, work).await;
+        done.map_err(|error| LogError::io("read", self.directory_name(), error).into())
     }
 
     /// Locates the records for a consumer or a follower, and records a follower's progress (`Partition.fetchRecords`). The
@@ -135,13 +169,15 @@ impl Partition {
     /// # Errors
     /// See [`FetchError`].
     pub fn fetch(
-        &self,
+        self: &Arc<Self>,
         position: &FetchPosition,
         reader: &Reader,
         limits: FetchLimits,
         arrival: Arrival,
     ) -> Result<Fetched, FetchError> {
         let mut replica = self.replica.lock();
+        let follower = if let Reader::Follower(fetch) = reader { Some(fetch.follower) } else { None };
+        let load = follower.and_then(|follower| replica.take_load(follower));
         let last_stable_offset = replica.log.last_stable_offset(replica.state.high_watermark());
         let plan = {
             let Replica { state, log, .. } = &*replica;
@@ -154,11 +190,20 @@ impl Partition {
             FetchPlan::Diverges(end) => (position.fetch_offset, Some(end)),
         };
         sometimes!(diverging.is_some() && matches!(reader, Reader::Follower(_)), "a follower's fetch diverges");
-        let records = if position.fetch_offset < upto && !self.is_throttled(&replica, reader) {
-            self.read(&mut replica, position.fetch_offset, upto, limits)?
-        } else {
-            None
-        };
+        let (mut records, mut uncached_bytes) = (None, None);
+        if position.fetch_offset < upto && load != Some(FollowerLoad::Running) && !self.is_throttled(&replica, reader) {
+            match self.read(&mut replica, position.fetch_offset, upto, limits, arrival) {
+                Ok(found) => records = found?,
+                Err(CacheMiss { .. }) => uncached_bytes = Some(limits.bytes_max),
+            }
+            let is_cold = |records: &LogSlice| records.bytes_to_check() > 0 && !records.slice.seems_cached();
+            if let (Some(follower), None, Arrival::First | Arrival::Again) = (follower, load, arrival)
+                && (uncached_bytes.is_some() || records.as_ref().is_some_and(is_cold))
+            {
+                self.load_for(&mut replica, follower, position.fetch_offset..upto, limits.bytes_max);
+                (records, uncached_bytes) = (None, None);
+            }
+        }
         if let (Reader::Follower(fetch), Arrival::First, None) = (reader, arrival, diverging) {
             observe::emit(|| ReplicaEvent::FollowerFetched {
                 partition: self.id,
@@ -181,7 +226,8 @@ impl Partition {
             last_stable_offset,
             log_start_offset: replica.state.log_start_offset(),
             upto,
-            cuts: replica.cuts,
+            uncached_bytes,
+            generation: replica.log_generation(),
         })
     }
 
@@ -222,18 +268,25 @@ impl Partition {
         from: Offset,
         upto: Offset,
         limits: FetchLimits,
-    ) -> Result<Option<LogSlice>, FetchError> {
+        arrival: Arrival,
+    ) -> Result<Result<Option<LogSlice>, ReadError>, CacheMiss> {
         let bytes_max =
             if buggify!("a fetch gets one batch at most") { limits.bytes_max.min(1) } else { limits.bytes_max };
-        match replica.log.read(from, upto, bytes_max, limits.at_least_one) {
+        let read = || replica.log.read(from, upto, bytes_max, limits.at_least_one);
+        Ok(match if arrival == Arrival::Blocking { read() } else { disk::cached_only(read)? } {
             Ok(found) => Ok((!found.slice.is_empty()).then_some(found)),
-            Err(error) => {
-                if let ReadError::Log(cause) = &error {
-                    self.fail(replica, cause);
+            Err(ReadError::Log(cause)) => {
+                self.fail(replica, &cause);
+                // The corrupt header may be that of a later batch.
+                match cause.is_damage().then(|| replica.log.read_one(from, upto)) {
+                    Some(Ok(Some(first))) => {
+                        Ok((limits.at_least_one || first.slice.length <= bytes_max as u64).then_some(first))
+                    }
+                    _ => Err(cause.into()),
                 }
-                Err(error.into())
             }
-        }
+            Err(error) => Err(error),
+        })
     }
 
     /// Lets a fetch wait here until there is more than it could read when it got `upto`. It is rung at once if there is
@@ -250,6 +303,9 @@ impl Partition {
         }
         match reader {
             Reader::Consumer { .. } => replica.parked.park_consumer(ringer, |earlier| earlier.is_over()),
+            Reader::Follower(fetch) if replica.loads.get(&fetch.follower) == Some(&FollowerLoad::Ended) => {
+                ringer.ring()
+            }
             Reader::Follower(fetch) => {
                 let known = fetch.high_watermark;
                 replica.parked.park_follower(ringer, known, |earlier| earlier.is_over());
@@ -265,13 +321,18 @@ impl Partition {
     ///
     /// # Errors
     /// See [`FetchRefusal`], and what the disk says.
-    pub fn list_offset(
+    pub async fn list_offset(
         &self,
         current_leader_epoch: Option<LeaderEpoch>,
         spec: OffsetSpec,
         asker: Asker,
     ) -> Result<Option<ListedOffset>, FetchError> {
-        let mut replica = self.replica.lock();
+        let found = match spec {
+            OffsetSpec::Earliest | OffsetSpec::Latest => None,
+            OffsetSpec::MaxTimestamp => self.find_timestamp(current_leader_epoch, None).await?,
+            OffsetSpec::AtTimestamp(timestamp) => self.find_timestamp(current_leader_epoch, Some(timestamp)).await?,
+        };
+        let replica = self.replica.lock();
         replica.state.check_epoch(current_leader_epoch, true)?;
         let high_watermark = replica.state.high_watermark();
         let log_end_offset = replica.state.log_end_offset();
@@ -284,7 +345,7 @@ impl Partition {
         };
         let stale = matches!(asker, Asker::Client(_)) && replica.state.has_stale_high_watermark();
         sometimes!(stale, "a client asked a leader with a stale high watermark for an offset");
-        let found = match spec {
+        match spec {
             OffsetSpec::Earliest => {
                 let offset = replica.log.log_start_offset();
                 let leader_epoch = replica.log.epoch_for(offset);
@@ -297,15 +358,48 @@ impl Partition {
                 let leader_epoch = Some(replica.state.leader_epoch());
                 return Ok(Some(ListedOffset { offset: last_fetchable, timestamp: None, leader_epoch }));
             }
-            OffsetSpec::MaxTimestamp => replica.log.offset_of_max_timestamp(log_end_offset),
-            OffsetSpec::AtTimestamp(timestamp) => replica.log.offset_for_timestamp(timestamp, log_end_offset),
-        };
-        let found = found.inspect_err(|error| self.fail(&mut replica, error)).map_err(ReadError::from)?;
+            OffsetSpec::MaxTimestamp | OffsetSpec::AtTimestamp(_) => {}
+        }
         let Some(FoundOffset { offset, timestamp, leader_epoch }) = found else { return Ok(None) };
         if offset < last_fetchable {
             return Ok(Some(ListedOffset { offset, timestamp: Some(timestamp), leader_epoch: Some(leader_epoch) }));
         }
         if stale { Err(FetchRefusal::OffsetNotAvailable { offset, high_watermark }.into()) } else { Ok(None) }
+    }
+
+    /// Finds the first record with this timestamp or a later one, or else with the largest, on a thread of the disk.
+    async fn find_timestamp(
+        &self,
+        current_leader_epoch: Option<LeaderEpoch>,
+        timestamp: Option<WallMillis>,
+    ) -> Result<Option<FoundOffset>, FetchError> {
+        let prepare = || {
+            let replica @ Replica { state, log, .. } = &*self.replica.lock();
+            state.check_epoch(current_leader_epoch, true)?;
+            let lookup = match timestamp {
+                Some(timestamp) => Ok(log.timestamp_lookup(timestamp, state.log_end_offset())),
+                None => log.max_timestamp_lookup(state.log_end_offset()),
+            };
+            Ok::<_, FetchRefusal>((lookup, replica.log_generation()))
+        };
+        let (lookup, generation) = disk::prefetch(DiskWork::Read, prepare).await.unwrap_or_else(prepare)?;
+        let mut step = lookup.map(ControlFlow::Continue);
+        // Each step queues again: a long search delays others by one step, and ends with its request.
+        let found = loop {
+            match step {
+                Ok(ControlFlow::Continue(lookup)) => {
+                    step = self.on_disk_thread(DiskWork::Scan, move || lookup.step()).await?
+                }
+                Ok(ControlFlow::Break(found)) => break Ok(found),
+                Err(error) => break Err(error),
+            }
+        };
+        match found {
+            Ok(found) if self.replica.lock().log_generation() == generation => Ok(found),
+            Err(error) if self.on_unreadable(&error, generation) => Err(ReadError::Log(error).into()),
+            // The log was truncated or moved; clients retry after this error.
+            _ => Err(FetchRefusal::NotLeader.into()),
+        }
     }
 
     /// What the log knows of its producers, as of its end (`UnifiedLog.activeProducers`). A follower answers too.

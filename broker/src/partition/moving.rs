@@ -106,6 +106,7 @@ impl Partition {
         let config = replica.log.config().clone();
         let old = std::mem::replace(&mut replica.log, copy);
         replica.log.set_config(config);
+        replica.moves += 1;
         self.directory.store(directory, Ordering::Release);
         Ok(old)
     }

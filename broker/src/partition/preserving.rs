@@ -7,6 +7,7 @@ use super::state::Role;
 use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
 use protocol::ids::{LeaderEpoch, Offset};
+use runtime::disk::DiskWork;
 use runtime::disk::File;
 use runtime::sync::Guard;
 use runtime::{mutant, mutant_diverged, observe, reachable, task, time};
@@ -173,15 +174,16 @@ impl Partition {
 
     async fn copy_aside(&self, mut copy: StrayCopy, from: Offset, as_of: AsOf) -> Result<(), PreserveError> {
         copy.check_space(self.replica.lock().log.size_from(from))?;
-        let mut at = from;
+        let (mut at, disk) = (from, self.disk());
         let copied = loop {
+            self.prefetch(DiskWork::Maintenance, at..as_of.log_end_offset, PIECE_BYTES).await;
             let piece = match self.next_to_copy(at, as_of) {
                 Ok(Some(piece)) => piece,
                 Ok(None) => break copy.finish().await.map_err(PreserveError::Log),
                 Err(error) => break Err(error),
             };
             at = piece.next;
-            let copying = task::blocking(move || {
+            let copying = disk.blocking(DiskWork::Maintenance, move || {
                 let written = copy.copy(piece.base_offset, &piece.file, piece.bytes);
                 (copy, written)
             });
@@ -193,7 +195,7 @@ impl Partition {
         };
         if copied.is_err() {
             // What is left of it is removed by the next start.
-            let _ = task::blocking(move || copy.discard()).await;
+            let _ = disk.blocking(DiskWork::Maintenance, move || copy.discard()).await;
         }
         copied
     }

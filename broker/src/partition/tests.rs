@@ -338,10 +338,10 @@ fn a_leader_that_may_know_too_little_does_not_tell_the_newest_offset() {
         bench.elect(1, 1, &[1, 2]).finish().await;
         let list = |asker| bench.partition.list_offset(None, OffsetSpec::Latest, asker);
         let client = Asker::Client(Isolation::ReadUncommitted);
-        assert_eq!(list(client).map_err(|error| error.error_code()), Err(ErrorCode::OffsetNotAvailable));
-        assert_eq!(list(Asker::Replica).unwrap().unwrap().offset, Offset(1));
+        assert_eq!(list(client).await.map_err(|error| error.error_code()), Err(ErrorCode::OffsetNotAvailable));
+        assert_eq!(list(Asker::Replica).await.unwrap().unwrap().offset, Offset(1));
         bench.fetch(2, 1);
-        assert_eq!(list(client).unwrap().unwrap().offset, Offset(1));
+        assert_eq!(list(client).await.unwrap().unwrap().offset, Offset(1));
     });
 }
 

@@ -6,7 +6,7 @@ use futures_util::future::{join_all, join3};
 use protocol::ids::{BrokerEpoch, Offset, PartitionIndex};
 use runtime::sync::{Shutdown, mpsc};
 use runtime::{buggify, reachable, time};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -230,7 +230,11 @@ impl Partitions {
             }
             reachable!("an earlier topic's checkpoint was forgotten");
             let mut next = Checkpoint::default();
-            let others = held.iter().filter(|(of, index, _)| (*of, *index) != (topic, partition));
+            // All entries of the earlier topic go at once: one write for each of its partitions would be quadratic.
+            let of_topic = self.all_in(number).into_iter().filter(|other| **other.topic() == *topic);
+            let kept: BTreeSet<_> =
+                of_topic.map(|other| other.id().partition).filter(|index| *index != partition).collect();
+            let others = held.iter().filter(|(of, index, _)| *of != topic || kept.contains(index));
             others.for_each(|(of, index, offset)| next.set(of, index, offset));
             replace(directory, (held, unopened), next, name).await?;
         }

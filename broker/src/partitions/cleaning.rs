@@ -9,8 +9,9 @@ use crate::partition::Partition;
 use crate::partition::context::monotonic_now;
 use metadata::config::effective::{Layers, broker_long, broker_value};
 use protocol::ids::{MonotonicMillis, TopicPartition};
+use runtime::disk::DiskWork;
 use runtime::sync::Shutdown;
-use runtime::{task, time};
+use runtime::time;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -174,7 +175,8 @@ async fn off_thread<T: Send + 'static>(
     mut cleaning: Cleaning,
     step: impl FnOnce(&mut Cleaning) -> T + Send + 'static,
 ) -> Result<(Cleaning, T), CleanError> {
-    let done = task::blocking(move || {
+    let disk = partition.disk();
+    let done = disk.blocking(DiskWork::Maintenance, move || {
         let done = step(&mut cleaning);
         (cleaning, done)
     });

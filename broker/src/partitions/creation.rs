@@ -1,14 +1,16 @@
 //! Making the log of a new replica.
 
 use super::removal::observe_set_aside;
-use super::{Directory, Hosted, Partitions, Reconfigured, Unopened, log_config, update_of};
+use super::{Directory, Hosted, Partitions, Reconfigured, Replicas, Unopened, log_config, update_of};
 use crate::partition::Partition;
 use crate::partition::context::Assignment;
 use crate::partition::context::wall_now;
 use metadata::config::TopicConfig;
 use metadata::image::PartitionImage;
 use protocol::ids::{BrokerId, DirectoryId, PartitionEpoch, PartitionIndex, TopicPartition};
+use runtime::disk::{Disk, DiskWork};
 use runtime::{mutant, mutant_diverged, rand, reachable, task, time};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::{Log, LogError, directory};
@@ -17,6 +19,8 @@ use storage::{Log, LogError, directory};
 const NAME_PAUSE: Duration = Duration::from_millis(10);
 /// How soon the creation of a log is tried again that failed.
 const RETRY: Duration = Duration::from_secs(10);
+/// The replicas are counted again so seldom that each choice of a directory pays for counting this many.
+const COUNTED_PER_CHOICE: usize = 64;
 
 impl Partitions {
     /// Creates a replica's log and gives it the role that the metadata has for it by then. Nothing is left of it if the
@@ -207,15 +211,13 @@ impl Partitions {
             return Err(LogError::Offline { directory: name.to_owned() });
         }
         // One that could not be opened, or is of an earlier topic, must not be overlooked.
-        let has_one =
-            |(number, directory): (usize, &Directory)| directory::has_log(&directory.disk, name).then_some(number);
-        let existing = self.working_directories().find_map(has_one);
+        let existing = self.find_log(name).await;
         let number = existing.unwrap_or_else(|| self.choose_directory(of, image.partition(of)));
         let disk = &self.directories[number].disk;
         let config = log_config(&TopicConfig::resolve(&image, &self.properties, topic));
-        let turn = self.directories[number].device.acquire().await;
+        let turn = self.directories[number].creations.acquire().await;
         // What was written down of a log that could not be opened still holds, as long as that is there.
-        let forgotten = match directory::has_log(disk, name) {
+        let forgotten = match has_log(disk, name).await {
             true => Ok(()),
             false => self.forget(number, topic, of.partition).await,
         };
@@ -254,6 +256,16 @@ impl Partitions {
         }
     }
 
+    /// The working directory that has a log of this name.
+    async fn find_log(&self, name: &str) -> Option<usize> {
+        for (number, directory) in self.directories.iter().enumerate() {
+            if !directory.has_failed() && has_log(&directory.disk, name).await {
+                return Some(number);
+            }
+        }
+        None
+    }
+
     async fn why_unopened(&self, number: usize, topic: &str, partition: PartitionIndex) -> Option<Unopened> {
         let held = self.directories[number].checkpoints.lock().await;
         held.unopened.get(&(topic.to_owned(), partition)).copied()
@@ -276,11 +288,41 @@ impl Partitions {
         let assigned = state.map(|state| state.directory_of(self.context.local));
         let works = |number: &usize| !self.directories[*number].has_failed();
         let named = self.directories.iter().position(|directory| Some(directory.id) == assigned).filter(works);
-        named.unwrap_or_else(|| {
-            let mut load = vec![0usize; self.directories.len()];
-            self.all().iter().for_each(|partition| load[partition.directory()] += 1);
-            let emptiest = (0..self.directories.len()).filter(works).min_by_key(|number| load[*number]);
-            emptiest.unwrap_or(0)
-        })
+        named.unwrap_or_else(|| self.replicas.lock().place_in_emptiest(of, self.directories.len(), works))
+    }
+}
+
+async fn has_log(disk: &Disk, name: &str) -> bool {
+    let (on, name) = (disk.clone(), name.to_owned());
+    disk.blocking(DiskWork::Lookup, move || directory::has_log(&on, &name)).await.unwrap_or(true)
+}
+
+/// How many replicas each log directory has, including those whose logs are being created.
+#[derive(Default)]
+pub(super) struct DirectoryLoad {
+    replicas: Vec<usize>,
+    /// The directories of logs that are being created.
+    chosen: BTreeMap<TopicPartition, usize>,
+    choices_since_count: usize,
+}
+
+impl Replicas {
+    fn place_in_emptiest(&mut self, tp: TopicPartition, directories: usize, works: impl Fn(&usize) -> bool) -> usize {
+        let Self { hosted, load, .. } = self;
+        load.choices_since_count += 1;
+        if load.replicas.is_empty() || load.choices_since_count * COUNTED_PER_CHOICE >= hosted.len() {
+            load.chosen.retain(|other, _| *other != tp && matches!(hosted.get(other), Some(Hosted::Creating(_))));
+            (load.replicas, load.choices_since_count) = (vec![0; directories], 0);
+            load.chosen.values().for_each(|number| load.replicas[*number] += 1);
+            for replica in hosted.values() {
+                if let Hosted::Here(partition) = replica {
+                    load.replicas[partition.directory()] += 1;
+                }
+            }
+        }
+        let emptiest = (0..directories).filter(works).min_by_key(|number| load.replicas[*number]).unwrap_or(0);
+        load.replicas[emptiest] += 1;
+        load.chosen.insert(tp, emptiest);
+        emptiest
     }
 }

@@ -6,6 +6,7 @@
 use super::Partitions;
 use crate::partition::Partition;
 use protocol::ids::WallMillis;
+use runtime::disk::DiskWork;
 use runtime::{task, time};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,10 +18,15 @@ impl Partitions {
     /// that is due, and where the disk is nearly full.
     pub async fn delete_old_segments(&self, number: usize, is_due: bool) {
         let directory = &self.directories[number];
-        let is_nearly_full = directory::is_nearly_full(&directory.disk);
-        if !is_nearly_full {
-            directory::keep_reserve(&directory.disk);
-        }
+        let disk = directory.disk.clone();
+        let check_space = move || {
+            let is_nearly_full = directory::is_nearly_full(&disk);
+            if !is_nearly_full {
+                directory::keep_reserve(&disk);
+            }
+            is_nearly_full
+        };
+        let is_nearly_full = directory.disk.blocking(DiskWork::Lookup, check_space).await.unwrap_or(false);
         if directory.has_failed() || !(is_due || is_nearly_full) {
             return;
         }
@@ -48,7 +54,7 @@ impl Partitions {
         let now = self.context.expiry.now();
         let before = if retention_ms < 0 { WallMillis(0) } else { WallMillis(now.0.saturating_sub(retention_ms)) };
         let disk = directory.disk.clone();
-        match task::blocking(move || directory::remove_old_strays(&disk, before)).await {
+        match disk.clone().blocking(DiskWork::Maintenance, move || directory::remove_old_strays(&disk, before)).await {
             Ok(Ok(left)) => directory.strays.store(left, Ordering::Relaxed),
             error => tracing::warn!(?error, "stray logs are not removed"),
         }
@@ -66,7 +72,7 @@ impl Partitions {
         tracing::info!(partition = %partition.id(), topic = %partition.topic(), "old segments are deleted");
         task::spawn(async move {
             time::sleep(delay).await;
-            let removed = task::blocking(move || deleted.remove(&disk)).await;
+            let removed = disk.clone().blocking(DiskWork::Maintenance, move || deleted.remove(&disk)).await;
             if !matches!(removed, Ok(Ok(()))) {
                 tracing::warn!(?removed, "deleted segments are not removed");
             }

@@ -274,7 +274,8 @@ async fn open_directory(config: &PartitionsConfig, disk: Disk) -> Result<Opened,
         is_behind: AtomicBool::new(false),
         strays: AtomicUsize::new(0),
         checkpoints: AsyncMutex::new(checkpoints),
-        device: Arc::new(Semaphore::new(super::AT_ONCE)),
+        creations: Semaphore::new(super::AT_ONCE),
+        elections: Arc::new(Semaphore::new(super::AT_ONCE)),
         _lock: lock,
     };
     Ok(Opened { directory, clean: mark.is_some(), broker_epoch: mark.and_then(|mark| mark.broker_epoch) })

@@ -15,6 +15,7 @@ use crate::partition::moving::{CopyView, Held};
 use metadata::image::Image;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{Offset, PartitionIndex, TopicPartition};
+use runtime::disk::DiskWork;
 use runtime::{rand, reachable, sometimes, task, time};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -304,6 +305,7 @@ impl Partitions {
                 time::sleep(PAUSE).await;
             }
             let from = copy.log_end_offset().max(view.log_start_offset);
+            partition.prefetch(DiskWork::Maintenance, from..Offset(i64::MAX), PIECE_BYTES).await;
             let piece = partition.read_to_copy(from, view, PIECE_BYTES)?.ok_or(MoveError::Changed)?;
             // Where offsets are missing the next batch may begin later than what was asked for.
             let begins = piece.base_offset.min(from);
@@ -314,7 +316,7 @@ impl Partitions {
                 progress.end_offset.store(copy.log_end_offset().0, Ordering::Relaxed);
                 return Ok(());
             }
-            let bytes = task::blocking(move || piece.slice.read()).await;
+            let bytes = partition.disk().blocking(DiskWork::Maintenance, move || piece.slice.read()).await;
             let bytes = bytes.and_then(|read| read).map_err(|error| LogError::Malformed {
                 path: partition.directory_name(),
                 what: format!("cannot be read: {error}"),
@@ -329,7 +331,7 @@ impl Partitions {
     /// Removes an unfinished copy.
     async fn discard(&self, number: usize, name: &str) {
         let (disk, name) = (self.directories[number].disk.clone(), name.to_owned());
-        let removed = task::blocking(move || directory::remove(&disk, &name)).await;
+        let removed = disk.clone().blocking(DiskWork::Maintenance, move || directory::remove(&disk, &name)).await;
         if !matches!(removed, Ok(Ok(()))) {
             tracing::warn!(?removed, "an unfinished copy of a log is not removed");
         }

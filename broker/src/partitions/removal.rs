@@ -5,6 +5,7 @@ use crate::event::ReplicaEvent;
 use crate::partition::Partition;
 use metadata::image::Image;
 use protocol::ids::{Offset, PartitionIndex, TopicPartition};
+use runtime::disk::DiskWork;
 use runtime::{mutant, mutant_diverged, observe, reachable, task, time};
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -160,7 +161,8 @@ impl Partitions {
         task::spawn(async move {
             let synced = disk.sync_directory("").await;
             time::sleep(delay).await;
-            let removed = task::blocking(move || directory::remove(&disk, &renamed)).await;
+            let removed =
+                disk.clone().blocking(DiskWork::Maintenance, move || directory::remove(&disk, &renamed)).await;
             if !matches!((&synced, &removed), (Ok(()), Ok(Ok(())))) {
                 tracing::warn!(?synced, ?removed, "a deleted log is not removed");
             }

@@ -1,6 +1,7 @@
 //! A broker's replicas over starts, stops and changes of the metadata, on simulated disks.
 
 mod cleaning;
+mod creation;
 mod damage;
 mod moving;
 

@@ -124,6 +124,8 @@ impl HeldTurn {
 struct RunningRequest {
     task: task::JoinHandle<Outcome>,
     deadline: Instant,
+    /// When the connection is closed if it still runs: sooner if it has the turn, for which others wait.
+    overdue_at: Instant,
 }
 
 impl Drop for RunningRequest {
@@ -272,11 +274,12 @@ impl Connection {
             Outcome::Running(work) => {
                 let mut share = self.budget.share();
                 share.set(frame_bytes);
+                let overdue_at = if turn.is_some() { time::now() + TURN_MAX } else { deadline + GRACE };
                 let task = task::spawn(async move {
                     let _held = (share, turn);
                     work.await
                 });
-                self.running = Some(RunningRequest { task, deadline });
+                self.running = Some(RunningRequest { task, deadline, overdue_at });
             }
         }
     }
@@ -320,6 +323,7 @@ impl Connection {
     async fn send(&mut self, body: &[Slice], mut stopped: Pin<&mut impl Future<Output = ()>>) -> Result<(), Closed> {
         let begun = time::now();
         let deadline = self.turn.as_ref().map_or(begun + self.idle_max.unwrap_or(LONG), HeldTurn::deadline);
+        let deadline = self.running.as_ref().map_or(deadline, |running| running.overdue_at.min(deadline));
         if deadline < self.timer.deadline() {
             self.timer.reset(deadline);
         }
@@ -394,14 +398,17 @@ impl Connection {
         let stalled = (self.has_large_request() && !self.budget.is_spent()).then(|| time::now() + TURN_STALL_MAX);
         let unanswered = self.answers.oldest_deadline().map(|deadline| instant(deadline) + GRACE);
         let turn = self.turn.as_ref().map(HeldTurn::deadline);
-        [idle, stalled, unanswered, turn].into_iter().flatten().min().unwrap_or_else(|| time::now() + LONG)
+        let running = self.running.as_ref().map(|running| running.overdue_at);
+        [idle, stalled, unanswered, turn, running].into_iter().flatten().min().unwrap_or_else(|| time::now() + LONG)
     }
 
     /// The clock is looked at: is anything overdue?
     fn on_alarm(&mut self) -> Option<Closed> {
         let now = time::now();
         let overdue = |since: Instant, limit| now >= since + limit;
-        if self.answers.oldest_deadline().is_some_and(|deadline| overdue(instant(deadline), GRACE)) {
+        if self.answers.oldest_deadline().is_some_and(|deadline| overdue(instant(deadline), GRACE))
+            || self.running.as_ref().is_some_and(|running| now >= running.overdue_at)
+        {
             return Some(Closed::Unanswered);
         }
         if self.turn.as_ref().is_some_and(|turn| now >= turn.deadline()) {

@@ -12,14 +12,14 @@ use protocol::{
     compression::{Compression, compress},
     error_code::ErrorCode,
     frame::{decode_response, encode_request},
-    ids::TopicId,
+    ids::{TopicId, WallMillis},
     messages::{
         ConsumerGroupHeartbeatRequest, CreatePartitionsRequest, DeleteTopicsRequest, FindCoordinatorRequest, GroupId,
         ProduceRequest, StrBytes, create_partitions_request::CreatePartitionsTopic, topic_name,
     },
-    record_batch::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD, crc32c},
+    record_batch::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD, crc32c, patch_max_timestamp},
 };
-use runtime::time;
+use runtime::{simulation::disk::Faults, time};
 use std::time::Duration;
 
 /// One node with the topic `orders`.
@@ -248,5 +248,76 @@ fn member_stays_while_the_offsets_partition_is_below_min_isr() {
         cluster.boot(id % 3 + 1);
         time::sleep(Duration::from_secs(10)).await;
         assert_eq!(connection.call(&heartbeat).await.unwrap().error_code, 0);
+    });
+}
+
+#[test]
+fn cold_fetches_and_delayed_fetches_do_not_stall_the_broker() {
+    // A delayed fetch that verified its backlog at each append would miss the cache again and again.
+    for (seed, bytes_min) in [(13, 1), (14, 900_000)] {
+        run(seed, move || async move {
+            let (cluster, connection) = single_node(&[]).await;
+            for _ in 0..200 {
+                assert_eq!(produce_error(&connection, batch(&["a"])).await, ErrorCode::None);
+            }
+            let mut readers = Vec::new();
+            for _ in 0..40 {
+                readers.push(Raw::connect(&Cluster::address(1)).await);
+            }
+            cluster.set_disk_faults(1, Faults { slow_read: 100, ..Faults::default() });
+            let begun = time::now();
+            for reader in &mut readers {
+                reader.ask(1, 12, &fetch_request("orders", TopicId::ZERO, 0, bytes_min, 5_000)).await;
+            }
+            for _ in 0..5 {
+                assert_eq!(produce_error(&connection, batch(&["a"])).await, ErrorCode::None);
+            }
+            assert!(begun.elapsed() < Duration::from_millis(100), "{:?}", begun.elapsed());
+            for reader in &mut readers {
+                assert!(reader.next().await.unwrap().len() > 200 * HEADER_BYTES);
+            }
+        });
+    }
+}
+
+#[test]
+fn broker_corrects_the_largest_timestamp_of_a_batch() {
+    run(15, || async {
+        let (_cluster, connection) = single_node(&[]).await;
+        let mut bytes = batch(&["a"]).to_vec();
+        let timestamp = BatchHeader::parse(&bytes).unwrap().max_timestamp;
+        patch_max_timestamp(&mut bytes, WallMillis(-1));
+        assert_eq!(produce_error(&connection, bytes.into()).await, ErrorCode::None);
+        assert_eq!(list_offset(&connection, "orders", timestamp.0, 7).await, (0, 0));
+    });
+}
+
+#[test]
+fn fetch_reads_a_repeated_partition_once() {
+    run(16, || async {
+        let (_cluster, connection) = single_node(&[]).await;
+        let mut request = fetch_request("orders", TopicId::ZERO, 0, 1, 0);
+        request.topics[0].partitions = vec![request.topics[0].partitions[0].clone(); 100];
+        assert_eq!(connection.call_at(12, &request).await.unwrap().responses[0].partitions.len(), 1);
+    });
+}
+
+#[test]
+fn follower_catches_up_when_every_read_misses_the_page_cache() {
+    run(17, || async {
+        let mut cluster = Cluster::start(3);
+        cluster.whole().await;
+        create_topic(&Cluster::connect(1).await, "orders", 1, 3, &[]).await;
+        let connection = connect_to_leader(&Cluster::connect(1).await, "orders").await;
+        let leader = crate::support::leader(&connection, "orders", 0).await;
+        cluster.stop(leader % 3 + 1).await;
+        for _ in 0..200 {
+            assert_eq!(produce_error(&connection, batch(&["a"])).await, ErrorCode::None);
+        }
+        let isr = async || metadata(&connection, &["orders"]).await.topics[0].partitions[0].isr_nodes.len();
+        eventually("a smaller ISR", async || isr().await == 2).await;
+        cluster.set_disk_faults(leader, Faults { slow_read: 1_000, ..Faults::default() });
+        cluster.boot(leader % 3 + 1);
+        eventually("a full ISR", async || isr().await == 3).await;
     });
 }

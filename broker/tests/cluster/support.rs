@@ -147,6 +147,11 @@ impl Cluster {
         self.machines[&id].others[0].set_faults(disk::Faults { offline: true, ..disk::Faults::default() });
     }
 
+    /// Sets the faults of a node's first log directory.
+    pub fn set_disk_faults(&self, id: i32, faults: disk::Faults) {
+        self.machines[&id].disk.set_faults(faults);
+    }
+
     /// Whether there are files in a directory of a node's disk.
     pub fn has(&self, id: i32, directory: &str) -> bool {
         let files = self.machines[&id].disk.files();

@@ -11,6 +11,9 @@ pub(super) fn prepare() -> io::Result<()> {
     if let Err(error) = runtime::descriptors::raise_limit() {
         tracing::warn!(%error, "cannot raise the limit of open files");
     }
+    runtime::descriptors::set_shortage_handler(|error| {
+        tracing::warn!(%error, "a file operation waits for file descriptors or memory");
+    });
     runtime::fatal::set_handler(|| exit(Level::ERROR, "the node exits: a panic left its state inconsistent", 1));
     Ok(())
 }

@@ -83,6 +83,20 @@ fn node_uses_its_hard_file_limit_and_refuses_connections_below_it() {
 }
 
 #[test]
+fn node_keeps_more_partitions_than_it_may_open_files() {
+    let nodes = Nodes::start("many-files", 1);
+    let node = restart_after(&nodes, "ulimit -n 128");
+    nodes.ok("topic create orders -p 200");
+    let mut producer = nodes.gregor(&["produce", "orders", "-K", ":"]).stdin(Stdio::piped()).spawn().expect("it runs");
+    let input: String = (0..2_000).map(|key| format!("{key}:value\n")).collect();
+    producer.stdin.take().expect("a pipe").write_all(input.as_bytes()).expect("it reads");
+    assert!(producer.wait().expect("it ends").success());
+    drop(node);
+    let _node = restart_after(&nodes, "ulimit -n 128");
+    assert_eq!(nodes.ok("consume orders --from-beginning --exit").lines().count(), 2_000);
+}
+
+#[test]
 fn idle_http_connections_do_not_block_probes() {
     let nodes = Nodes::start("probes", 1);
     let _idle: Vec<_> = (0..100).map(|_| connect(nodes.base_port + 552)).collect();
@@ -90,11 +104,12 @@ fn idle_http_connections_do_not_block_probes() {
 }
 
 #[test]
-fn node_starts_when_one_log_directory_has_unreadable_meta_properties() {
+fn node_starts_when_a_log_directory_or_its_meta_properties_is_unreadable() {
     let nodes = Nodes::start("meta", 1);
     // A symbolic link to itself is unreadable for root too.
-    let unreadable = "mkdir second && ln -s meta.properties second/meta.properties";
-    let _node = restart_after(&nodes, &format!("{unreadable} && sed -i 's/^log.dirs=.*/&,second/' server.properties"));
+    let unreadable = "mkdir second && ln -s meta.properties second/meta.properties && ln -s third third";
+    let _node =
+        restart_after(&nodes, &format!("{unreadable} && sed -i 's/^log.dirs=.*/&,second,third/' server.properties"));
     nodes.ok("topic create orders");
 }
 

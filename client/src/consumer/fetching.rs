@@ -35,8 +35,17 @@ struct Errands {
     records: Vec<(Errand, Position)>,
 }
 
+impl Shared {
+    /// Drops the positions in topics that the metadata knows to be recreated. Runs before positions are used or set.
+    pub(super) fn reset_recreated(&self) {
+        let topic_id = |topic: &str| self.cluster.known_topic(topic).map_or(TopicId::ZERO, |topic| topic.topic_id);
+        self.state.lock().positions.reset_recreated(self.options.group.is_some(), topic_id);
+    }
+}
+
 /// Asks the leaders, and the group's coordinator, what can be asked now. Returns when to look again.
 pub(super) fn ask(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
+    shared.reset_recreated();
     let (awaiting, look_at) = shared.state.lock().positions.plan_committed(now());
     if !awaiting.is_empty() {
         task::spawn(committed::ask_committed(shared.clone(), awaiting));
@@ -206,7 +215,9 @@ async fn fetch(
     for (errand, position) in errands {
         let name = &errand.partition.topic;
         let topic = topics.entry(name.clone()).or_insert_with(|| {
-            let topic_id = shared.cluster.known_topic(name).map_or(TopicId::ZERO, |topic| topic.topic_id);
+            let of_positions = shared.state.lock().positions.topic_id(name);
+            let topic_id =
+                of_positions.or_else(|| Some(shared.cluster.known_topic(name)?.topic_id)).unwrap_or(TopicId::ZERO);
             names.insert(topic_id, name.clone());
             FetchTopic::default().with_topic(topic_name(name)).with_topic_id(topic_id.0)
         });

@@ -7,8 +7,9 @@
 use crate::PartitionName;
 use crate::cluster::Leader;
 use protocol::error_code::ErrorCode;
-use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset};
+use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Where to begin when there is no position, or its data is gone.
@@ -132,6 +133,8 @@ struct Tracked {
 pub struct Positions {
     reset: Option<ResetTo>,
     partitions: BTreeMap<PartitionName, Tracked>,
+    /// The id of the topic that the positions under each name belong to.
+    topic_ids: BTreeMap<Arc<str>, TopicId>,
     fetching: BTreeSet<BrokerId>,
     ticket_next: u64,
     failures: Vec<(PartitionName, PositionError)>,
@@ -140,7 +143,14 @@ pub struct Positions {
 impl Positions {
     /// Nothing assigned yet. `reset` is the policy, `auto.offset.reset`; nothing means `none`.
     pub fn new(reset: Option<ResetTo>) -> Self {
-        Self { reset, partitions: BTreeMap::new(), fetching: BTreeSet::new(), ticket_next: 0, failures: Vec::new() }
+        Self {
+            reset,
+            partitions: BTreeMap::new(),
+            topic_ids: BTreeMap::new(),
+            fetching: BTreeSet::new(),
+            ticket_next: 0,
+            failures: Vec::new(),
+        }
     }
 
     /// Replaces the assignment. Partitions that stay keep their position, new ones begin as the policy says.
@@ -166,6 +176,8 @@ impl Positions {
             }
         }
         let assigned = &self.partitions;
+        let id = |topic: &Arc<str>| (topic.clone(), self.topic_ids.get(topic).copied().unwrap_or(TopicId::ZERO));
+        self.topic_ids = assigned.keys().map(|partition| id(&partition.topic)).collect();
         self.failures.retain(|(partition, _)| assigned.contains_key(partition));
     }
 
@@ -178,6 +190,32 @@ impl Positions {
             }
         };
         self.set(&partition, state);
+    }
+
+    /// Resets the positions in every topic that was deleted and created again: an old position would skip records of the
+    /// new topic. With a group it asks for the committed offsets again. `current` returns the id that a name has now, zero if it is unknown.
+    pub fn reset_recreated(&mut self, has_group: bool, current: impl Fn(&str) -> TopicId) {
+        let mut stale = Vec::new();
+        for (topic, known) in &mut self.topic_ids {
+            let current = current(topic);
+            if current != TopicId::ZERO && current != *known && std::mem::replace(known, current) != TopicId::ZERO {
+                stale.extend(self.partitions.keys().filter(|partition| partition.topic == *topic).cloned());
+            }
+        }
+        for partition in stale {
+            match self.partitions[&partition].state {
+                State::Resting => {}
+                // A response that is on its way is about the old topic.
+                resetting @ State::Resetting(_) => self.set(&partition, resetting),
+                _ if has_group => self.set(&partition, State::Awaiting),
+                _ => self.begin(partition),
+            }
+        }
+    }
+
+    /// The id of the topic that the positions under this name belong to, if it is known.
+    pub fn topic_id(&self, topic: &str) -> Option<TopicId> {
+        self.topic_ids.get(topic).copied().filter(|id| *id != TopicId::ZERO)
     }
 
     /// The assigned partitions.

@@ -3,7 +3,7 @@
 
 use super::{Answer, Clock, Group, GroupShard, JoinRequest, Left, MemberIdentity, SyncRequest};
 use crate::{
-    classic::{ClassicGroup, JoinAnswer, Legacy, SyncAnswer, distinct},
+    classic::{ClassicGroup, JoinAnswer, Legacy, SyncAnswer, distinct, member_record_bytes},
     consumer::{ClassicJoin, ConsumerGroup, HeartbeatError, Surroundings, Topics, upgraded},
     effects::{Effects, Ticket},
     ids::{GroupId, MemberId},
@@ -44,6 +44,11 @@ impl GroupShard {
         }
         let migrants = classic.migrants().ok_or_else(|| refused("its members do not speak one protocol"))?;
         let records = upgraded(id, classic.generation(), &migrants, topics).map_err(refused)?;
+        let bytes =
+            records.iter().map(Record::encode).map(|(key, value)| key.len() + value.map_or(0, |value| value.len()));
+        if bytes.sum::<usize>() > self.config.consumer.record_bytes_max {
+            return Err(refused("the metadata of its members does not fit into one batch"));
+        }
         let mut group = ConsumerGroup::new(id.clone());
         records.iter().for_each(|record| group.apply(record));
         runtime::reachable!("a classic group with members becomes a consumer group");
@@ -191,12 +196,18 @@ impl GroupShard {
     }
 
     /// The classic group that a consumer group becomes, and the records that leave nothing of that; nothing where there is no
-    /// protocol that all members speak (`GroupMetadataManager.convertToClassicGroup`).
+    /// protocol that all members speak, or they do not fit into one record (`GroupMetadataManager.convertToClassicGroup`).
     fn heir(&self, id: &GroupId, members: Vec<Migrant>, clock: Clock) -> Option<(ClassicGroup, Effects<Answer>)> {
         let there = self.groups.get(id).and_then(Group::consumer)?;
         let speaks = |member: &Migrant, name: &str| member.protocols.iter().any(|(known, _)| known == name);
         let protocols = &members.first()?.protocols;
         if !protocols.iter().any(|(name, _)| members.iter().all(|member| speaks(member, name))) {
+            return None;
+        }
+        let bytes = |member: &Migrant| {
+            member_record_bytes(&member.client_id, &member.client_host, &member.protocols) + member.assignment.len()
+        };
+        if members.iter().map(bytes).sum::<usize>() > self.config.classic.record_bytes_max {
             return None;
         }
         let legacy = Legacy { group: id.clone(), generation: there.generation(), members };

@@ -7,8 +7,10 @@ use imbl::OrdMap;
 /// The feature that says how far the metadata's own format has come (KIP-778).
 pub const METADATA_VERSION: &str = "metadata.version";
 /// The levels of [`METADATA_VERSION`] that a node of this build can run at, broker or controller. The numbers are Kafka's, so that
-/// its tools can name them (27 is 4.1-IV1, 28 is 4.2-IV0); which records each level adds is in [`crate::record`].
-pub const METADATA_VERSION_RANGE: FeatureRange = FeatureRange { min: 27, max: 28 };
+/// its tools can name them (27 is 4.1-IV1, 29 is 4.2-IV1); which records each level adds is in [`crate::record`].
+pub const METADATA_VERSION_RANGE: FeatureRange = FeatureRange { min: 27, max: 29 };
+/// Clusters that were created at this level or a later one map groups to coordinators as Kafka does.
+const KAFKA_GROUP_HASH_SINCE: i16 = 29;
 
 /// The levels that a node with these settings supports: those of its build, up to `gregor.metadata.version.max`. A new cluster
 /// starts at the highest of them.
@@ -44,6 +46,8 @@ impl UnsupportedMetadataVersion {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FeaturesImage {
     levels: OrdMap<String, i16>,
+    /// Whether the cluster reached [`KAFKA_GROUP_HASH_SINCE`] by an upgrade.
+    pub(super) keeps_legacy_group_hash: bool,
 }
 
 impl FeaturesImage {
@@ -55,6 +59,12 @@ impl FeaturesImage {
     /// The finalized level of [`METADATA_VERSION`]; the lowest one before the first record.
     pub fn metadata_version(&self) -> i16 {
         self.level(METADATA_VERSION).unwrap_or(METADATA_VERSION_RANGE.min)
+    }
+
+    /// Whether the cluster was created below level 29, when gregor masked the sign of a group's hash instead of negating it.
+    /// It never changes: the groups' offsets are stored by that hash.
+    pub fn has_legacy_group_hash(&self) -> bool {
+        self.keeps_legacy_group_hash || self.metadata_version() < KAFKA_GROUP_HASH_SINCE
     }
 
     /// Every finalized feature, in the order of names.
@@ -69,6 +79,9 @@ impl FeaturesImage {
 
     /// Sets a level; zero takes it back.
     pub(crate) fn set(&mut self, name: &str, level: i16) {
+        if name == METADATA_VERSION && level >= KAFKA_GROUP_HASH_SINCE {
+            self.keeps_legacy_group_hash |= self.level(name).is_some_and(|before| before < KAFKA_GROUP_HASH_SINCE);
+        }
         match level {
             0 => self.levels.remove(name),
             _ => self.levels.insert(name.to_owned(), level),

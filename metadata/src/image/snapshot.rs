@@ -3,7 +3,8 @@
 //! The layout is `version: u16` in network order, then postcard. Maps are written in the order of their keys, so equal
 //! images give equal bytes on every node, whatever records they came from. What is being moved comes after the rest, as
 //! version 1, and after that, as version 2, the last unclean elections. Version 3 adds the controllers' terms, which exist from
-//! `metadata.version` 28 on. What is not needed is not written, so that older nodes read it.
+//! `metadata.version` 28 on, and version 4 whether an upgraded cluster keeps its group hash.
+//! What is not needed is not written, so that older nodes read it.
 
 use super::{BrokerImage, Image, PartitionImage, ProducerIdsImage, TopicImage, history::Terms};
 use crate::record::ConfigResource;
@@ -13,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The newest version.
-const VERSION: u16 = 3;
+const VERSION: u16 = 4;
 
 /// Why bytes are not an image.
 #[derive(Debug, thiserror::Error)]
@@ -94,6 +95,7 @@ impl Image {
         let unclean: Vec<(TopicPartition, LeaderEpoch)> =
             self.partitions().filter_map(|(of, state)| Some((of, state.unclean_epoch?))).collect();
         let version: u16 = match (moves.is_empty(), unclean.is_empty()) {
+            _ if self.features.keeps_legacy_group_hash => 4,
             _ if !self.terms.is_empty() => 3,
             (true, true) => 0,
             (false, true) => 1,
@@ -108,6 +110,9 @@ impl Image {
         }
         if version > 2 {
             bytes = bytes.and_then(|bytes| postcard::to_extend(&*self.terms, bytes));
+        }
+        if version > 3 {
+            bytes = bytes.and_then(|bytes| postcard::to_extend(&self.features.keeps_legacy_group_hash, bytes));
         }
         Bytes::from(bytes.expect("a growing buffer takes every field, and each has a length"))
     }
@@ -138,10 +143,15 @@ impl Image {
             0..=2 => (Terms::default(), rest),
             _ => postcard::take_from_bytes(rest).map_err(malformed)?,
         };
+        let (keeps_legacy_group_hash, rest) = match version {
+            0..=3 => (false, rest),
+            _ => postcard::take_from_bytes(rest).map_err(malformed)?,
+        };
         if !rest.is_empty() {
             return Err(SnapshotError::LeftOver { version, extra: rest.len() });
         }
         let mut image = Image { terms: Arc::new(terms), ..body.into_image() };
+        image.features.keeps_legacy_group_hash = keeps_legacy_group_hash;
         for (topic_id, partition, adding_replicas, removing_replicas) in moves {
             let state = image.named_partition(TopicPartition { topic_id, partition }).map_err(malformed)?;
             state.adding_replicas = adding_replicas;

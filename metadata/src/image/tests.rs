@@ -204,7 +204,7 @@ fn an_unclean_election_is_remembered_by_its_leader_epoch() {
 #[test]
 fn an_unknown_snapshot_version_is_an_error_that_names_it() {
     let error = Image::decode(&[0, 9]).expect_err("no such version");
-    insta::assert_snapshot!(error, @"metadata snapshot of unknown version 9, the newest known is 3");
+    insta::assert_snapshot!(error, @"metadata snapshot of unknown version 9, the newest known is 4");
 }
 
 proptest! {

@@ -87,6 +87,23 @@ impl<'a> RecordViews<'a> {
         }
     }
 
+    /// Skips valid records of the commonest form, faster than [`Self::next`]: consecutive offsets, short varints and
+    /// no headers. Returns the index of the first other record, which `next` judges, and the largest timestamp delta before it.
+    #[inline]
+    pub(super) fn skip_simple(&mut self, keys_required: bool) -> (i32, i64) {
+        let (mut rest, mut index, mut latest) = (self.rest, self.next_index, 0);
+        if index == self.offset_delta_min && !self.done {
+            let end = self.record_count.min(self.last_offset_delta.saturating_add(1));
+            while index < end
+                && let Some((after, timestamp)) = after_simple_record(rest, index as usize, keys_required)
+            {
+                (rest, index, latest) = (after, index + 1, latest.max(timestamp));
+            }
+            (self.rest, self.next_index, self.offset_delta_min) = (rest, index, index);
+        }
+        (index, (latest / 2) as i64)
+    }
+
     #[inline]
     fn take(&mut self) -> Result<RecordView<'a>, &'static str> {
         let length = take_i32(&mut self.rest).ok_or("its length is cut off")?;
@@ -124,6 +141,35 @@ impl<'a> Iterator for RecordViews<'a> {
         self.done = record.is_err();
         Some(record)
     }
+}
+
+/// The bytes after a record and its timestamp delta, if [`RecordViews::skip_simple`] may skip it.
+/// Numbers stay in zigzag form: -1 is 1, and n is 2n.
+#[inline]
+fn after_simple_record(bytes: &[u8], offset_delta: usize, keys_required: bool) -> Option<(&[u8], usize)> {
+    let head: &[u8; 11] = bytes.first_chunk()?;
+    let (length, body) = short_varint(head, 0)?;
+    let (timestamp, at) = short_varint(head, body + 1)?;
+    let (offset, at) = short_varint(head, at)?;
+    let (value, at) = match short_varint(head, at)? {
+        (1, at) if !keys_required => short_varint(head, at)?,
+        (key, at) if key & 1 == 0 => short_varint(bytes, at + key / 2)?,
+        _ => return None,
+    };
+    let (record, rest) = bytes.split_at_checked(body + length / 2)?;
+    let fits = (length | value | timestamp) & 1 == 0 && at + value / 2 + 1 == record.len();
+    (fits && offset == 2 * offset_delta && record.last() == Some(&0)).then_some((rest, timestamp))
+}
+
+/// A varint of one or two bytes, and the position after it.
+#[inline]
+fn short_varint(bytes: &[u8], at: usize) -> Option<(usize, usize)> {
+    let low = usize::from(*bytes.get(at)?);
+    if low < 0x80 {
+        return Some((low, at + 1));
+    }
+    let high = usize::from(*bytes.get(at + 1)?);
+    (high < 0x80).then_some((low - 0x80 + (high << 7), at + 2))
 }
 
 #[inline]
@@ -234,5 +280,32 @@ fn owned(header: &BatchHeader, bytes: &Bytes, view: &RecordView<'_>) -> Record {
                 value: value.map(|value| bytes.slice_ref(value)),
             })
             .collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::{ProducerEpoch, ProducerId, Sequence};
+    use crate::record_batch::BatchBuilder;
+
+    #[test]
+    fn skipping_agrees_with_parsing_when_any_byte_changes() {
+        let mut builder = BatchBuilder::new(Compression::None);
+        for (timestamp, key, size) in
+            [(0, Some(&[0u8; 3][..]), 5), (100, None, 70), (1, Some(&[2; 64]), 0), (2, None, 9)]
+        {
+            builder.push(WallMillis(timestamp), key, Some(&vec![0; size]), &[]);
+        }
+        let batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
+        let (header, valid) = (BatchHeader::parse(&batch).unwrap(), &batch[HEADER_BYTES..]);
+        assert_eq!([false, true].map(|keys| RecordViews::new(&header, valid).skip_simple(keys)), [(4, 100), (1, 0)]);
+        for (at, byte) in (0..valid.len()).flat_map(|at| (0..=255).map(move |byte| (at, byte))) {
+            let mut payload = valid.to_vec();
+            payload[at] = byte;
+            let (mut fast, mut slow) = (RecordViews::new(&header, &payload), RecordViews::new(&header, &payload));
+            assert!((0..fast.skip_simple(false).0).all(|_| slow.next().unwrap().is_ok()), "{byte} at {at}");
+            assert!(fast.eq(slow), "{byte} at {at}");
+        }
     }
 }

@@ -45,6 +45,9 @@ pub struct ProduceLimits {
 
 /// Checks the records of one partition of a produce request: exactly one batch, and nothing wrong with it.
 ///
+/// The returned header has the largest timestamp of the records. If the batch claims another, the caller must correct it
+/// ([`super::patch_max_timestamp`]), as `LogValidator` does: indexes, lookups and retention rely on it.
+///
 /// Stricter than Kafka in one thing: bytes after the batch are refused, where Kafka drops a last batch that is cut off.
 ///
 /// # Errors
@@ -77,14 +80,17 @@ pub fn validate_produced_within(
     if header.has_producer_id() && header.base_sequence.0 < 0 {
         return Err(BatchError::BadSequence { producer_id: header.producer_id, base_sequence: header.base_sequence });
     }
-    check_timestamps(&header, limits.timestamps)?;
+    if header.timestamp_type() == TimestampType::LogAppendTime {
+        return Err(BatchError::BadTimestamp { timestamp: header.max_timestamp });
+    }
     let check = |payload: &[u8]| check_records(&header, payload, limits.keys_required);
     let (stored, budget) = (&bytes[HEADER_BYTES..], budget.min(decompression_budget(limits.max_message_bytes)));
-    match header.compression().unwrap_or_default() {
+    let (earliest, latest) = match header.compression().unwrap_or_default() {
         Compression::None => check(stored)?,
         codec => with_decompressed(codec, stored, budget, check).map_err(|error| batch_error(error, budget))??,
-    }
-    Ok(header)
+    };
+    check_timestamps(earliest, latest, limits.timestamps)?;
+    Ok(BatchHeader { max_timestamp: latest, ..header })
 }
 
 /// How much a batch may be once it is decompressed.
@@ -125,13 +131,9 @@ fn check_count(header: &BatchHeader) -> Result<(), BatchError> {
     }
 }
 
-fn check_timestamps(header: &BatchHeader, rule: TimestampRule) -> Result<(), BatchError> {
-    if header.timestamp_type() == TimestampType::LogAppendTime {
-        return Err(BatchError::BadTimestamp { timestamp: header.max_timestamp });
-    }
+fn check_timestamps(first: WallMillis, last: WallMillis, rule: TimestampRule) -> Result<(), BatchError> {
     let TimestampRule::CreateTime { now, before_ms_max, after_ms_max } = rule else { return Ok(()) };
     // -1 is "no timestamp", which any topic accepts.
-    let (first, last) = (header.base_timestamp, header.max_timestamp);
     if first.0 != -1 && i128::from(now.0) - i128::from(first.0) > i128::from(before_ms_max) {
         return Err(BatchError::BadTimestamp { timestamp: first });
     }
@@ -142,13 +144,28 @@ fn check_timestamps(header: &BatchHeader, rule: TimestampRule) -> Result<(), Bat
 }
 
 /// Offset deltas must increase, and [`check_count`] leaves room for no gap, so they are 0, 1, 2 and so on.
-fn check_records(header: &BatchHeader, payload: &[u8], keys_required: bool) -> Result<(), BatchError> {
-    for (index, record) in RecordViews::new(header, payload).enumerate() {
-        if record?.key.is_none() && keys_required {
-            return Err(BatchError::NoKey { index: index as i32 });
+/// Returns a lower bound of the timestamps, which is exact if one record has the base timestamp, and the largest.
+fn check_records(
+    header: &BatchHeader,
+    payload: &[u8],
+    keys_required: bool,
+) -> Result<(WallMillis, WallMillis), BatchError> {
+    let (base, mut records) = (header.base_timestamp.0, RecordViews::new(header, payload));
+    // With such a base a short delta can neither overflow nor give -1.
+    let (skipped, delta) = if (0..1 << 62).contains(&base) { records.skip_simple(keys_required) } else { (0, 0) };
+    let (mut earliest, mut latest) = if skipped > 0 { (base, base + delta) } else { (i64::MAX, i64::MIN) };
+    for (index, record) in (skipped..).zip(records) {
+        let record = record?;
+        if record.key.is_none() && keys_required {
+            return Err(BatchError::NoKey { index });
+        }
+        let timestamp = base.wrapping_add(record.timestamp_delta);
+        latest = latest.max(timestamp);
+        if timestamp != -1 {
+            earliest = earliest.min(timestamp);
         }
     }
-    Ok(())
+    Ok((WallMillis(earliest.min(latest)), WallMillis(latest)))
 }
 
 /// Checks what a leader sent to its follower: whole batches, sound, in order from `expected` on. Offsets may be missing before a

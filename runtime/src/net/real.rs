@@ -1,8 +1,8 @@
 //! Real sockets through tokio.
 
 use super::Slice;
-use crate::disk::FileSlice;
-use bytes::{Buf, BytesMut};
+use crate::disk::{DiskWork, FileSlice};
+use bytes::{Buf, BufMut, BytesMut};
 use rustix::net::{SendAncillaryBuffer, SendFlags, Shutdown};
 use std::{
     cell::Cell,
@@ -22,6 +22,8 @@ const PIECES: usize = 64;
 const SENDFILE_BYTES: u64 = 1 << 20;
 /// The room offered to one read of a connection that has something to read.
 const READ_BYTES: usize = 64 << 10;
+/// The most that one read takes.
+const READ_BYTES_MAX: usize = 1 << 20;
 
 thread_local! {
     /// The empty read buffer of the connection that last went idle on this thread, for the next one that has data.
@@ -39,6 +41,11 @@ pub(super) struct ReadHalf(Arc<TcpStream>);
 pub(super) struct WriteHalf(Arc<TcpStream>);
 
 fn split(stream: TcpStream) -> io::Result<(ReadHalf, WriteHalf)> {
+    if crate::descriptors::is_reserved_for_files(&stream) {
+        // The next attempt may find a lower one.
+        crate::descriptors::close_idle();
+        return Err(rustix::io::Errno::MFILE.into());
+    }
     stream.set_nodelay(true)?;
     let stream = Arc::new(stream);
     Ok((ReadHalf(stream.clone()), WriteHalf(stream)))
@@ -80,6 +87,10 @@ impl ReadHalf {
     }
 
     pub(super) async fn read(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
+        // A socket that is always readable would keep its worker until the whole request has arrived.
+        if buffer.len() >= READ_BYTES_MAX {
+            tokio::task::yield_now().await;
+        }
         loop {
             // Room is made only when there is something to put in it: an idle connection holds no buffer.
             self.0.readable().await?;
@@ -89,7 +100,7 @@ impl ReadHalf {
             if buffer.capacity() - buffer.len() < READ_BYTES / 4 {
                 buffer.reserve(READ_BYTES);
             }
-            match self.0.try_read_buf(buffer) {
+            match self.0.try_read_buf(&mut (&mut *buffer).limit(READ_BYTES_MAX)) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     if buffer.is_empty() && buffer.capacity() <= READ_BYTES {
                         SPARE_BUFFER.set(std::mem::take(buffer));
@@ -156,12 +167,21 @@ impl WriteHalf {
 
     #[cfg(any(target_os = "linux", target_os = "android"))]
     async fn send_file(&self, slice: &FileSlice) -> io::Result<()> {
-        let Some(file) = slice.file.real() else { return self.copy_file(slice).await };
+        if slice.file.real().is_none() {
+            return self.copy_file(slice).await;
+        }
         let (mut position, end) = (slice.position, slice.position + slice.length);
         while position < end {
             let count = (end - position).min(SENDFILE_BYTES) as usize;
+            self.0.writable().await?;
+            let piece = FileSlice { file: slice.file.clone(), position, length: count as u64 };
+            // `sendfile` would wait for the device.
+            if !piece.seems_cached() {
+                piece.load(DiskWork::Read).await?;
+            }
             let sent = self
                 .when_writable(|socket| {
+                    let file = slice.file.real().ok_or(io::ErrorKind::Unsupported)??;
                     let mut offset = position;
                     Ok(rustix::fs::sendfile(socket, file, Some(&mut offset), count)?)
                 })

@@ -12,6 +12,7 @@ mod faults;
 mod file;
 
 pub use faults::{Damage, Faults};
+pub(crate) use file::as_if_cached;
 
 use self::{contents::Contents, faults::Luck};
 use super::{Here, between, chance, check_alive, count_fault, draw, is_alive, leaves_at, now_ns, prf, sleep_until_ns};

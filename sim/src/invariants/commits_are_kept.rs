@@ -104,8 +104,10 @@ fn is_fresh(
     let committed = ledger.group_committed(&member.group);
     let is_newer = |end: Offset| end <= committed && floor.is_none_or(|floor| end >= floor);
     let mut newer = ledger.groups.commits(&member.group, of).filter(|(end, _)| is_newer(*end));
+    // A coordinator forgets the offsets of a deleted topic before it can write their tombstones.
+    let is_deleted = |written: &CommittedOffset| written.topic_id.is_some_and(|id| ledger.image.topic(id).is_none());
     let fits = match told {
-        None => floor.is_none() || newer.any(|(_, written)| written.is_none()),
+        None => floor.is_none() || newer.any(|(_, written)| written.is_none_or(is_deleted)),
         Some(told) => newer.any(|(_, written)| written.is_some_and(|written| says(written, told))),
     };
     if fits {

@@ -2,8 +2,10 @@
 //! read all that there is, but for what was deleted (Jepsen's `kafka` calls it a lost write; no. 71 as clients see it).
 //!
 //! Partitions that an operator has added count like those that were there from the beginning. What excuses a group, and why it
-//! must: its members commit first what they process then, and so may leave records out by design. Of a topic that was deleted
-//! and created again, what the group is to read in the end is the known bug `recreated-topic-offsets`. And a request of a
+//! must: its members commit first what they process then, and so may leave records out by design. The group has read an
+//! earlier topic of the same name: OffsetCommit and OffsetFetch name topics without their ids before version 10, so a member can
+//! carry an old position into the new topic. It may skip what is below that position, or wait for its leader epoch, as Kafka's
+//! consumer does; `offsets_belong_to_topic` judges the coordinator's part. And a request of a
 //! producer that was killed may arrive after the last owner has left: such a record was never acknowledged, and need not be read.
 
 use super::{End, Invariant};
@@ -100,10 +102,8 @@ impl Invariant for GroupsSkipNothing {
             return Ok(());
         }
         for (group, topics) in &self.topics {
-            let is_judged =
-                |topic: &&Arc<str>| !ledger.is_recreated(topic) || ledger.strict.has("recreated-topic-offsets");
-            let all: Vec<NamedPartition> =
-                topics.iter().filter(is_judged).flat_map(|topic| partitions_of(ledger, topic)).collect();
+            let all = topics.iter().flat_map(|topic| partitions_of(ledger, topic));
+            let all: Vec<NamedPartition> = all.filter(|tp| !ledger.group_has_read_namesake(group, tp)).collect();
             for of in all {
                 let Some(last) = self.last.get(&of).copied() else { continue };
                 let late = self.first_late.get(&of.by_id()).copied().unwrap_or(last);

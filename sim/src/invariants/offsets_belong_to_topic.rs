@@ -6,7 +6,8 @@
 //!
 //! - It has not applied yet that the topic was created, or it was replaced while the member waited: it cannot know better.
 //! - The members of the group commit first what they process then, and have not read what they commit.
-//! - Of a topic that was deleted and created again this is the known bug `recreated-topic-offsets`.
+//! - A member committed its position in the older topic after the coordinator had learned of the new one. OffsetCommit has no topic
+//!   ids before version 10, so the coordinator cannot know which topic the member means.
 
 use super::Invariant;
 use crate::{
@@ -14,6 +15,7 @@ use crate::{
     ledger::Ledger,
     observed::{Fact, Kinds, Observed},
 };
+use groups::record::CommittedOffset;
 use protocol::ids::BrokerId;
 use std::collections::BTreeMap;
 
@@ -64,10 +66,17 @@ impl Invariant for OffsetsBelongToTopic {
                 }
                 for of in all {
                     let is_current = ledger.current(&of.topic, of.partition).as_ref() == Some(&of);
-                    let is_known = ledger.is_recreated(&of.topic) && !ledger.strict.has("recreated-topic-offsets");
-                    let Some((offset, _)) = offsets.get(&of.name()).filter(|_| is_current && !is_known) else {
+                    let Some((offset, _)) = offsets.get(&of.name()).filter(|_| is_current) else { continue };
+                    let is_of_new_topic =
+                        |commit: &CommittedOffset| commit.offset == *offset && commit.topic_id == Some(of.topic_id);
+                    if ledger.group_has_read_namesake(&member.group, &of)
+                        && ledger
+                            .groups
+                            .commits(&member.group, &of.name())
+                            .any(|(_, commit)| commit.is_some_and(is_of_new_topic))
+                    {
                         continue;
-                    };
+                    }
                     if let Some(read) = ledger.group_has_read(&member.group, &of).filter(|read| read < offset) {
                         return Err(format!(
                             "{member} is to go on at {offset} of {of}, and of this topic its group has read what is below {read}"
@@ -87,7 +96,7 @@ mod tests {
         super::stories::{Story, commit, member, named, named_partition, orders, partition_of, tag},
         *,
     };
-    use crate::{event::ClientEvent, strict::Strict};
+    use crate::event::ClientEvent;
     use broker::event::ReplicaEvent;
     use metadata::record::Record;
     use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
@@ -99,9 +108,12 @@ mod tests {
     const HOME: TopicPartition = TopicPartition { topic_id: TopicId(Uuid::from_u128(9)), partition: PartitionIndex(0) };
 
     /// A member has read two records of the topic, and its group has committed them.
-    fn committed(strict: Strict) -> Story<OffsetsBelongToTopic> {
-        let mut story = Story::new(OffsetsBelongToTopic::default()).cluster();
-        story.ledger.strict = strict;
+    fn committed(topic_id: TopicId) -> Story<OffsetsBelongToTopic> {
+        let story = Story::new(OffsetsBelongToTopic::default()).cluster();
+        let mut record = commit(2, "");
+        if let groups::record::Record::Offset { value: Some(value), .. } = &mut record {
+            value.topic_id = Some(topic_id);
+        }
         let story = story.record(Record::Topic { name: "__consumer_offsets".into(), topic_id: HOME.topic_id });
         let reads = |story: Story<_>, offset| {
             let (tag, reader) = (tag(offset as u64), member(1).reader);
@@ -114,7 +126,7 @@ mod tests {
             leader_epoch: LeaderEpoch(0),
             base_offset: Offset(0),
             end: Offset(1),
-            records: vec![commit(2, "")].into(),
+            records: vec![record].into(),
         };
         reads(reads(story, 0), 1).replica(1, written)
     }
@@ -129,19 +141,19 @@ mod tests {
 
     #[test]
     fn an_offset_beyond_what_the_group_has_read_is_found() {
-        assert!(is_told(committed(Strict::default()), 2).is_ok());
-        assert!(is_told(committed(Strict::default()), 3).is_err());
+        assert!(is_told(committed(orders().topic_id), 2).is_ok());
+        assert!(is_told(committed(orders().topic_id), 3).is_err());
     }
 
     #[test]
     fn an_offset_of_an_older_topic_is_found() {
-        let recreated = |strict| {
-            let story = committed(strict).record(Record::RemoveTopic { topic_id: orders().topic_id });
+        let recreated = |topic_id| {
+            let story = committed(topic_id).record(Record::RemoveTopic { topic_id: orders().topic_id });
             let story = story.record(Record::Topic { name: "orders".into(), topic_id: AGAIN });
             story.record(partition_of(TopicPartition { topic_id: AGAIN, ..orders() }, &[1, 2, 3]))
         };
-        assert!(is_told(recreated(Strict::all()), 2).is_err());
-        assert!(is_told(recreated(Strict::all()), 0).is_ok());
-        assert!(is_told(recreated(Strict::default()), 2).is_ok(), "a known bug");
+        assert!(is_told(recreated(orders().topic_id), 2).is_err());
+        assert!(is_told(recreated(orders().topic_id), 0).is_ok());
+        assert!(is_told(recreated(AGAIN), 2).is_ok(), "the member committed it to the new topic");
     }
 }

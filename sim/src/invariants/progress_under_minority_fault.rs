@@ -19,8 +19,10 @@
 //!   waits for a request timeout each time. Kafka's do so too.
 //! - Nobody is known to hold all that is committed, and a replica that may go further than the others is away: it is waited for
 //!   (KIP-966, "Unclean recovery").
-//! - Its leader's request for another in-sync set is held back and goes unanswered, so that it counts on a follower that is away.
-//!   This is the known bug `unanswered-alter-partition`.
+//! - A fault holds back its leader's AlterPartition request or the response, while a follower is impaired or outside the ISR. The
+//!   leader must not change the ISR by itself (KIP-497). To hand the partition over it would need a request to the same controller,
+//!   and the controller cannot see the stall because heartbeats arrive. Kafka stalls too. A real network cannot delay one API
+//!   on every new connection, and the leader reconnects when a request times out; a leader that loses all requests is fenced.
 
 use super::Invariant;
 use crate::{
@@ -149,7 +151,7 @@ impl ProgressUnderMinorityFault {
         !needs.can_spare(&left_out, &impaired.links)
             || waits_for_others(ledger, state)
             || has_just_begun
-            || self.leads_on(ledger, of, state, now)
+            || self.leads_on(of, state, now)
             || self.has_rival(ledger, of, state, now)
     }
 
@@ -179,14 +181,15 @@ impl ProgressUnderMinorityFault {
     }
 
     /// Whether the leader is under a fault that keeps it from serving, and not from leading.
-    fn leads_on(&self, ledger: &Ledger, of: TopicPartition, state: &PartitionImage, now: u64) -> bool {
+    fn leads_on(&self, of: TopicPartition, state: &PartitionImage, now: u64) -> bool {
         let Some(leader) = state.leader else { return false };
         let of_leader = |impairs: &Impairs| matches!(impairs, Impairs::Nodes(nodes) if nodes.contains(&leader.0));
         let mut its = self.faults.values().filter(|(_, impairs)| of_leader(impairs)).map(|(kind, _)| *kind);
         let is_unanswered = self.unanswered.get(&of).is_some_and(|(who, at)| *who == leader && now >= at + UNANSWERED);
-        let is_known =
-            |kind: &str| is_unanswered && kind.starts_with("hold-") && !ledger.strict.has("unanswered-alter-partition");
-        its.any(|kind| KEEPS_SESSION.contains(&kind) || is_known(kind))
+        let is_away =
+            |id: &BrokerId| !state.isr.contains(id) || self.hindered.get(id).is_some_and(|at| now <= at + CATCHES_UP);
+        let needs_change = is_unanswered && state.replicas.iter().any(|id| *id != leader && is_away(id));
+        its.any(|kind| KEEPS_SESSION.contains(&kind) || needs_change && kind.starts_with("hold-"))
     }
 
     /// What waits must not have waited for longer than it may, unless that is excused.
@@ -369,10 +372,7 @@ mod tests {
         super::stories::{Story, in_sync, named_partition, orders, set, tag},
         *,
     };
-    use crate::{
-        event::{Budget, NamedPartition},
-        strict::Strict,
-    };
+    use crate::event::{Budget, NamedPartition};
     use protocol::ids::{LeaderEpoch, Offset, PartitionEpoch, TopicId};
 
     /// One producer has sent a record to the partition, which needs two of its three replicas in sync.
@@ -495,10 +495,9 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_whose_request_for_another_in_sync_set_is_unanswered_is_a_known_bug() {
-        let verdict = |strict, answered| {
-            let mut story = story();
-            story.ledger.strict = strict;
+    fn unanswered_alter_partition_excuses_a_leader_only_while_a_follower_is_away() {
+        let verdict = |is_away, answered| {
+            let story = if is_away { story().world(fault_of(2, "partition", Impairs::Link(1, 3))) } else { story() };
             let story = story.world(fault_of(1, "hold-requests", nodes(&[1])));
             let (partition, leader_epoch, isr) = (orders(), LeaderEpoch(0), set(&[1, 2]));
             let proposed =
@@ -510,9 +509,9 @@ mod tests {
             }
             story.wait(2).invoked(2).wait(11).acknowledged(1, 0).verdict
         };
-        assert!(verdict(Strict::default(), false).is_ok());
-        assert!(verdict(Strict::default(), true).is_err());
-        assert!(verdict(Strict::all(), false).is_err());
+        assert!(verdict(true, false).is_ok());
+        assert!(verdict(true, true).is_err());
+        assert!(verdict(false, false).is_err());
     }
 
     #[test]

@@ -84,12 +84,28 @@ impl Ledger {
         Some(below)
     }
 
-    /// The same of a partition by its name, in whichever of the topics that have had this name the group has read most: a member
+    /// Whether a group has read records of this partition of another topic with the same name.
+    pub fn group_has_read_namesake(&self, group: &str, tp: &NamedPartition) -> bool {
+        let mut read = self.reads.read.get(group).into_iter().flatten();
+        read.any(|(other, read)| {
+            let has_read = read.below > Offset::ZERO || !read.ahead.is_empty();
+            has_read && other.name() == tp.name() && other.topic_id != tp.topic_id
+        })
+    }
+
+    /// As [`Self::group_has_read`], by name, in whichever of the topics that have had this name the group has read most: a member
     /// that does not know yet that a topic was deleted commits what it has read of it.
     pub fn group_has_read_most(&mut self, group: &str, of: &PartitionName) -> Option<Offset> {
         let read = self.reads.read.get(group).into_iter().flat_map(BTreeMap::keys);
         let known = read.filter(|at| at.topic == of.topic && at.partition == of.partition).cloned();
         let all: BTreeSet<NamedPartition> = known.chain(self.current(&of.topic, of.partition)).collect();
-        all.iter().filter_map(|at| self.group_has_read(group, at)).max()
+        let mut most = all.iter().filter_map(|at| self.group_has_read(group, at)).max()?;
+        // A member may go on in one of them from a position in another.
+        for at in all.iter().cycle().take(all.len() * (all.len() - 1)) {
+            let mut read = self.reads.read[group][at].clone();
+            read.skip(most, |offset| self.is_removed(at, offset));
+            most = read.below;
+        }
+        Some(most)
     }
 }

@@ -173,7 +173,13 @@ impl Play {
                 continue;
             }
             let mut all = partitions(&load.topic).into_iter();
-            if let Some((_, name)) = all.find(|(of, _)| !survivors.has_processed(&load.group(), *of)) {
+            // A member that has inherited a position in an earlier topic may wait for a leader epoch that never comes.
+            let may_wait = |tp: &TopicPartition| {
+                ledger
+                    .current(&load.topic, tp.partition)
+                    .is_some_and(|tp| ledger.group_has_read_namesake(&load.group(), &tp))
+            };
+            if let Some((_, name)) = all.find(|(of, _)| !survivors.has_processed(&load.group(), *of) && !may_wait(of)) {
                 return Some(format!("{} processes no new record of {name}", load.group()));
             }
         }
@@ -326,6 +332,6 @@ impl Play {
 /// Whether the partition that keeps a group's members and offsets is lost for good.
 fn has_lost_coordinator(ledger: &Ledger, group: &str) -> bool {
     let Some(topic) = ledger.image.topic_by_name(OFFSETS_TOPIC) else { return false };
-    let partition = partition_for(group, topic.partition_count());
+    let partition = partition_for(&ledger.image, group, topic.partition_count());
     ledger.has_lost_for_good(TopicPartition { topic_id: topic.id, partition })
 }

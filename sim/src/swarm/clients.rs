@@ -7,7 +7,6 @@ use super::{Draws, LASTS_MS, QUIET_MS};
 use crate::{
     faults::{client_kill, hold},
     scenario::{Scenario, Span, Step, Workload, WorkloadKind},
-    strict::Strict,
 };
 
 /// The most times that clients crash in one run.
@@ -18,8 +17,8 @@ const HOLDS_MAX: u64 = 4;
 const HOLD_MS_MAX: u64 = 6_000;
 
 /// Changes a scenario that was drawn, for a run that looks for these known bugs.
-pub fn draw(draws: &Draws, strict: &Strict, scenario: &mut Scenario) {
-    scenario.workloads.extend(more(draws, strict, &scenario.workloads));
+pub fn draw(draws: &Draws, scenario: &mut Scenario) {
+    scenario.workloads.extend(more(draws, &scenario.workloads));
     if scenario.workloads.iter().any(|workload| workload.kind == WorkloadKind::Raw) {
         let limit = draws.log_between("queued-bytes", 0, 65_536, 1 << 20);
         scenario.cluster.properties.insert("queued.max.request.bytes".into(), limit.to_string());
@@ -32,7 +31,7 @@ pub fn draw(draws: &Draws, strict: &Strict, scenario: &mut Scenario) {
 }
 
 /// Clients beside those of the other draws: one that speaks the protocol by hand, and some that outlive their topic.
-fn more(draws: &Draws, strict: &Strict, workloads: &[Workload]) -> Vec<Workload> {
+fn more(draws: &Draws, workloads: &[Workload]) -> Vec<Workload> {
     let first = &workloads[0];
     let mut more = Vec::new();
     if draws.chance("raw", 0, 20) {
@@ -43,7 +42,7 @@ fn more(draws: &Draws, strict: &Strict, workloads: &[Workload]) -> Vec<Workload>
         if draws.chance("producer-outlives", 0, 50) {
             more.push(Workload { kind: WorkloadKind::Produce, ..like.clone() });
         }
-        if strict.has("recreated-topic-offsets") && draws.chance("group-outlives", 0, 50) {
+        if draws.chance("group-outlives", 0, 50) {
             more.push(Workload { kind: WorkloadKind::Group, clients: 2, ..like });
         }
     }

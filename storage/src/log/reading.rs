@@ -1,4 +1,4 @@
-//! Reading: slices of the files, and lookups by timestamp.
+//! Reading: slices of the files, and their verification.
 
 use super::Log;
 use crate::{
@@ -8,18 +8,11 @@ use crate::{
     segment::{Boundary, Segment, Span, corrupt},
 };
 use protocol::{
-    ids::{LeaderEpoch, Offset, WallMillis},
-    record_batch::{BatchHeader, HEADER_BYTES, TimestampType, Unpacked, check_crc},
+    ids::Offset,
+    record_batch::{HEADER_BYTES, check_crc},
 };
 use runtime::disk::{File, FileSlice};
-use std::{
-    io,
-    ops::Range,
-    sync::{Arc, atomic::Ordering},
-};
-
-/// The most that one batch may grow to when it is decompressed to look for a timestamp.
-const DECOMPRESSED_BYTES_MAX: usize = 100 << 20;
+use std::{io, ops::Range, sync::Arc};
 
 /// How much is read at once to be checked: it should stay in a core's own cache until it is summed.
 const CHECK_BYTES: usize = 256 << 10;
@@ -80,21 +73,53 @@ impl LogSlice {
     /// # Errors
     /// `Corrupt` where it is something else; otherwise when the disk refuses.
     pub fn check(&self) -> Result<(), LogError> {
-        self.expected.as_ref().map_or(Ok(()), |expected| self.check_against(expected))
+        self.check_prefix().map_err(|unsound| unsound.error)
     }
 
-    fn check_against(&self, expected: &Expected) -> Result<(), LogError> {
+    /// As [`Self::check`].
+    ///
+    /// # Errors
+    /// The error, with the sound batches before it.
+    pub fn check_prefix(&self) -> Result<(), Box<UnsoundSlice>> {
+        let Some(expected) = &self.expected else { return Ok(()) };
+        let mut sound = Boundary { position: self.slice.position, offset: self.base_offset };
+        self.check_against(expected, &mut sound).map_err(|error| {
+            let slice = FileSlice { length: sound.position - self.slice.position, ..self.slice.clone() };
+            let prefix = (error.is_damage() && !slice.is_empty()).then_some(Self {
+                slice,
+                base_offset: self.base_offset,
+                next_offset: sound.offset,
+                ends_segment: false,
+                expected: None,
+            });
+            Box::new(UnsoundSlice { error, prefix })
+        })
+    }
+
+    /// How many bytes [`Self::check`] reads.
+    pub fn bytes_to_check(&self) -> u64 {
+        let Some(expected) = &self.expected else { return 0 };
+        self.slice.length + expected.before.as_ref().map_or(0, |before| before.span.end - before.span.position)
+    }
+
+    /// No CRC covers a base offset. So `sound` passes a batch only if it follows the one before without a gap, or the next header
+    /// agrees with it.
+    fn check_against(&self, expected: &Expected, sound: &mut Boundary) -> Result<(), LogError> {
         expected.before.as_ref().map_or(Ok(()), Before::check)?;
         let corrupt = |position, what: String| corrupt(&expected.stem, position, what);
         let (mut at, end) = (self.slice.position, self.slice.position + self.slice.length);
         let mut reader = BatchReader::new(self.slice.file.clone(), end, CHECK_BYTES);
         let mut offset = self.base_offset;
         while at < end {
-            let batch = read(reader.batch(at), &expected.stem, at)?;
-            let (header, bytes) = batch.map_err(|what| corrupt(at, what))?;
-            check_crc(&header, bytes).map_err(|error| corrupt(at, error.to_string()))?;
-            if header.base_offset < offset || header.last_offset_delta < 0 {
+            let header = read(reader.header(at), &expected.stem, at)?.map_err(|what| corrupt(at, what))?;
+            if header.base_offset < offset {
                 return Err(corrupt(at, format!("offset {} where {offset} was expected", header.base_offset)));
+            }
+            *sound = Boundary { position: at, offset };
+            let (_, bytes) = read(reader.batch(at), &expected.stem, at)?.map_err(|what| corrupt(at, what))?;
+            check_crc(&header, bytes).map_err(|error| corrupt(at, error.to_string()))?;
+            if header.last_offset_delta < 0 {
+                return Err(corrupt(at, format!("a last offset delta of {}", header.last_offset_delta)));
             }
             let epoch = expected.epochs.iter().rev().find(|entry| entry.start_offset <= header.base_offset);
             if let Some(epoch) = epoch.filter(|epoch| epoch.leader_epoch != header.leader_epoch) {
@@ -103,7 +128,11 @@ impl LogSlice {
                     format!("leader epoch {} instead of {}", header.leader_epoch, epoch.leader_epoch),
                 ));
             }
+            let is_contiguous = at > self.slice.position && header.base_offset == offset;
             (at, offset) = (at + header.size() as u64, header.next_offset());
+            if is_contiguous {
+                *sound = Boundary { position: at, offset };
+            }
         }
         let next = if at < expected.end.position {
             let mut following = BatchReader::new(self.slice.file.clone(), expected.end.position, HEADER_BYTES);
@@ -119,23 +148,21 @@ impl LogSlice {
     }
 }
 
+/// A [`LogSlice`] that failed its check.
+#[derive(Debug)]
+pub struct UnsoundSlice {
+    /// What is wrong.
+    pub error: LogError,
+    /// The verified batches before the corrupt one, if there are any.
+    pub prefix: Option<LogSlice>,
+}
+
 /// A file that ends too early is damaged; any other error is the disk's.
 pub(crate) fn read<T>(result: io::Result<T>, stem: &str, at: u64) -> Result<T, LogError> {
     result.map_err(|error| match error.kind() {
         io::ErrorKind::UnexpectedEof => corrupt(stem, at, "the file ends here"),
         _ => LogError::io("read", format!("{stem}.log"), error),
     })
-}
-
-/// A record that was looked up.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FoundOffset {
-    /// Its offset.
-    pub offset: Offset,
-    /// Its timestamp.
-    pub timestamp: WallMillis,
-    /// The leader epoch stamped on its batch.
-    pub leader_epoch: LeaderEpoch,
 }
 
 impl Log {
@@ -160,7 +187,7 @@ impl Log {
             });
         }
         let segment = self.segment_for(from);
-        if from >= bound || from == log_end_offset {
+        if from >= bound || from == log_end_offset || max_bytes == 0 && !at_least_one {
             return Ok(empty(segment, from));
         }
         let Some((segment, start, before)) = self.first_batch(from)? else { return Ok(empty(segment, from)) };
@@ -191,6 +218,22 @@ impl Log {
         let known = before.is_none() && segment.is_fresh(start.position);
         let expected = (!known).then(|| self.expected(segment, base_offset..next_offset, before));
         Ok(LogSlice { slice, base_offset, next_offset, ends_segment: end == segment.size, expected })
+    }
+
+    /// Reads only the batch that holds `from`, if it ends below `bound`. Unlike [`Self::read`] it walks over no later header, so
+    /// it works where one of those is corrupt.
+    ///
+    /// # Errors
+    /// When the disk refuses, or the batch cannot be located.
+    pub fn read_one(&self, from: Offset, bound: Offset) -> Result<Option<LogSlice>, LogError> {
+        let found = self.first_batch(from)?.filter(|(_, span, _)| span.next_offset <= bound);
+        Ok(found.map(|(segment, Span { base_offset, next_offset, position, end }, before)| LogSlice {
+            slice: FileSlice { file: segment.file.clone(), position, length: end - position },
+            base_offset,
+            next_offset,
+            ends_segment: end == segment.size,
+            expected: Some(self.expected(segment, base_offset..next_offset, before)),
+        }))
     }
 
     fn expected(&self, segment: &Segment, offsets: Range<Offset>, before: Option<Before>) -> Box<Expected> {
@@ -228,112 +271,9 @@ impl Log {
         let path = self.segments[at].path("log");
         Err(LogError::Corrupt { path, position: 0, what: format!("offset {offset} is not in it") })
     }
-
-    /// The first record below `bound` whose timestamp is `timestamp` or later (`UnifiedLog.fetchOffsetByTimestamp`).
-    ///
-    /// # Errors
-    /// When the disk refuses, or a batch that must be decoded is broken.
-    pub fn offset_for_timestamp(&self, timestamp: WallMillis, bound: Offset) -> Result<Option<FoundOffset>, LogError> {
-        for segment in &self.segments {
-            if segment.largest.timestamp < timestamp || segment.end_offset <= self.log_start_offset {
-                continue;
-            }
-            let position = segment.position_for_timestamp(timestamp, self.log_start_offset);
-            let mut headers = segment.headers(position, segment.size);
-            while let Some((header, position)) = headers.next()? {
-                if header.base_offset >= bound {
-                    return Ok(None);
-                }
-                if header.max_timestamp < timestamp || header.last_offset() < self.log_start_offset {
-                    continue;
-                }
-                let matches =
-                    |record: &FoundOffset| record.timestamp >= timestamp && record.offset >= self.log_start_offset;
-                if let Some(found) = self.find_record(segment, &header, position, matches)? {
-                    return Ok((found.offset < bound).then_some(found));
-                }
-            }
-        }
-        Ok(None)
-    }
-
-    /// The first record that has the largest timestamp of the log, if it lies below `bound` (KIP-734).
-    ///
-    /// # Errors
-    /// As [`Self::offset_for_timestamp`].
-    pub fn offset_of_max_timestamp(&self, bound: Offset) -> Result<Option<FoundOffset>, LogError> {
-        let live =
-            self.segments.iter().filter(|segment| segment.end_offset > self.log_start_offset && segment.size > 0);
-        // Of segments with equal timestamps the first has the first record.
-        let Some(segment) = live.rev().max_by_key(|segment| segment.largest.timestamp) else { return Ok(None) };
-        let largest = segment.largest;
-        if largest.timestamp.0 < 0 {
-            return Ok(None);
-        }
-        let Some(span) = segment.find(largest.offset)? else { return Ok(None) };
-        let bytes = segment.read(&span)?;
-        let header = BatchHeader::parse(&bytes).map_err(|error| broken(segment, span.position, error))?;
-        let found =
-            self.find_record(segment, &header, span.position, |record| record.timestamp >= largest.timestamp)?;
-        let found = if header.record_count == 0 { self.scan_for_max_timestamp()? } else { found };
-        Ok(found.filter(|found| found.offset < bound))
-    }
-
-    /// A batch that compaction emptied keeps its timestamp, so a segment's largest one is only an upper bound.
-    fn scan_for_max_timestamp(&self) -> Result<Option<FoundOffset>, LogError> {
-        let (mut largest, mut best) = (WallMillis(-1), None);
-        for segment in &self.segments {
-            if segment.largest.timestamp <= largest {
-                continue;
-            }
-            let mut headers = segment.headers(0, segment.size);
-            while let Some((header, position)) = headers.next()? {
-                if header.record_count > 0
-                    && header.max_timestamp > largest
-                    && header.last_offset() >= self.log_start_offset
-                {
-                    (largest, best) = (header.max_timestamp, Some((segment, header, position)));
-                }
-            }
-        }
-        let Some((segment, header, position)) = best else { return Ok(None) };
-        self.find_record(segment, &header, position, |record| record.timestamp >= largest)
-    }
-
-    /// The first record of a batch that matches. A batch with a valid CRC that cannot be decoded has none: its producer is at
-    /// fault, not the disk.
-    fn find_record(
-        &self,
-        segment: &Segment,
-        header: &BatchHeader,
-        position: u64,
-        matches: impl Fn(&FoundOffset) -> bool,
-    ) -> Result<Option<FoundOffset>, LogError> {
-        let bytes = segment.read(&Span::of(header, position))?;
-        check_crc(header, &bytes).map_err(|error| broken(segment, position, error))?;
-        let unpacked = Unpacked::checked(&bytes, DECOMPRESSED_BYTES_MAX).inspect_err(|error| {
-            let offset = header.base_offset.0;
-            if self.undecodable_logged.fetch_max(offset, Ordering::Relaxed) < offset {
-                tracing::warn!(path = segment.path("log"), offset, %error, "offset lookup skips an undecodable batch");
-            }
-        });
-        let mut records = unpacked.iter().flat_map(Unpacked::records).flatten().map(|record| FoundOffset {
-            offset: header.base_offset.plus(i64::from(record.offset_delta)),
-            timestamp: match header.timestamp_type() {
-                TimestampType::LogAppendTime => header.max_timestamp,
-                TimestampType::CreateTime => WallMillis(header.base_timestamp.0.wrapping_add(record.timestamp_delta)),
-            },
-            leader_epoch: header.leader_epoch,
-        });
-        Ok(records.find(matches))
-    }
 }
 
 fn empty(segment: &Segment, from: Offset) -> LogSlice {
     let slice = FileSlice { file: segment.file.clone(), position: segment.size, length: 0 };
     LogSlice { slice, base_offset: from, next_offset: from, ends_segment: false, expected: None }
-}
-
-fn broken(segment: &Segment, position: u64, error: protocol::record_batch::BatchError) -> LogError {
-    LogError::Corrupt { path: segment.path("log"), position, what: error.to_string() }
 }

@@ -517,7 +517,7 @@ fn segments_that_became_small_are_merged() {
         clean_all(&mut log, &disk, CleanerConfig::default(), 102).await.expect("it is dirty");
         // Each keeps its last batch, if without records.
         assert!(log.segment_count() * 3 <= before.0 * 2, "{} of {}", log.segment_count(), before.0);
-        let indexes = |log: &Log| (log.offset_for_timestamp(WallMillis(58), log.log_end_offset()), contents(log));
+        let indexes = |log: &Log| (log.timestamp_lookup(WallMillis(58), log.log_end_offset()).run(), contents(log));
         let (found, kept) = indexes(&log);
         assert_eq!(found.expect("it can be read").expect("a record").offset, Offset(116));
         log.close().expect("a healthy disk").await.expect("a healthy disk");
@@ -787,7 +787,7 @@ fn max_timestamp_lookup_ignores_batches_that_compaction_emptied() {
         }
         log.roll(NOW).expect("a healthy disk");
         clean_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
-        let found = log.offset_of_max_timestamp(Offset(3)).expect("a healthy disk");
+        let found = log.max_timestamp_lookup(Offset(3)).and_then(|lookup| lookup.run()).expect("a healthy disk");
         assert_eq!(found.map(|found| found.offset), Some(Offset(1)));
     });
 }
@@ -968,7 +968,7 @@ fn undecodable_batch_is_skipped_by_lookups_and_kept_by_compaction() {
         BatchHeader { crc: crc32c(&poisoned[21..]), ..header(&poisoned) }.write(&mut poisoned);
         follow(&mut log, poisoned);
         put(&mut log, &[(1, true)], 3);
-        let found = log.offset_for_timestamp(WallMillis(2), Offset(5)).expect("the disk is not at fault");
+        let found = log.timestamp_lookup(WallMillis(2), Offset(5)).run().expect("the disk is not at fault");
         assert_eq!(found.map(|found| found.offset), Some(Offset(4)));
         log.roll(NOW).expect("a healthy disk");
         clean_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");

@@ -140,7 +140,7 @@ fn missing_and_broken_indexes_are_built_again() {
                     let log = open(&disk, tiny(), recovery).await.expect("it opens");
                     assert_same(&log, &model);
                     for timestamp in 0..40 {
-                        let found = log.offset_for_timestamp(protocol::ids::WallMillis(timestamp), model.end());
+                        let found = log.timestamp_lookup(protocol::ids::WallMillis(timestamp), model.end()).run();
                         // A time index that lies too early costs time, one that lies too late is found out or rebuilt.
                         if suffix == "index" || damage == Damage::Remove {
                             assert!(found.expect("sound").is_some());

@@ -58,7 +58,7 @@ fn a_partition_that_kafka_left_cleanly_is_opened() {
             let producer = log.producers().get(ProducerId(0)).expect("an idempotent producer");
             assert_eq!(producer.last_batch().map(|batch| batch.last_offset), Some(Offset(1)));
             let found =
-                log.offset_for_timestamp(WallMillis(1_795_251_960_960), Offset(2)).expect("sound").expect("found");
+                log.timestamp_lookup(WallMillis(1_795_251_960_960), Offset(2)).run().expect("sound").expect("found");
             assert_eq!(found.offset, Offset(1));
             assert_eq!(Model::of(&log).bytes(), T1.1[1].1);
         });

@@ -126,7 +126,7 @@ fn check_reads(log: &storage::Log, model: &Model) {
             let found = records.into_iter().find(|record| record.timestamp >= WallMillis(timestamp))?;
             Some((found.offset, found.timestamp, header.leader_epoch))
         });
-        let found = log.offset_for_timestamp(WallMillis(timestamp), end).expect("a healthy disk");
+        let found = log.timestamp_lookup(WallMillis(timestamp), end).run().expect("a healthy disk");
         assert_eq!(
             found.map(|found| (found.offset, found.timestamp, found.leader_epoch)),
             first,
@@ -134,7 +134,7 @@ fn check_reads(log: &storage::Log, model: &Model) {
         );
     }
     let largest = model.batches.iter().map(|(header, _)| header.max_timestamp).max();
-    let found = log.offset_of_max_timestamp(end).expect("a healthy disk");
+    let found = log.max_timestamp_lookup(end).and_then(|lookup| lookup.run()).expect("a healthy disk");
     assert_eq!(found.map(|found| found.timestamp), largest);
 }
 
@@ -183,7 +183,7 @@ fn log_append_time_is_stamped_and_summed() {
         let (header, bytes) = Model::of(&log).batches.remove(0);
         assert_eq!((header.max_timestamp, header.timestamp_type()), (NOW, TimestampType::LogAppendTime));
         check_crc(&header, &bytes).expect("summed again");
-        let found = log.offset_for_timestamp(NOW, Offset(3)).expect("a healthy disk").expect("a record");
+        let found = log.timestamp_lookup(NOW, Offset(3)).run().expect("a healthy disk").expect("a record");
         assert_eq!((found.offset, found.timestamp), (Offset(0), NOW));
     });
 }

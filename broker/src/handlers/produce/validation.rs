@@ -4,13 +4,16 @@
 //! delays only its own connection.
 
 use super::Refusal;
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use metadata::config::{CompressionType, TimestampType, TopicConfig};
 use protocol::{
     compression::Compression,
     error_code::ErrorCode,
     ids::WallMillis,
-    record_batch::{BatchError, BatchHeader, ProduceLimits, TimestampRule, recompress, validate_produced_within},
+    record_batch::{
+        BatchError, BatchHeader, ProduceLimits, TimestampRule, patch_max_timestamp, recompress,
+        validate_produced_within,
+    },
 };
 use runtime::{sync::Semaphore, task, time};
 use std::sync::Arc;
@@ -67,7 +70,13 @@ impl<'a> Validator<'a> {
 }
 
 fn validate(records: &mut Bytes, config: &TopicConfig, version: i16, budget: usize) -> Result<BatchHeader, BatchError> {
-    let header = validate_produced_within(records, &limits(config, version), budget)?;
+    let mut header = validate_produced_within(records, &limits(config, version), budget)?;
+    if BatchHeader::parse(records)?.max_timestamp != header.max_timestamp {
+        let mut patched = BytesMut::from(std::mem::take(records));
+        patch_max_timestamp(&mut patched, header.max_timestamp);
+        *records = patched.freeze();
+        header = BatchHeader::parse(records)?;
+    }
     match codec(config) {
         Some((codec, level)) if header.compression() != Some(codec) => {
             *records = recompress(records, codec, level, config.max_message_bytes as usize)?.freeze();

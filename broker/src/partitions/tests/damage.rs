@@ -3,6 +3,7 @@
 use super::*;
 use crate::partition::fetching::{Arrival, FetchError, FetchLimits, Fetched};
 use crate::partition::state::{FetchPosition, Isolation, Reader};
+use futures_util::FutureExt;
 use metadata::record::ConfigResource;
 use simulated::Damage;
 
@@ -13,8 +14,12 @@ fn read(partition: &Arc<Partition>, from: i64) -> Result<Fetched, FetchError> {
     let position = FetchPosition { current_leader_epoch: None, fetch_offset: Offset(from), last_fetched_epoch: None };
     let reader = Reader::Consumer { isolation: Isolation::ReadUncommitted, leader_only: true };
     let limits = FetchLimits { bytes_max: 1 << 20, at_least_one: true };
-    let fetched = partition.fetch(&position, &reader, limits, Arrival::First)?;
-    partition.verify(&fetched).map(|()| fetched)
+    let mut fetched = partition.fetch(&position, &reader, limits, Arrival::First)?;
+    partition
+        .verify(runtime::disk::DiskWork::Read, &mut fetched)
+        .now_or_never()
+        .expect("it is cached")
+        .map(|()| fetched)
 }
 
 /// A broker that leads topic 1, alone in sync, with a bit flipped in the first of several segments.
@@ -53,12 +58,25 @@ async fn a_while() {
 }
 
 #[test]
+fn fetch_returns_the_sound_batches_before_a_corrupt_one() {
+    run(|| async {
+        let (mut broker, partition) = damaged().await;
+        let records = read(&partition, 0).expect("two batches are sound").records.expect("records");
+        assert_eq!((records.next_offset, records.slice.length), (Offset(2), 2 * 73));
+        assert_eq!(told(&mut broker), [DirectoryId::LOST]);
+        // The second batch claims offset 3, and its CRC is still right.
+        broker.platter.damage(CLOSED, Damage::FlipBit { position: 73 + 7, bit: 1 });
+        assert_eq!(read(&partition, 0).expect("one is sound").records.expect("records").next_offset, Offset(1));
+    });
+}
+
+#[test]
 fn a_damaged_leader_serves_what_is_sound_and_asks_to_be_relieved_once_a_second() {
     run(|| async {
         let (mut story, partition) = damaged().await;
         for _ in 0..2 {
             for _ in 0..5 {
-                let refused = read(&partition, 0).expect_err("it is damaged");
+                let refused = read(&partition, 2).expect_err("it is damaged");
                 assert_eq!(refused.error_code(), ErrorCode::KafkaStorageError);
             }
             assert_eq!(told(&mut story), [DirectoryId::LOST]);
@@ -75,7 +93,7 @@ fn a_damaged_leader_serves_what_is_sound_and_asks_to_be_relieved_once_a_second()
 fn a_damaged_replica_is_copied_anew_once_another_leads() {
     run(|| async {
         let (mut story, partition) = damaged().await;
-        read(&partition, 0).expect_err("it is damaged");
+        read(&partition, 2).expect_err("it is damaged");
         // In two steps, as a broker may hear of it.
         story.publish(&[lost()]);
         assert!(partition.standing().leads);
@@ -99,7 +117,7 @@ fn a_damaged_replica_is_copied_anew_once_another_leads() {
 fn a_broker_that_stops_before_that_copies_it_anew_after_its_start() {
     run(|| async {
         let (mut story, partition) = damaged().await;
-        read(&partition, 0).expect_err("it is damaged");
+        read(&partition, 2).expect_err("it is damaged");
         story.partitions().shutdown(None).await;
         story.start().await;
         story.publish(&[lost()]);
@@ -199,7 +217,7 @@ fn a_replica_that_leaves_after_an_unclean_election_is_kept_aside() {
 fn a_damaged_log_on_a_full_disk_is_kept_and_repaired_by_the_next_start() {
     run(|| async {
         let (mut fixture, partition) = damaged().await;
-        read(&partition, 0).expect_err("it is damaged");
+        read(&partition, 2).expect_err("it is damaged");
         fixture.partitions().shutdown(None).await;
         fixture.platter.set_faults(simulated::Faults { no_space: true, ..Default::default() });
         fixture.start().await;

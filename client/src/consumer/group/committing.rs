@@ -212,6 +212,7 @@ pub(super) fn commit_when_due(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
 impl Shared {
     /// Where the consumer is in its partitions, or in some of them.
     fn consumed(&self, among: Option<&BTreeSet<PartitionName>>) -> Offsets {
+        self.reset_recreated();
         let state = self.state.lock();
         let consumed = state.positions.consumed();
         let wanted = consumed.filter(|(partition, _)| among.is_none_or(|among| among.contains(*partition)));

@@ -374,3 +374,16 @@ fn a_leader_of_an_older_epoch_than_the_position_is_not_asked() {
     bench.leader = leader(2, 5);
     assert_eq!(bench.ask().map(|(_, question)| question), Some(Question::EpochEnd(LeaderEpoch(5))));
 }
+
+#[test]
+fn position_is_reset_when_its_topic_is_recreated() {
+    let tp = PartitionName::new("orders", 0.into());
+    let mut positions = Positions::new(Some(ResetTo::Earliest));
+    positions.assign([tp.clone()]);
+    positions.seek(&tp, Position { offset: Offset(5), leader_epoch: None });
+    for (id, is_kept) in [(0, true), (1, true), (0, true), (1, true), (2, false)] {
+        positions.assign([tp.clone()]);
+        positions.reset_recreated(false, |_| TopicId(uuid::Uuid::from_u128(id)));
+        assert_eq!(positions.position(&tp).is_some(), is_kept, "topic id {id}");
+    }
+}

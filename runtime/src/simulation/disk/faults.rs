@@ -15,7 +15,7 @@ pub struct Faults {
     pub slow_sync: u64,
     /// No sync ends while this is set; what it covers is safe once it has ended.
     pub stalled_sync: bool,
-    /// A read holds its thread, and with it the whole node, for 5 to 100 ms: what it wants is not in the page cache.
+    /// A read misses the page cache and takes 5 to 100 ms. Outside [`crate::disk::cached_only`] it holds up the whole node.
     pub slow_read: u64,
     /// A write holds its thread, and with it the whole node, for 20 ms to 1 s.
     pub slow_append: u64,

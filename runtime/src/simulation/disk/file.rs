@@ -1,11 +1,24 @@
 //! An open file of a simulated disk: reading, writing, and what a sync makes durable.
 
 use super::contents::SyncBegun;
-use super::faults::Luck;
+use super::faults::{Faults, Luck};
 use super::{EIO, ENOSPC, File, hold};
 use crate::simulation::{between, check_alive, count_fault, local_wall, stall};
+use std::cell::Cell;
 use std::io;
 use std::time::Duration;
+
+thread_local! {
+    static IS_ALL_CACHED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs reads that do not hold up their node: a real node has other threads for them.
+pub(crate) fn as_if_cached<T>(reads: impl FnOnce() -> T) -> T {
+    let before = IS_ALL_CACHED.replace(true);
+    let result = reads();
+    IS_ALL_CACHED.set(before);
+    result
+}
 
 impl File {
     pub(crate) fn append(&self, data: &[u8]) -> io::Result<u64> {
@@ -49,12 +62,37 @@ impl File {
     }
 
     pub(crate) fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        let (here, faults) = self.disk.check()?;
+        self.read_cached(buffer, position).unwrap_or_else(|| {
+            let (here, faults) = self.disk.check()?;
+            stall(here.node, self.device_latency());
+            self.copy(buffer, position, &faults)
+        })
+    }
+
+    /// As [`Self::read_at`]; `None` where that would wait for the device.
+    pub(crate) fn read_cached(&self, buffer: &mut [u8], position: u64) -> Option<io::Result<usize>> {
+        let faults = match self.disk.check() {
+            Ok((_, faults)) => faults,
+            Err(error) => return Some(Err(error)),
+        };
+        let is_miss =
+            !IS_ALL_CACHED.get() && self.disk.strikes(Luck::SlowRead, hold(&self.contents).key, faults.slow_read);
+        (!is_miss).then(|| self.copy(buffer, position, &faults))
+    }
+
+    /// Waits for the device, while the rest of the node goes on.
+    pub(crate) async fn load(&self) -> io::Result<()> {
+        check_alive()?;
+        crate::time::sleep(self.device_latency()).await;
+        Ok(())
+    }
+
+    fn device_latency(&self) -> Duration {
+        Duration::from_millis(between(self.disk.draw(Luck::SlowReadTime, hold(&self.contents).key), 5, 100))
+    }
+
+    fn copy(&self, buffer: &mut [u8], position: u64, faults: &Faults) -> io::Result<usize> {
         let contents = hold(&self.contents);
-        if self.disk.strikes(Luck::SlowRead, contents.key, faults.slow_read) {
-            let millis = between(self.disk.draw(Luck::SlowReadTime, contents.key), 5, 100);
-            stall(here.node, Duration::from_millis(millis));
-        }
         if self.disk.strikes(Luck::Read, contents.key, faults.read_error) {
             return self.disk.refuse(EIO);
         }

@@ -352,7 +352,8 @@ fn gone() -> io::Error {
 }
 
 fn read_file(slice: &FileSlice) -> io::Result<Bytes> {
-    slice.read().map(Bytes::from)
+    // A real connection loads what is not cached without blocking its thread.
+    crate::simulation::disk::as_if_cached(|| slice.read()).map(Bytes::from)
 }
 
 impl Drop for ReadHalf {

@@ -238,3 +238,32 @@ fn members_of_a_group_that_went_over_are_missed_in_time() {
     story.pass(REBALANCE);
     assert_eq!(story.is(), (GroupType::Classic, "Empty"));
 }
+
+#[test]
+fn group_does_not_migrate_when_its_members_do_not_fit_into_one_batch() {
+    let (mut fixture, _, _) = mixed(MigrationPolicy::Bidirectional);
+    fixture.shard.config.classic.record_bytes_max = 50;
+    assert_eq!(leaves(&mut fixture, "new", None), Ok(-1));
+    assert_eq!(fixture.is().0, GroupType::Consumer);
+
+    let mut fixture = Story::new();
+    let large = || JoinRequest { client_id: "c".repeat(5_000), ..joining("", &[]) };
+    fixture.stable([large(), large()]);
+    fixture.shard.config.consumer.record_bytes_max = 8_000;
+    assert!(fixture.hears(&beat("new", 0)).is_err());
+    assert_eq!(fixture.is().0, GroupType::Classic);
+}
+
+#[test]
+fn empty_consumer_group_survives_a_refused_classic_join() {
+    let mut fixture = Story::new();
+    fixture.hears(&beat("new", 0)).unwrap();
+    leaves(&mut fixture, "new", None).unwrap();
+    let written = fixture.log.len();
+    fixture.join(joining("stale", &[]));
+    assert_eq!((fixture.log.len(), fixture.is().0), (written, GroupType::Consumer));
+
+    fixture.join(JoinRequest { member_id_required: true, ..joining("", &[]) });
+    fixture.reload();
+    assert!(matches!(fixture.classic().offset_expiration(), Some(crate::classic::OffsetExpiration::Since(_))));
+}

@@ -1,0 +1,258 @@
+//! File descriptors that are closed while their files are idle, as PostgreSQL's virtual file descriptors are (`fd.c`).
+//!
+//! A closed file is reopened by its path, so every rename and removal goes through this module. Files with unsynced writes are
+//! closed last: Linux reports a writeback error to a later `fsync` only while the inode stays in its cache, so their next sync
+//! must ask the whole file system.
+
+use super::{RemovedFile, is_reserved, limit, reserve, retry_while_busy};
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
+    },
+};
+
+/// Counts opened files. It gives them their ids, and is the clock by which they age.
+static CLOCK: AtomicU64 = AtomicU64::new(0);
+/// Every file that has a name, by path and id. No system call runs under this lock or the next.
+static NAMED: Mutex<BTreeMap<(PathBuf, u64), Weak<CachedDescriptor>>> = Mutex::new(BTreeMap::new());
+/// Every file that has a descriptor, by id.
+static OPEN: Mutex<BTreeMap<u64, Weak<CachedDescriptor>>> = Mutex::new(BTreeMap::new());
+
+/// A file that behaves as if it stayed open.
+pub(crate) struct CachedDescriptor {
+    id: u64,
+    /// Another program may put another file at the path.
+    identity: FileIdentity,
+    is_writable: bool,
+    /// `None` after its removal. Held during a reopening, a rename and a removal.
+    path: Mutex<Option<PathBuf>>,
+    descriptor: Mutex<Option<Arc<fs::File>>>,
+    last_used: AtomicU64,
+    is_dirty: AtomicBool,
+    closed_dirty_at: AtomicU64,
+}
+
+/// Device, inode and time of birth.
+type FileIdentity = (u64, u64, Option<std::time::SystemTime>);
+
+fn identity(metadata: &fs::Metadata) -> FileIdentity {
+    (metadata.dev(), metadata.ino(), metadata.created().ok())
+}
+
+/// A new instant of the clock by which files age, later than all before it.
+pub(crate) fn tick() -> u64 {
+    CLOCK.fetch_add(1, SeqCst) + 1
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl CachedDescriptor {
+    /// Opens a file, and returns its length too.
+    pub fn open(path: PathBuf, options: &mut fs::OpenOptions, is_writable: bool) -> io::Result<(Arc<Self>, u64)> {
+        let file = retry_while_busy(|| options.read(true).write(is_writable).open(&path))?;
+        let metadata = retry_while_busy(|| file.metadata())?;
+        let cached = Arc::new(Self {
+            id: tick(),
+            identity: identity(&metadata),
+            is_writable,
+            path: Mutex::new(Some(path.clone())),
+            descriptor: Mutex::default(),
+            last_used: AtomicU64::default(),
+            is_dirty: AtomicBool::default(),
+            closed_dirty_at: AtomicU64::default(),
+        });
+        lock(&NAMED).insert((path, cached.id), Arc::downgrade(&cached));
+        cached.keep(file);
+        Ok((cached, metadata.len()))
+    }
+
+    /// The descriptor, if the file has one now. It stays open while the caller holds it.
+    fn get_if_open(&self) -> Option<Arc<fs::File>> {
+        self.last_used.store(CLOCK.load(SeqCst), SeqCst);
+        lock(&self.descriptor).clone()
+    }
+
+    /// The descriptor, reopened if need be. `NotFound` if the file was removed or replaced while it was closed.
+    pub fn get(self: &Arc<Self>) -> io::Result<Arc<fs::File>> {
+        self.get_if_open().map_or_else(|| self.reopen(lock(&self.path).as_deref()), Ok)
+    }
+
+    /// Records whether the file has writes that no sync covers.
+    pub fn set_dirty(&self, is_dirty: bool) {
+        self.is_dirty.store(is_dirty, SeqCst);
+    }
+
+    /// The [`tick`] at which it was last closed with unsynced writes; zero if never.
+    pub fn closed_dirty_at(&self) -> u64 {
+        self.closed_dirty_at.load(SeqCst)
+    }
+
+    /// The caller holds the lock of `path`.
+    fn reopen(self: &Arc<Self>, path: Option<&Path>) -> io::Result<Arc<fs::File>> {
+        if let Some(file) = self.get_if_open() {
+            return Ok(file);
+        }
+        let path = path.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, RemovedFile))?;
+        let file = retry_while_busy(|| fs::File::options().read(true).write(self.is_writable).open(path))?;
+        let metadata = retry_while_busy(|| file.metadata())?;
+        if identity(&metadata) != self.identity {
+            return Err(io::Error::new(io::ErrorKind::NotFound, "another program replaced the file"));
+        }
+        Ok(self.keep(file))
+    }
+
+    fn keep(self: &Arc<Self>, file: fs::File) -> Arc<fs::File> {
+        let file = Arc::new(file);
+        self.last_used.store(tick(), SeqCst);
+        *lock(&self.descriptor) = Some(file.clone());
+        let count = {
+            let mut open = lock(&OPEN);
+            open.insert(self.id, Arc::downgrade(self));
+            open.len() as u64
+        };
+        // Files keep a quarter of the reserve however many clients connect. Only removed files can pile up beyond their half.
+        let limit = limit();
+        if count > limit / 2 || count > reserve(limit) / 4 && is_reserved(&*file) {
+            close_oldest(count > limit / 2 + reserve(limit));
+        }
+        file
+    }
+
+    /// Closes the descriptor unless it is in use. Returns whether it did.
+    fn close(&self, even_if_removed: bool) -> bool {
+        // A removal holds this lock from before it reopens the file.
+        if !even_if_removed {
+            let Ok(path) = self.path.try_lock() else { return false };
+            return path.is_some() && self.close(true);
+        }
+        let mut descriptor = lock(&self.descriptor);
+        let closed = descriptor.take_if(|file| Arc::strong_count(file) == 1);
+        if closed.is_some() {
+            if self.is_dirty.load(SeqCst) {
+                self.closed_dirty_at.store(tick(), SeqCst);
+            }
+            lock(&OPEN).remove(&self.id);
+        }
+        drop(descriptor);
+        closed.is_some()
+    }
+}
+
+impl Drop for CachedDescriptor {
+    fn drop(&mut self) {
+        lock(&OPEN).remove(&self.id);
+        if let Some(path) = lock(&self.path).take() {
+            lock(&NAMED).remove(&(path, self.id));
+        } else if let (Some(file), Ok(runtime)) = (lock(&self.descriptor).take(), tokio::runtime::Handle::try_current())
+        {
+            // The last close of a removed file frees its blocks, which waits for the journal.
+            runtime.spawn_blocking(move || drop(file));
+        }
+    }
+}
+
+/// Frees descriptors, and returns whether there were any. Removed files are the last resort: their readers get an error.
+pub(crate) fn close_idle() -> bool {
+    close_oldest(false) || close_oldest(true)
+}
+
+/// Closes an eighth of the open files at once, which pays for the sorting.
+fn close_oldest(even_if_removed: bool) -> bool {
+    let mut open: Vec<_> = lock(&OPEN).values().filter_map(Weak::upgrade).collect();
+    open.sort_by_cached_key(|file| (file.is_dirty.load(SeqCst), file.last_used.load(SeqCst)));
+    open.iter().filter(|file| file.close(even_if_removed)).take(open.len().div_ceil(8)).count() > 0
+}
+
+/// The files at or below these paths, in the order in which their locks are taken.
+fn files_under(roots: &[&Path]) -> Vec<Arc<CachedDescriptor>> {
+    let mut files = Vec::new();
+    for root in roots {
+        let named = lock(&NAMED);
+        let under = named.range((root.to_path_buf(), 0)..).take_while(|((path, _), _)| path.starts_with(root));
+        files.extend(under.filter_map(|(_, file)| file.upgrade()));
+    }
+    files.sort_by_key(|file| file.id);
+    files.dedup_by_key(|file| file.id);
+    files
+}
+
+/// Renames a file or a directory. Handles of a file that it replaces stay readable.
+pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    let new_path = |path: &Path| match path.strip_prefix(from) {
+        Ok(rest) => Some(to.components().chain(rest.components()).collect()),
+        Err(_) => (!path.starts_with(to)).then(|| path.to_owned()),
+    };
+    change_names(&[from, to], new_path, || fs::rename(from, to))
+}
+
+/// Runs the removal of a file or a directory. Handles of the removed files stay readable.
+pub(crate) fn remove(root: &Path, removal: impl Fn(&Path) -> io::Result<()>) -> io::Result<()> {
+    change_names(&[root], |path| (!path.starts_with(root)).then(|| path.to_owned()), || removal(root))
+}
+
+fn change_names(
+    roots: &[&Path],
+    new_path: impl Fn(&Path) -> Option<PathBuf>,
+    change: impl FnMut() -> io::Result<()>,
+) -> io::Result<()> {
+    let files = files_under(roots);
+    let mut paths: Vec<_> = files.iter().map(|file| lock(&file.path)).collect();
+    for (file, path) in files.iter().zip(&paths) {
+        if path.as_deref().is_some_and(|path| new_path(path).is_none()) {
+            // If this fails, the file's readers get the error.
+            let _ = file.reopen(path.as_deref());
+        }
+    }
+    retry_while_busy(change)?;
+    let mut named = lock(&NAMED);
+    for (file, path) in files.iter().zip(&mut paths) {
+        let Some(old) = path.take() else { continue };
+        **path = new_path(&old);
+        named.remove(&(old, file.id));
+        named.extend(path.iter().map(|new| ((new.clone(), file.id), Arc::downgrade(file))));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::FileExt;
+
+    #[test]
+    fn closed_file_keeps_its_contents_through_renames_and_removals() {
+        let root = std::env::temp_dir().join(format!("gregor-descriptors-{}", std::process::id()));
+        let files = ["t-1/a", "t-1/b", "t-10/c", "t-10/d"].map(|name| {
+            let path = root.join(name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(&path, &name[name.len() - 1..]).unwrap();
+            CachedDescriptor::open(path, &mut fs::File::options(), true).unwrap().0
+        });
+        let read_and_close = || {
+            files.each_ref().map(|file| {
+                let mut byte = *b"-";
+                let _ = file.get().and_then(|file| file.read_at(&mut byte, 0));
+                file.close(false);
+                byte[0]
+            })
+        };
+        assert_eq!(&read_and_close(), b"abcd");
+        assert!(files.iter().all(|file| file.get_if_open().is_none()));
+        rename(&root.join("t-1"), &root.join("stray")).unwrap();
+        assert_eq!(&read_and_close(), b"abcd");
+        rename(&root.join("stray/a"), &root.join("stray/b")).unwrap();
+        assert_eq!(&read_and_close(), b"abcd");
+        fs::write(root.join("foreign"), "x").unwrap();
+        fs::rename(root.join("foreign"), root.join("t-10/d")).unwrap();
+        assert_eq!(&read_and_close(), b"abc-");
+        remove(&root, |path| fs::remove_dir_all(path)).unwrap();
+        assert_eq!([read_and_close(), read_and_close()], [*b"abc-"; 2]);
+    }
+}

@@ -1,0 +1,274 @@
+//! A directory of the machine: its files, and the threads that wait for its device.
+
+use super::{DiskWork, Open, parent};
+use crate::descriptors::{self, CachedDescriptor, retry_while_busy};
+use crate::sync::{AsyncMutex, Semaphore};
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    ops::Range,
+    os::unix::fs::FileExt,
+    path::PathBuf,
+    sync::{
+        Arc, Mutex, OnceLock, PoisonError, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+/// The buffer through which a range is read into the page cache.
+const LOAD_BUFFER_BYTES: u64 = 256 << 10;
+
+pub(super) struct RealDisk {
+    pub root: PathBuf,
+    sync_threads: Arc<Semaphore>,
+    lookup_threads: Arc<Semaphore>,
+    read_threads: Arc<Semaphore>,
+    internal_read_threads: Arc<Semaphore>,
+    scan_threads: Arc<Semaphore>,
+    maintenance_threads: Arc<Semaphore>,
+    /// The files that are being replaced. A replacement outlives a caller that is cancelled, and the next one must wait for it.
+    replacing: Mutex<BTreeMap<String, Weak<AsyncMutex<()>>>>,
+    /// The root, open since before the first write: `syncfs` reports the writeback errors since then (Linux 5.8).
+    root_descriptor: OnceLock<fs::File>,
+    /// Of the whole file system.
+    syncs: Mutex<SyncHistory>,
+}
+
+/// The system reports a writeback error to one sync only. So syncs take turns, and all later ones repeat the error.
+#[derive(Default)]
+struct SyncHistory {
+    error: Option<(io::ErrorKind, String)>,
+    /// The tick at which the last successful sync began.
+    synced_at: u64,
+}
+
+impl SyncHistory {
+    /// Syncs, unless a sync that began after the tick `needed_since` has succeeded.
+    fn sync(history: &Mutex<Self>, needed_since: u64, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let mut history = history.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((kind, error)) = &history.error {
+            return Err(io::Error::new(*kind, format!("an earlier sync failed: {error}")));
+        }
+        if history.synced_at < needed_since {
+            let begun = descriptors::tick();
+            sync().inspect_err(|error| history.error = Some((error.kind(), error.to_string())))?;
+            history.synced_at = begun;
+        }
+        Ok(())
+    }
+}
+
+impl RealDisk {
+    pub fn new(root: PathBuf) -> Self {
+        let threads = |count| Arc::new(Semaphore::new(count));
+        Self {
+            root,
+            // A journal commits all syncs that wait at once.
+            sync_threads: threads(192),
+            lookup_threads: threads(2),
+            read_threads: threads(16),
+            internal_read_threads: threads(8),
+            scan_threads: threads(crate::task::parallelism().div_ceil(2)),
+            maintenance_threads: threads(32),
+            replacing: Mutex::default(),
+            root_descriptor: OnceLock::new(),
+            syncs: Mutex::default(),
+        }
+    }
+
+    /// Where a relative path is on the machine.
+    pub fn at(&self, path: &str) -> PathBuf {
+        debug_assert!(
+            !path.starts_with('/') && path.split('/').all(|name| name != ".." && name != "."),
+            "{path:?} leaves the disk"
+        );
+        self.root.join(path)
+    }
+
+    pub async fn run<T: Send + 'static>(
+        &self,
+        kind: DiskWork,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> io::Result<T> {
+        let threads = match kind {
+            DiskWork::Sync => &self.sync_threads,
+            DiskWork::Lookup => &self.lookup_threads,
+            DiskWork::Read => &self.read_threads,
+            DiskWork::InternalRead => &self.internal_read_threads,
+            DiskWork::Scan => &self.scan_threads,
+            DiskWork::Maintenance => &self.maintenance_threads,
+        };
+        let permit = threads.clone().acquire_owned().await.map_err(io::Error::other)?;
+        crate::task::blocking(move || {
+            let _permit = permit;
+            work()
+        })
+        .await
+    }
+
+    pub fn open(self: &Arc<Self>, path: &str, how: Open, is_writable: bool) -> io::Result<Arc<RealFile>> {
+        if is_writable && self.root_descriptor.get().is_none() {
+            let _ = self.root_descriptor.set(retry_while_busy(|| fs::File::open(self.root.join(".")))?);
+        }
+        let mut options = fs::File::options();
+        options.create(how == Open::Create).create_new(how == Open::CreateNew);
+        let (descriptor, length) = CachedDescriptor::open(self.at(path), &mut options, is_writable)?;
+        Ok(Arc::new(RealFile {
+            disk: self.clone(),
+            descriptor,
+            length: length.into(),
+            writing: Mutex::default(),
+            syncs: Mutex::default(),
+        }))
+    }
+
+    pub fn sync_directory(&self, path: &str) -> io::Result<()> {
+        retry_while_busy(|| fs::File::open(self.at(path)))?.sync_all()
+    }
+
+    pub async fn write_atomically(self: Arc<Self>, path: String, contents: Vec<u8>) -> io::Result<()> {
+        let turn = self.replacement_lock(&path).lock_owned().await;
+        let disk = self.clone();
+        let replace = move || {
+            let _turn = turn;
+            let temporary = disk.at(&format!("{path}.tmp"));
+            let file = retry_while_busy(|| fs::File::create(&temporary))?;
+            retry_while_busy(|| file.write_all_at(&contents, 0))?;
+            file.sync_data()?;
+            drop(file);
+            descriptors::rename(&temporary, &disk.at(&path))?;
+            disk.sync_directory(parent(&path))
+        };
+        self.run(DiskWork::Sync, replace).await?
+    }
+
+    fn replacement_lock(&self, path: &str) -> Arc<AsyncMutex<()>> {
+        let mut replacing = self.replacing.lock().unwrap_or_else(PoisonError::into_inner);
+        if replacing.len().is_power_of_two() {
+            replacing.retain(|_, lock| lock.strong_count() > 0);
+        }
+        let lock = replacing.get(path).and_then(Weak::upgrade).unwrap_or_default();
+        replacing.insert(path.to_owned(), Arc::downgrade(&lock));
+        lock
+    }
+}
+
+pub(super) struct RealFile {
+    pub disk: Arc<RealDisk>,
+    pub descriptor: Arc<CachedDescriptor>,
+    /// Where the next append goes. After a failed append it is where that append began, so that a later one would
+    /// overwrite what was half written.
+    length: AtomicU64,
+    /// Held while the length changes.
+    writing: Mutex<()>,
+    syncs: Mutex<SyncHistory>,
+}
+
+impl RealFile {
+    pub fn len(&self) -> u64 {
+        self.length.load(Ordering::Acquire)
+    }
+
+    /// Writes at a position, or at the end; returns where.
+    pub fn write(&self, data: &[u8], position: Option<u64>) -> io::Result<u64> {
+        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let (file, position) = (self.descriptor.get()?, position.unwrap_or_else(|| self.len()));
+        retry_while_busy(|| file.write_all_at(data, position))?;
+        self.descriptor.set_dirty(true);
+        self.length.fetch_max(position + data.len() as u64, Ordering::AcqRel);
+        Ok(position)
+    }
+
+    pub fn truncate(&self, length: u64) -> io::Result<()> {
+        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let file = self.descriptor.get()?;
+        retry_while_busy(|| file.set_len(length))?;
+        self.descriptor.set_dirty(true);
+        self.length.store(length, Ordering::Release);
+        Ok(())
+    }
+
+    pub fn sync(&self) -> io::Result<()> {
+        let file = match self.descriptor.get() {
+            Err(error) if descriptors::is_removed_file(&error) => return Ok(()),
+            file => file?,
+        };
+        SyncHistory::sync(&self.syncs, descriptors::tick(), || {
+            self.descriptor.set_dirty(false);
+            file.sync_data()?;
+            // The file itself may have forgotten an error while it was closed.
+            #[cfg(target_os = "linux")]
+            if let (closed_at @ 1.., Some(root)) = (self.descriptor.closed_dirty_at(), self.disk.root_descriptor.get())
+            {
+                SyncHistory::sync(&self.disk.syncs, closed_at, || Ok(rustix::fs::syncfs(root)?))?;
+            }
+            Ok(())
+        })
+    }
+
+    pub fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        let file = self.descriptor.get()?;
+        fill(buffer, position, |buffer, position| retry_while_busy(|| file.read_at(buffer, position)))
+    }
+
+    /// As [`Self::read_at`]; `None` where that would wait for the device.
+    #[cfg(target_os = "linux")]
+    pub fn read_cached(&self, buffer: &mut [u8], position: u64) -> Option<io::Result<usize>> {
+        use rustix::io::{ReadWriteFlags, preadv2};
+        let file = match self.descriptor.get() {
+            Ok(file) => file,
+            Err(error) => return Some(Err(error)),
+        };
+        let read = fill(buffer, position, |buffer, position| {
+            Ok(preadv2(&*file, &mut [io::IoSliceMut::new(buffer)], position, ReadWriteFlags::NOWAIT)?)
+        });
+        match read {
+            Ok(count) if count == buffer.len() => Some(Ok(count)),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
+            // The file system may not know the flag, and Linux 5.9 and 5.10 report a miss as the end of the file.
+            _ => Some(self.read_at(buffer, position)),
+        }
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    pub fn read_cached(&self, buffer: &mut [u8], position: u64) -> Option<io::Result<usize>> {
+        Some(self.read_at(buffer, position))
+    }
+
+    /// Reads a range into the page cache.
+    pub fn load(&self, range: Range<u64>) -> io::Result<()> {
+        let mut buffer = vec![0; (range.end - range.start).min(LOAD_BUFFER_BYTES) as usize];
+        let mut positions = (range.start..range.end.min(self.len())).step_by(LOAD_BUFFER_BYTES as usize);
+        positions.try_for_each(|position| self.read_at(&mut buffer, position).map(drop))
+    }
+}
+
+/// Reads until the buffer is full or the file ends.
+fn fill(buffer: &mut [u8], position: u64, read: impl Fn(&mut [u8], u64) -> io::Result<usize>) -> io::Result<usize> {
+    let mut filled = 0;
+    while filled < buffer.len() {
+        match read(&mut buffer[filled..], position + filled as u64) {
+            Ok(0) => break,
+            Ok(count) => filled += count,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(filled)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sync_is_shared_by_earlier_requests_and_its_error_is_repeated() {
+        let (history, requested) = (Mutex::default(), descriptors::tick());
+        let fails = || Err(io::ErrorKind::StorageFull.into());
+        assert!(SyncHistory::sync(&history, requested, || Ok(())).is_ok());
+        assert!(SyncHistory::sync(&history, requested, fails).is_ok());
+        assert!(SyncHistory::sync(&history, descriptors::tick(), fails).is_err());
+        let repeated = SyncHistory::sync(&history, descriptors::tick(), || Ok(()));
+        assert_eq!(repeated.unwrap_err().kind(), io::ErrorKind::StorageFull);
+    }
+}

@@ -1,0 +1,234 @@
+//! Lookups of offsets by timestamp.
+//!
+//! Where timestamps are not in order a lookup may walk whole segments and decompress many batches. So the log only chooses where
+//! to start, and the [`TimestampLookup`] runs without it, and without the partition's lock.
+
+use super::{Log, read};
+use crate::{
+    error::LogError,
+    segment::{Headers, Segment, corrupt},
+};
+use protocol::{
+    ids::{LeaderEpoch, Offset, WallMillis},
+    record_batch::{BatchHeader, TimestampType, Unpacked, check_crc},
+};
+use runtime::disk::{File, FileSlice};
+use std::ops::ControlFlow;
+use std::sync::{
+    Arc,
+    atomic::{AtomicI64, Ordering},
+};
+
+/// How many headers one step reads at most.
+const STEP_BATCHES: usize = 1_024;
+/// The most that one batch may grow to when it is decompressed to look for a timestamp.
+const DECOMPRESSED_BYTES_MAX: usize = 100 << 20;
+
+/// A record that was looked up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FoundOffset {
+    /// Its offset.
+    pub offset: Offset,
+    /// Its timestamp.
+    pub timestamp: WallMillis,
+    /// The leader epoch stamped on its batch.
+    pub leader_epoch: LeaderEpoch,
+}
+
+/// A search in the log as it was. Its result, an error too, means nothing if the log has been truncated since.
+#[derive(Debug)]
+pub struct TimestampLookup {
+    target: Target,
+    next: BatchPosition,
+    /// Whether the walk began where an index said, which may be wrong.
+    is_hint: bool,
+    segments: Vec<SegmentView>,
+    log_start_offset: Offset,
+    bound: Offset,
+    undecodable_logged: Arc<AtomicI64>,
+}
+
+/// An index into the lookup's segments, and a byte position in that segment.
+type BatchPosition = (usize, u64);
+
+#[derive(Clone, Copy, Debug)]
+enum Target {
+    /// The first record with this timestamp or a later one.
+    AtLeast(WallMillis),
+    /// The first record with the largest timestamp of the next batch.
+    LargestOfBatch,
+    /// The first batch with records that has the largest timestamp.
+    Largest { best: Option<(WallMillis, BatchPosition)> },
+}
+
+#[derive(Debug)]
+struct SegmentView {
+    file: File,
+    stem: Arc<str>,
+    size: u64,
+    largest: WallMillis,
+}
+
+impl SegmentView {
+    fn headers(&self, position: u64) -> Headers {
+        Headers::new(self.file.clone(), self.stem.clone(), position, self.size)
+    }
+}
+
+impl Log {
+    /// Prepares the search for the first record below `bound` whose timestamp is `timestamp` or later
+    /// (`UnifiedLog.fetchOffsetByTimestamp`). Reads indexes only.
+    pub fn timestamp_lookup(&self, timestamp: WallMillis, bound: Offset) -> TimestampLookup {
+        let segments = self.segments_reaching(timestamp);
+        let position =
+            segments.first().map_or(0, |first| first.position_for_timestamp(timestamp, self.log_start_offset));
+        TimestampLookup {
+            is_hint: position > 0,
+            ..self.lookup(Target::AtLeast(timestamp), (0, position), &segments, bound)
+        }
+    }
+
+    /// Prepares the search for the first record that has the largest timestamp of the log, if it lies below `bound` (KIP-734).
+    ///
+    /// # Errors
+    /// When the disk refuses, or a header is corrupt.
+    pub fn max_timestamp_lookup(&self, bound: Offset) -> Result<TimestampLookup, LogError> {
+        let segments = self.segments_reaching(WallMillis(0));
+        // Of segments with equal timestamps the first has the first record.
+        let indexed = match segments.iter().enumerate().rev().max_by_key(|(_, segment)| segment.largest.timestamp) {
+            Some((index, segment)) => segment.find(segment.largest.offset)?.map(|span| (index, span.position)),
+            None => None,
+        };
+        Ok(self.lookup(Target::LargestOfBatch, indexed.unwrap_or((segments.len(), 0)), &segments, bound))
+    }
+
+    fn segments_reaching(&self, timestamp: WallMillis) -> Vec<&Segment> {
+        let live =
+            self.segments.iter().filter(|segment| segment.end_offset > self.log_start_offset && segment.size > 0);
+        live.filter(|segment| segment.largest.timestamp >= timestamp).collect()
+    }
+
+    fn lookup(&self, target: Target, next: BatchPosition, segments: &[&Segment], bound: Offset) -> TimestampLookup {
+        let view = |segment: &&Segment| SegmentView {
+            file: segment.file.clone(),
+            stem: segment.stem().clone(),
+            size: segment.size,
+            largest: segment.largest.timestamp,
+        };
+        TimestampLookup {
+            target,
+            next,
+            is_hint: false,
+            segments: segments.iter().map(view).collect(),
+            log_start_offset: self.log_start_offset,
+            bound,
+            undecodable_logged: self.undecodable_logged.clone(),
+        }
+    }
+}
+
+impl TimestampLookup {
+    /// Searches to the end; blocks its thread.
+    ///
+    /// # Errors
+    /// When the disk refuses, or a batch on the way is corrupt.
+    pub fn run(mut self) -> Result<Option<FoundOffset>, LogError> {
+        loop {
+            match self.step()? {
+                ControlFlow::Continue(rest) => self = rest,
+                ControlFlow::Break(found) => return Ok(found),
+            }
+        }
+    }
+
+    /// Walks some headers and decodes one batch at most; returns the result, or the rest of the search.
+    ///
+    /// # Errors
+    /// As [`Self::run`].
+    pub fn step(mut self) -> Result<ControlFlow<Option<FoundOffset>, Self>, LogError> {
+        let found = match (self.walk(), self.is_hint) {
+            (Err(LogError::Corrupt { .. }), true) => {
+                (self.next, self.is_hint) = ((0, 0), false);
+                ControlFlow::Continue(())
+            }
+            (found, _) => found?,
+        };
+        Ok(found.map_break(|found| found.filter(|found| found.offset < self.bound)).map_continue(|()| self))
+    }
+
+    fn walk(&mut self) -> Result<ControlFlow<Option<FoundOffset>>, LogError> {
+        let (index, position) = self.next;
+        let Some(segment) = self.segments.get(index) else {
+            let Target::Largest { best: Some((_, best)) } = self.target else { return Ok(ControlFlow::Break(None)) };
+            (self.target, self.next) = (Target::LargestOfBatch, best);
+            return Ok(ControlFlow::Continue(()));
+        };
+        let mut headers = segment.headers(position);
+        for _ in 0..STEP_BATCHES {
+            let is_beaten =
+                matches!(self.target, Target::Largest { best: Some((largest, _)) } if largest >= segment.largest);
+            let Some((header, position)) = headers.next()?.filter(|_| !is_beaten) else {
+                self.next = (index + 1, 0);
+                break;
+            };
+            self.next = (index, position + header.size() as u64);
+            let is_live = header.record_count > 0 && header.last_offset() >= self.log_start_offset;
+            match self.target {
+                Target::AtLeast(_) if header.base_offset >= self.bound => return Ok(ControlFlow::Break(None)),
+                Target::AtLeast(timestamp) if is_live && header.max_timestamp >= timestamp => {
+                    let matches =
+                        |record: &FoundOffset| record.timestamp >= timestamp && record.offset >= self.log_start_offset;
+                    match self.find_record(segment, &header, position, matches)? {
+                        None => break,
+                        found => return Ok(ControlFlow::Break(found)),
+                    }
+                }
+                // A batch that compaction emptied keeps its timestamp, so a segment's largest one is only an upper bound.
+                Target::LargestOfBatch if header.record_count == 0 => {
+                    (self.target, self.next) = (Target::Largest { best: None }, (0, 0));
+                    break;
+                }
+                Target::LargestOfBatch => {
+                    let matches = |record: &FoundOffset| record.timestamp >= header.max_timestamp;
+                    return self.find_record(segment, &header, position, matches).map(ControlFlow::Break);
+                }
+                Target::Largest { best }
+                    if is_live && header.max_timestamp > best.map_or(WallMillis(-1), |best| best.0) =>
+                {
+                    self.target = Target::Largest { best: Some((header.max_timestamp, (index, position))) };
+                }
+                Target::AtLeast(_) | Target::Largest { .. } => {}
+            }
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// The first record of a batch that matches. A batch with a valid CRC that cannot be decoded has none: its producer is at
+    /// fault, not the disk.
+    fn find_record(
+        &self,
+        segment: &SegmentView,
+        header: &BatchHeader,
+        position: u64,
+        matches: impl Fn(&FoundOffset) -> bool,
+    ) -> Result<Option<FoundOffset>, LogError> {
+        let batch = FileSlice { file: segment.file.clone(), position, length: header.size() as u64 };
+        let bytes = read(batch.read(), &segment.stem, position)?;
+        check_crc(header, &bytes).map_err(|error| corrupt(&segment.stem, position, error))?;
+        let unpacked = Unpacked::checked(&bytes, DECOMPRESSED_BYTES_MAX).inspect_err(|error| {
+            let offset = header.base_offset.0;
+            if self.undecodable_logged.fetch_max(offset, Ordering::Relaxed) < offset {
+                tracing::warn!(segment = &*segment.stem, offset, %error, "offset lookup skips an undecodable batch");
+            }
+        });
+        let mut records = unpacked.iter().flat_map(Unpacked::records).flatten().map(|record| FoundOffset {
+            offset: header.base_offset.plus(i64::from(record.offset_delta)),
+            timestamp: match header.timestamp_type() {
+                TimestampType::LogAppendTime => header.max_timestamp,
+                TimestampType::CreateTime => WallMillis(header.base_timestamp.0.wrapping_add(record.timestamp_delta)),
+            },
+            leader_epoch: header.leader_epoch,
+        });
+        Ok(records.find(matches))
+    }
+}
