@@ -1,10 +1,12 @@
 //! Tasks: tokio's in the real world, the simulation's own executor's in a simulated one.
 
+use crate::sync::Semaphore;
 use std::{
     fmt,
     future::{Future, poll_fn},
     io,
     pin::Pin,
+    sync::LazyLock,
     task::{Context, Poll},
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -108,6 +110,18 @@ pub async fn yield_now() {
         .await;
     }
     // Unlike a task that wakes itself, this lets the worker look at its sockets first.
+    tokio::task::yield_now().await;
+}
+
+/// Called between the expensive steps of a task. Such tasks take turns, one for each processor, so that a cheap request waits for one
+/// step and not for one of each. The caller must poll it to its end or drop it. A simulated node has no CPU time to share.
+pub async fn yield_to_cheap_work() {
+    static TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(parallelism()));
+    #[cfg(madsim)]
+    if crate::simulation::here().is_some() {
+        return;
+    }
+    let _turn = TURNS.acquire().await;
     tokio::task::yield_now().await;
 }
 

@@ -187,6 +187,7 @@ impl Connection {
             // Sending may have made room for requests that have arrived already.
             if self.takes_requests() && matches!(self.frames.missing(&self.received), Ok(0) | Err(_)) {
                 task::yield_now().await;
+                task::yield_to_cheap_work().await;
                 continue;
             }
             match self.wait(stopped.as_mut()).await {

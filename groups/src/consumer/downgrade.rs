@@ -28,8 +28,8 @@ impl ConsumerGroup {
         Generation(self.state().group_epoch().0)
     }
 
-    /// What the members are to a classic group, without these, who go: each has what it is to have. Nothing where they could not
-    /// be told so (`ClassicGroup.fromConsumerGroup`).
+    /// What the members are to a classic group, without these, who go: each has what it holds. Nothing where their
+    /// subscriptions cannot be read (`ClassicGroup.fromConsumerGroup`).
     pub(crate) fn migrants(&self, going: &BTreeSet<MemberId>, topics: &dyn Topics) -> Option<Vec<Migrant>> {
         let staying = self.state().members().iter().filter(|(member, _)| !going.contains(*member));
         staying.map(|(member, value)| self.migrant(member, value, topics)).collect()
@@ -44,9 +44,20 @@ impl ConsumerGroup {
             client_host: value.client_host.clone(),
             rebalance_timeout_ms: value.rebalance_timeout_ms,
             session_timeout_ms,
-            assignment: self.target_for(member, &protocols.first()?.1, topics)?,
+            assignment: self.held_by(member, &protocols.first()?.1, topics)?,
             protocols,
         })
+    }
+
+    /// The partitions that a member may be reading, as an assignment in the version of this subscription. Kafka records the target
+    /// instead, and an upgrade before the next rebalance then gives a partition to one member while another still reads it.
+    pub(crate) fn held_by(&self, member: &MemberId, subscription: &[u8], topics: &dyn Topics) -> Option<bytes::Bytes> {
+        let current = self.state().current(member);
+        let mut held = current.assigned.clone();
+        for (topic, partitions) in &current.pending_revocation {
+            held.entry(*topic).or_default().extend(partitions);
+        }
+        Some(embedded::assign(&held, embedded::version(subscription).ok()?, topics))
     }
 
     /// What a member is to have, for one that says this of itself.

@@ -172,6 +172,7 @@ impl GroupShard {
         }
         let goes_on = !joined.subscription_changed && there.is_settled_without(&others);
         let mut members = there.migrants(&others, topics)?;
+        let (_, subscription) = request.protocols.first()?;
         members.push(Migrant {
             member: joining.clone(),
             instance: request.instance.clone(),
@@ -182,7 +183,11 @@ impl GroupShard {
                 request.session_timeout_ms,
             ),
             session_timeout_ms: request.session_timeout_ms,
-            assignment: there.target_for(&replaced, &request.protocols.first()?.1, topics)?,
+            assignment: if goes_on {
+                there.target_for(&replaced, subscription, topics)?
+            } else {
+                there.held_by(&replaced, subscription, topics)?
+            },
             protocols: request.protocols.clone(),
         });
         let (mut heir, mut effects) = self.heir(id, members, clock)?;

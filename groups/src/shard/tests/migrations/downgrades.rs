@@ -267,3 +267,19 @@ fn empty_consumer_group_survives_a_refused_classic_join() {
     fixture.reload();
     assert!(matches!(fixture.classic().offset_expiration(), Some(crate::classic::OffsetExpiration::Since(_))));
 }
+
+#[test]
+fn downgrade_records_what_members_hold_before_they_have_reached_their_targets() {
+    let mut fixture = Story::new();
+    fixture.stable([joining("", &[]), joining("", &[])]);
+    let assignments = |group: &crate::classic::ClassicGroup| -> Vec<_> {
+        let members = group.to_value().members.into_iter();
+        members
+            .map(|member| embedded::assignment(&member.assignment, &super::super::Orders).unwrap().partitions)
+            .collect()
+    };
+    let before = assignments(fixture.classic());
+    fixture.hears(&beat("new", 0)).unwrap();
+    leaves(&mut fixture, "new", None).unwrap();
+    assert_eq!(assignments(fixture.classic()), before);
+}
