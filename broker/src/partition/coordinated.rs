@@ -64,8 +64,8 @@ impl Partition {
         }
     }
 
-    /// What was read of this log cannot be used. That means nothing where the log was truncated or moved since: whoever follows again writes
-    /// something else in that place. Answers whether it does mean something.
+    /// Reports the error of a read that ran without the lock. Returns false, and ignores the error, if the log was truncated or
+    /// moved since: other records may be in that place now.
     pub fn on_unreadable(&self, error: &LogError, generation: u64) -> bool {
         let mut replica = self.replica.lock();
         let is_current = replica.log_generation() == generation;
