@@ -7,16 +7,19 @@ GREGOR = target/debug/gregor
 STATIC = $(shell uname -m)-unknown-linux-gnu
 
 .DEFAULT_GOAL := help
-.PHONY: help build simulator release static image cluster test check scenarios sweep selftest interop upgrade-test deb sim-bench fix bless verify clean
+.PHONY: help build simulator simulator-pgo release static image cluster test check scenarios sweep selftest interop upgrade-test deb sim-bench fix bless verify clean
 
 help: ## Lists these targets
-	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
+	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-14s %s\n", $$1, $$2}'
 
 build: ## The gregor binary with the simulator in it, at target/debug/gregor
 	$(CARGO) build -p cli
 
 simulator: ## The same, faster and slower to build, for long searches, at target/simulator/gregor
 	$(CARGO) build --profile simulator -p cli --features mimalloc
+
+simulator-pgo: ## The same with profile-guided optimization, for thousands of seeds, at target/gregor-pgo; needs llvm-profdata
+	CARGO="$(CARGO)" sim/build-pgo
 
 release: ## What users deploy, without the simulator, at target/gregor
 	RUSTFLAGS= $(CARGO) build --release -p cli
