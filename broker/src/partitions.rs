@@ -401,7 +401,7 @@ impl Partitions {
             }
             None => {
                 let (partitions, topic) = (self.clone(), topic.name.clone());
-                task::spawn(async move { partitions.create(of, topic, creation).await });
+                task::spawn(async move { task::paced(Box::pin(partitions.create(of, topic, creation))).await });
             }
         }
     }

@@ -125,6 +125,26 @@ pub async fn yield_to_cheap_work() {
     tokio::task::yield_now().await;
 }
 
+/// How long [`paced`] work holds its turn. Work that takes longer is waiting for a device, and needs no processor.
+const PACED_TURN_MAX: std::time::Duration = std::time::Duration::from_millis(3);
+
+/// Runs one of very many similar jobs that use blocking threads. The jobs start in order, one for each processor at a time: hundreds
+/// of runnable threads would take the processors from the async threads. A job that is slow lets the next one start after a few
+/// milliseconds. A simulated node has no CPU time to share.
+pub async fn paced<F: Future + Unpin>(mut job: F) -> F::Output {
+    static TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(parallelism()));
+    #[cfg(madsim)]
+    if crate::simulation::here().is_some() {
+        return job.await;
+    }
+    let turn = TURNS.acquire().await;
+    if let Ok(output) = tokio::time::timeout(PACED_TURN_MAX, &mut job).await {
+        return output;
+    }
+    drop(turn);
+    job.await
+}
+
 /// Runs a future to its end in the real world, on a new pool with a thread for each core. For `main`, and for tests of
 /// real sockets and files.
 ///

@@ -235,3 +235,24 @@ fn panic_is_fatal_only_under_a_lock_or_in_a_critical_task() {
         assert_eq!(FATAL.load(SeqCst), 2);
     });
 }
+
+#[test]
+fn paced_jobs_start_in_turns_and_go_on_when_earlier_ones_hang() {
+    block_on_real(async {
+        let (count, started) = (10 * task::parallelism() as u64, Arc::new(AtomicU64::new(0)));
+        let mut hanging = Vec::new();
+        for _ in 0..count {
+            let started = started.clone();
+            let mut job = Box::pin(task::paced(Box::pin(async move {
+                started.fetch_add(1, Ordering::SeqCst);
+                std::future::pending::<()>().await;
+            })));
+            assert!(job.as_mut().poll(&mut std::task::Context::from_waker(std::task::Waker::noop())).is_pending());
+            hanging.push(job);
+        }
+        assert!(started.load(Ordering::SeqCst) < count / 2);
+        hanging.into_iter().for_each(|job| drop(task::spawn(job)));
+        let last = time::timeout(Duration::from_secs(60), task::paced(std::future::ready(()))).await;
+        last.expect("a job that hangs gives up its turn");
+    });
+}
