@@ -21,6 +21,8 @@ mod enemy;
 mod files;
 #[path = "cluster/flood.rs"]
 mod flood;
+#[path = "cluster/foreign_logs.rs"]
+mod foreign_logs;
 #[path = "cluster/groups.rs"]
 mod groups;
 #[allow(dead_code, reason = "shared with the tests of the parsers")]

@@ -631,3 +631,28 @@ fn an_earlier_creation_that_gives_up_leaves_the_later_one_alone() {
     replicas.give_up(of, later, false);
     assert!(!replicas.hosted.contains_key(&of) && replicas.without_log.contains_key(&of));
 }
+
+#[test]
+fn directory_writes_its_checkpoint_while_the_syncs_of_another_hang() {
+    run(|| async {
+        let mut broker = Story::new();
+        broker.others = vec![simulated::Disk::new(2)];
+        broker.start().await;
+        broker.register();
+        broker.create_named(1, "orders", 1);
+        let first = broker.leading(1).await;
+        broker.create_named(2, "audit", 1);
+        let second = broker.leading(2).await;
+        assert_eq!((first.directory(), second.directory()), (0, 1));
+        append(&first);
+        broker.platter.set_faults(simulated::Faults { stalled_sync: true, ..simulated::Faults::default() });
+        let (_trigger, stop) = runtime::sync::shutdown();
+        task::spawn(broker.partitions().clone().run(stop));
+        time::sleep(Duration::from_secs(12)).await;
+        append(&second);
+        time::sleep(Duration::from_secs(12)).await;
+        let healthy = Disk::simulated(broker.others[0].clone());
+        let written = storage::Checkpoint::read(&healthy, storage::checkpoint::HIGH_WATERMARK).unwrap();
+        assert_eq!(written.get("audit", PartitionIndex(0)), Some(Offset(1)));
+    });
+}

@@ -3,8 +3,8 @@
 use crate::data::fetch_request;
 use crate::groups::{cluster, commit, coordinator, fetch};
 use crate::support::{
-    Cluster, Raw, batch, connect_to_leader, create_topic, eventually, list_offset, metadata, produce, produce_request,
-    run,
+    Cluster, Raw, batch, connect, connect_to_leader, create_topic, eventually, list_offset, metadata, produce,
+    produce_request, run,
 };
 use bytes::Bytes;
 use client::Connection;
@@ -15,7 +15,10 @@ use protocol::{
     ids::{TopicId, WallMillis},
     messages::{
         ConsumerGroupHeartbeatRequest, CreatePartitionsRequest, DeleteTopicsRequest, FindCoordinatorRequest, GroupId,
-        ProduceRequest, StrBytes, create_partitions_request::CreatePartitionsTopic, topic_name,
+        ListOffsetsRequest, ProduceRequest, StrBytes,
+        create_partitions_request::CreatePartitionsTopic,
+        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+        topic_name,
     },
     record_batch::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD, crc32c, patch_max_timestamp},
 };
@@ -319,5 +322,59 @@ fn follower_catches_up_when_every_read_misses_the_page_cache() {
         cluster.set_disk_faults(leader, Faults { slow_read: 1_000, ..Faults::default() });
         cluster.boot(leader % 3 + 1);
         eventually("a full ISR", async || isr().await == 3).await;
+    });
+}
+
+#[test]
+fn timestamp_lookups_do_not_stall_the_broker_when_they_miss_the_page_cache() {
+    run(18, || async {
+        let (cluster, connection) = single_node(&[]).await;
+        assert_eq!(produce_error(&connection, batch(&["a"])).await, ErrorCode::None);
+        let mut readers = Vec::new();
+        for _ in 0..80 {
+            readers.push(Raw::connect(&Cluster::address(1)).await);
+        }
+        let partition = ListOffsetsPartition::default().with_timestamp(0).with_current_leader_epoch(-1);
+        let topic = ListOffsetsTopic::default().with_name(topic_name("orders")).with_partitions(vec![partition]);
+        let lookup = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+        cluster.set_disk_faults(1, Faults { slow_read: 100, ..Faults::default() });
+        let begun = time::now();
+        for reader in &mut readers {
+            reader.ask(1, 7, &lookup).await;
+        }
+        for _ in 0..5 {
+            assert_eq!(produce_error(&connection, batch(&["a"])).await, ErrorCode::None);
+        }
+        assert!(begun.elapsed() < Duration::from_millis(100), "{:?}", begun.elapsed());
+        for reader in &mut readers {
+            let response = decode_response::<ListOffsetsRequest>(7, reader.next().await.unwrap()).unwrap();
+            let found = &response.topics[0].partitions[0];
+            assert_eq!((found.error_code, found.offset), (0, 0));
+        }
+    });
+}
+
+#[test]
+fn inter_broker_listener_reads_a_large_request_when_clients_have_spent_their_budget() {
+    run(19, || async {
+        let cluster = Cluster::start_with(3, &[("queued.max.request.bytes", "1000")]);
+        cluster.whole().await;
+        let follower = connect(&Cluster::inter_broker_address(1)).await;
+        let mut clients = Vec::new();
+        for _ in 0..10 {
+            clients.push(Raw::connect(&Cluster::address(1)).await);
+        }
+        // Each of them holds the turn for a second.
+        for client in &mut clients {
+            client.send(&[&10_000_000i32.to_be_bytes()[..], &vec![0; 70_000]].concat()).await;
+        }
+        time::sleep(Duration::from_millis(100)).await;
+        // About 300 KB, more than one read returns.
+        let mut request = fetch_request("orders", TopicId::ZERO, 0, 1, 0);
+        let first = request.topics[0].partitions[0].clone();
+        request.topics[0].partitions = (0..9_000).map(|index| first.clone().with_partition(index)).collect();
+        let begun = time::now();
+        assert_eq!(follower.call_at(12, &request).await.unwrap().responses[0].partitions.len(), 9_000);
+        assert!(begun.elapsed() < Duration::from_secs(2), "{:?}", begun.elapsed());
     });
 }

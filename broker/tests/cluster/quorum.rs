@@ -1,14 +1,16 @@
 //! Controllers on machines of their own: lost disks, other voters, slow links, large changes, other versions.
 
+use crate::groups;
 use crate::support::{CLUSTER, Cluster, batch, connect_to_leader, create_topic, eventually, produce, run};
 use broker::{Broker, BrokerConfig, ListenerConfig};
 use client::Connection;
 use controller::{Controller, ControllerConfig};
 use metadata::{config::Properties, image::Image};
 use protocol::{
+    error_code::ErrorCode,
     ids::BrokerId,
     messages::{
-        AlterConfigsRequest, CreateTopicsRequest,
+        AlterConfigsRequest, CreateTopicsRequest, DeleteTopicsRequest,
         alter_configs_request::{AlterConfigsResource, AlterableConfig},
         create_topics_request::CreatableTopic,
         topic_name,
@@ -343,5 +345,31 @@ fn leader_whose_log_has_a_later_epoch_than_the_restored_metadata_serves_again() 
         assert!(machines.machine(1).1.damage("metadata-checkpoint", disk::Damage::FlipBit { position: 0, bit: 0 }));
         machines.restart(&[101, 1]);
         assert_eq!(append().await, 5);
+    });
+}
+
+#[test]
+fn coordinator_removes_offsets_when_one_metadata_update_recreates_their_topic() {
+    run(1, || async {
+        let settings = [("offsets.topic.num.partitions", "1"), ("offsets.topic.replication.factor", "1")];
+        let mut machines = Machines::start(&[101], &settings).await;
+        let (_, connection) = groups::coordinator(1, "g", None).await;
+        assert_eq!(groups::commit(&connection, "g", ("", -1), 505, "").await.0, ErrorCode::None);
+        machines.restart(&[2]);
+        let other = Cluster::connect(2).await;
+        time::sleep(Duration::from_secs(1)).await;
+        let coordinator = machines.machine(1).0;
+        simulation::pause(coordinator);
+        // This ends the paused broker's long poll, so that its next fetch returns both of the following changes.
+        create_topic(&other, "audit", 1, 1, &[]).await;
+        let deletion =
+            DeleteTopicsRequest::default().with_topic_names(vec![topic_name("orders")]).with_timeout_ms(20_000);
+        assert_eq!(other.call_at(4, &deletion).await.unwrap().responses[0].error_code, 0);
+        create_topic(&other, "orders", 1, 1, &[]).await;
+        simulation::resume(coordinator);
+        eventually("the offset's removal", async || {
+            groups::fetch(&connection, "g", 0).await == Ok((-1, String::new()))
+        })
+        .await;
     });
 }

@@ -29,7 +29,7 @@ const MEMBER_ID_REQUIRED: i16 = 79;
 const GROUP_MAX_SIZE_REACHED: i16 = 81;
 
 /// Asks, and waits for the answer: nothing if the connection ends instead.
-fn ask<R: Request>(stream: &mut TcpStream, client_id: &str, version: i16, request: &R) -> Option<R::Response> {
+pub fn ask<R: Request>(stream: &mut TcpStream, client_id: &str, version: i16, request: &R) -> Option<R::Response> {
     let frame = encode_request(1, Some(client_id), version, request).expect("a request");
     stream.write_all(&frame).ok()?;
     let mut length = [0; LENGTH_BYTES];

@@ -40,7 +40,7 @@ impl Nodes {
     }
 
     /// What the group has committed of the topic's partitions, in order.
-    fn committed(&self, group: &str) -> Vec<Value> {
+    pub fn committed(&self, group: &str) -> Vec<Value> {
         let rows = self.json(&format!("group describe {group}"));
         rows.as_array().expect("a list").iter().map(|row| row["current_offset"].clone()).collect()
     }

@@ -1,10 +1,25 @@
 //! A node in a hostile process environment: its log, its file descriptors, its probes; and commands that read a pipe.
 
-use super::Nodes;
+use super::{Nodes, flood::ask, write_lines};
+use protocol::{
+    compression::Compression,
+    frame::encode_request,
+    ids::{ProducerEpoch, ProducerId, Sequence, WallMillis},
+    messages::{
+        FetchRequest, ProduceRequest,
+        fetch_request::{FetchPartition, FetchTopic},
+        produce_request::{PartitionProduceData, TopicProduceData},
+        topic_name,
+    },
+    record_batch::BatchBuilder,
+};
+use rustix::process::{Pid, Signal, kill_process};
 use std::{
     io::{BufRead, BufReader, Read, Write},
     net::TcpStream,
+    os::unix::process::CommandExt,
     process::{Child, Command, Stdio},
+    sync::mpsc::{self, RecvTimeoutError},
     time::Duration,
 };
 
@@ -12,7 +27,16 @@ use std::{
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A process that ends with its test.
-struct Process(Child);
+pub struct Process(pub Child);
+
+impl Process {
+    /// A number from one of its files in procfs.
+    fn statistic(&self, file: &str, key: &str) -> u64 {
+        let text = std::fs::read_to_string(format!("/proc/{}/{file}", self.0.id())).expect("the process runs");
+        let value = text.lines().find_map(|line| line.strip_prefix(key)?.split_whitespace().next());
+        value.expect("the key").parse().expect("a number")
+    }
+}
 
 impl Drop for Process {
     fn drop(&mut self) {
@@ -21,22 +45,39 @@ impl Drop for Process {
     }
 }
 
-/// Starts the only node again after a shell command, with its log in a pipe, and waits until it is ready.
-fn restart_after(nodes: &Nodes, shell: &str) -> Process {
+/// The lines of a pipe until it is closed. Panics when it stays silent for too long.
+pub fn lines_of(pipe: impl Read + Send + 'static) -> impl Iterator<Item = String> {
+    let (sender, lines) = mpsc::channel::<String>();
+    std::thread::spawn(move || {
+        BufReader::new(pipe).lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
+    });
+    std::iter::from_fn(move || match lines.recv_timeout(PATIENCE) {
+        Ok(line) => Some(line),
+        Err(RecvTimeoutError::Disconnected) => None,
+        Err(RecvTimeoutError::Timeout) => panic!("the process neither writes a line nor exits"),
+    })
+}
+
+/// Starts the only node again after a shell command, with its log in a pipe.
+fn spawn_after(nodes: &Nodes, shell: &str) -> Process {
     assert!(nodes.cluster(&["stop"]).status.success());
     let mut command = Command::new("sh");
     command
         .arg("-c")
         .arg(format!("{shell} && exec \"$0\" server -c server.properties"))
         .arg(env!("CARGO_BIN_EXE_gregor"));
-    let mut node =
-        Process(command.current_dir(nodes.folder.join("node-1")).stderr(Stdio::piped()).spawn().expect("sh"));
+    Process(command.current_dir(nodes.folder.join("node-1")).stderr(Stdio::piped()).spawn().expect("sh"))
+}
+
+/// As [`spawn_after`], and waits until the node is ready.
+pub fn restart_after(nodes: &Nodes, shell: &str) -> Process {
+    let mut node = spawn_after(nodes, shell);
     let log = BufReader::new(node.0.stderr.as_mut().expect("a pipe"));
     assert!(log.lines().map_while(Result::ok).any(|line| line.contains("is ready")), "the node did not start");
     node
 }
 
-fn connect(port: u16) -> TcpStream {
+pub fn connect(port: u16) -> TcpStream {
     let stream = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     stream
@@ -132,8 +173,148 @@ fn produce_reports_a_delivery_error_before_its_input_ends() {
     let mut command = nodes.gregor(&["produce", "orders"]);
     let mut producer = Process(command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it runs"));
     producer.0.stdin.as_mut().expect("a pipe").write_all(b"no key\n").expect("it reads");
-    let (errors, (sender, first_line)) = (producer.0.stderr.take().expect("a pipe"), std::sync::mpsc::channel());
-    std::thread::spawn(move || sender.send(BufReader::new(errors).lines().next()));
-    let error = first_line.recv_timeout(PATIENCE).expect("a report").expect("a line").expect("text");
+    let error = lines_of(producer.0.stderr.take().expect("a pipe")).next().expect("a line");
     assert!(error.starts_with("gregor: line 1: "), "{error}");
+}
+
+/// Starts the console producer on the topic `orders`, with pipes for its input and its errors.
+fn console_producer(nodes: &Nodes, arguments: &[&str]) -> Process {
+    let server = nodes.address().to_string();
+    let mut command = nodes.gregor(&["--bootstrap-server", &server, "--topic", "orders"]);
+    command.arg0("kafka-console-producer").args(arguments);
+    Process(command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it runs"))
+}
+
+#[test]
+fn console_producer_delivers_the_lines_before_a_bad_one() {
+    let nodes = Nodes::start("console-bad-line", 1);
+    nodes.ok("topic create orders");
+    let mut producer = console_producer(&nodes, &["--property", "parse.key=true"]);
+    let input = "key\tvalue\n".repeat(5_000) + "no separator\n";
+    producer.0.stdin.take().expect("a pipe").write_all(input.as_bytes()).expect("it reads");
+    assert!(!producer.0.wait().expect("it ends").success());
+    assert_eq!(nodes.ok("consume orders --from-beginning --exit").lines().count(), 5_000);
+}
+
+#[test]
+fn console_producer_reports_a_delivery_error_before_its_input_ends() {
+    let nodes = Nodes::start("console-delivery", 1);
+    nodes.ok("topic create orders --config cleanup.policy=compact");
+    let mut producer = console_producer(&nodes, &[]);
+    producer.0.stdin.as_mut().expect("a pipe").write_all(b"no key\n").expect("it reads");
+    let mut errors = lines_of(producer.0.stderr.take().expect("a pipe"));
+    assert!(errors.any(|line| line.starts_with("Error when sending message to topic orders")));
+}
+
+/// Starts the only node again, so that it never finishes loading its logs: opening a FIFO blocks without a writer.
+fn stuck_in_recovery(nodes: &Nodes) -> (Process, impl Iterator<Item = String> + use<>) {
+    let checkpoint = "data/recovery-point-offset-checkpoint";
+    let shell = format!("rm -f {checkpoint} && mkfifo {checkpoint} && export GREGOR_LOG=controller=info");
+    let mut node = spawn_after(nodes, &shell);
+    let mut log = lines_of(node.0.stderr.take().expect("a pipe"));
+    assert!(log.any(|line| line.contains("controller started")), "the node did not start");
+    (node, log)
+}
+
+#[test]
+fn node_is_live_and_not_ready_during_log_recovery() {
+    let nodes = Nodes::start("recovery-probes", 1);
+    let _node = stuck_in_recovery(&nodes);
+    assert!(http_get(&nodes, "/livez").ends_with("ok\n"));
+    let readiness = http_get(&nodes, "/readyz");
+    assert!(readiness.contains(" 503 ") && readiness.contains("recovering its logs"), "{readiness}");
+}
+
+#[test]
+fn node_handles_sigterm_during_log_recovery() {
+    let nodes = Nodes::start("recovery-signal", 1);
+    let (mut node, log) = stuck_in_recovery(&nodes);
+    kill_process(Pid::from_child(&node.0), Signal::TERM).expect("the node runs");
+    let rest: Vec<String> = log.collect();
+    // Only a handler leaves an exit code, and process 1 of a container receives only the signals that it handles.
+    assert_eq!(node.0.wait().expect("it ends").code(), Some(0), "{rest:?}");
+}
+
+/// Produces one record of this size to partition 0, and returns the error code.
+fn produce_bytes(stream: &mut TcpStream, topic: &str, bytes: usize) -> i16 {
+    let (mut builder, value) = (BatchBuilder::new(Compression::None), vec![b'x'; bytes]);
+    builder.push(WallMillis(runtime::time::wall_now()), None, Some(value.as_slice()), &[]);
+    let batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
+    let partition = PartitionProduceData::default().with_index(0).with_records(Some(batch));
+    let topic = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![partition]);
+    let request = ProduceRequest::default().with_acks(1).with_timeout_ms(10_000).with_topic_data(vec![topic]);
+    ask(stream, "test", 9, &request).expect("a response").responses[0].partition_responses[0].error_code
+}
+
+#[test]
+fn delayed_fetch_does_not_read_its_backlog_at_each_append() {
+    const BACKLOG_BYTES: usize = 500_000;
+    let nodes = Nodes::start("min-bytes", 1);
+    nodes.ok("topic create orders");
+    assert_eq!(write_lines(&nodes, "waits for the leader\n"), "");
+    assert_eq!(produce_bytes(&mut connect(nodes.base_port), "orders", BACKLOG_BYTES), 0);
+    // A broker does not verify what it has just written.
+    let node = restart_after(&nodes, "true");
+    assert_eq!(write_lines(&nodes, "waits for the leader\n"), "");
+    let (mut consumer, mut producer) = (connect(nodes.base_port), connect(nodes.base_port));
+    let partition = FetchPartition::default().with_partition(0).with_partition_max_bytes(4 << 20);
+    let topic = FetchTopic::default().with_topic(topic_name("orders")).with_partitions(vec![partition]);
+    let fetch = FetchRequest::default()
+        .with_max_wait_ms(60_000)
+        .with_min_bytes(2 * BACKLOG_BYTES as i32)
+        .with_max_bytes(4 << 20)
+        .with_session_epoch(-1)
+        .with_topics(vec![topic]);
+    let read_before = node.statistic("io", "rchar:");
+    consumer.write_all(&encode_request(1, None, 12, &fetch).expect("a request")).expect("it is sent");
+    for bytes in std::iter::repeat_n(1, 200).chain([BACKLOG_BYTES]) {
+        assert_eq!(produce_bytes(&mut producer, "orders", bytes), 0);
+    }
+    let mut length = [0; 4];
+    consumer.read_exact(&mut length).expect("a response");
+    assert!(u32::from_be_bytes(length) as usize > 2 * BACKLOG_BYTES);
+    let read_bytes = node.statistic("io", "rchar:") - read_before;
+    assert!(read_bytes < 20 * BACKLOG_BYTES as u64, "the broker read {read_bytes} bytes");
+}
+
+#[test]
+fn connection_releases_its_read_buffer_when_it_is_idle() {
+    const CONNECTIONS: u64 = 300;
+    let nodes = Nodes::start("idle-buffers", 1);
+    let node = restart_after(&nodes, "true");
+    // Two requests fill most of a buffer of 64 KiB; each is too small to get a buffer of its own.
+    let used_connection = || {
+        let mut stream = connect(nodes.base_port);
+        for _ in 0..2 {
+            assert_ne!(produce_bytes(&mut stream, "unknown", 30_000), 0);
+        }
+        stream
+    };
+    let _first = used_connection();
+    let before_kib = node.statistic("status", "RssAnon:");
+    let _idle: Vec<TcpStream> = (0..CONNECTIONS).map(|_| used_connection()).collect();
+    let each_kib = node.statistic("status", "RssAnon:").saturating_sub(before_kib) / CONNECTIONS;
+    assert!(each_kib < 24, "{each_kib} KiB for each idle connection");
+}
+
+#[test]
+fn node_restarts_after_a_full_disk_when_it_runs_as_kafka_server_start_and_its_binary_is_gone() {
+    let nodes = Nodes::start("full-disk", 1);
+    assert!(nodes.cluster(&["stop"]).status.success());
+    let folder = nodes.folder.join("node-1");
+    let (data, kept) = (folder.join("data"), folder.join("kept"));
+    std::fs::rename(&data, &kept).expect("a directory");
+    // procfs has no free space.
+    std::os::unix::fs::symlink("/proc", &data).expect("a link");
+    let program = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("gregor-{}", std::process::id()));
+    std::fs::hard_link(env!("CARGO_BIN_EXE_gregor"), &program).expect("a link");
+    let mut command = Command::new(&program);
+    command.arg0("kafka-server-start").arg("server.properties").current_dir(&folder);
+    let mut node = Process(command.stderr(Stdio::piped()).spawn().expect("it runs"));
+    std::fs::remove_file(&program).expect("the link");
+    let mut log = lines_of(node.0.stderr.take().expect("a pipe"));
+    assert!(log.any(|line| line.contains("is full")), "the node did not wait for space");
+    std::fs::remove_file(&data).expect("the link");
+    std::fs::rename(&kept, &data).expect("a directory");
+    assert!(log.any(|line| line.contains("is ready")), "the node did not restart");
 }

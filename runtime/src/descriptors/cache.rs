@@ -226,6 +226,14 @@ mod tests {
     use super::*;
     use std::os::unix::fs::FileExt;
 
+    impl CachedDescriptor {
+        /// Closes this descriptor alone: the cache also holds the files of other tests.
+        #[cfg(target_os = "linux")]
+        pub(crate) fn evict(&self) -> bool {
+            self.close(false)
+        }
+    }
+
     #[test]
     fn closed_file_keeps_its_contents_through_renames_and_removals() {
         let root = std::env::temp_dir().join(format!("gregor-descriptors-{}", std::process::id()));

@@ -271,4 +271,24 @@ mod tests {
         let repeated = SyncHistory::sync(&history, descriptors::tick(), || Ok(()));
         assert_eq!(repeated.unwrap_err().kind(), io::ErrorKind::StorageFull);
     }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn file_sync_reports_an_error_of_the_file_system_only_after_a_dirty_close() {
+        let root = std::env::temp_dir().join(format!("gregor-dirty-close-{}", std::process::id()));
+        fs::create_dir_all(&root).unwrap();
+        let disk = Arc::new(RealDisk::new(root.clone()));
+        let file = disk.open("f", Open::Create, true).unwrap();
+        // As after a `syncfs` that reported a writeback error.
+        let fails = || Err(io::ErrorKind::StorageFull.into());
+        assert!(SyncHistory::sync(&disk.syncs, descriptors::tick(), fails).is_err());
+        file.write(b"synced", None).unwrap();
+        file.sync().unwrap();
+        assert!(file.descriptor.evict());
+        file.sync().unwrap();
+        file.write(b"unsynced", None).unwrap();
+        assert!(file.descriptor.evict());
+        assert_eq!(file.sync().unwrap_err().kind(), io::ErrorKind::StorageFull);
+        fs::remove_dir_all(&root).unwrap();
+    }
 }

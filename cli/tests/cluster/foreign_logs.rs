@@ -1,0 +1,118 @@
+//! Logs with batches that this broker does not accept from producers: Kafka's transactions, and undecodable records.
+
+use super::{
+    Nodes,
+    flood::ask,
+    process::{Process, connect, lines_of, restart_after},
+    write_lines,
+};
+use protocol::{
+    compression::Compression,
+    ids::{ProducerEpoch, ProducerId, Sequence, WallMillis},
+    messages::{
+        ListOffsetsRequest,
+        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+        topic_name,
+    },
+    record_batch::{BatchBuilder, BatchHeader, batches, crc32c},
+};
+use std::process::Stdio;
+
+/// The attribute bit of a control batch.
+const CONTROL: i16 = 0x20;
+/// The types of transaction markers (`ControlRecordType`).
+const ABORT: u8 = 0;
+const COMMIT: u8 = 1;
+/// Where the bytes begin that a batch's CRC covers.
+const CRC_FROM: usize = 21;
+
+fn transactional(key: &[u8], value: &[u8]) -> Vec<u8> {
+    let mut builder = BatchBuilder::new(Compression::None).transactional();
+    builder.push(WallMillis(0), Some(key), Some(value), &[]);
+    builder.finish(ProducerId(7), ProducerEpoch(0), Sequence(0)).to_vec()
+}
+
+fn marker(kind: u8) -> Vec<u8> {
+    let mut batch = transactional(&[0, 0, 0, kind], &[0; 6]);
+    let header = BatchHeader::parse(&batch).expect("a header");
+    BatchHeader { attributes: header.attributes | CONTROL, base_sequence: Sequence::NONE, ..header }.write(&mut batch);
+    batch
+}
+
+/// A batch whose record announces 63 headers and has none.
+fn undecodable() -> Vec<u8> {
+    let mut builder = BatchBuilder::new(Compression::None);
+    builder.push(WallMillis(0), None, Some(b"value"), &[]);
+    let mut batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE).to_vec();
+    *batch.last_mut().expect("the header count") = 126;
+    batch
+}
+
+/// A transactional commit of the group `a` for partition 0 of `orders`: `OffsetCommitKey` 1 and `OffsetCommitValue` 3.
+fn offset_commit(offset: i64) -> Vec<u8> {
+    let value = [&[0, 3][..], &offset.to_be_bytes()[..], &[255; 4][..], &[0; 10][..]].concat();
+    transactional(b"\0\x01\0\x01a\0\x06orders\0\0\0\0", &value)
+}
+
+/// A node whose topic `orders` has the record `a`.
+fn node_with_a_record(name: &str) -> Nodes {
+    let nodes = Nodes::start(name, 1);
+    nodes.ok("topic create orders");
+    assert_eq!(write_lines(&nodes, "a\n"), "");
+    nodes
+}
+
+/// Stops the node, appends batches to a log with valid offsets and CRCs, and lets the node recover it. Also returns their
+/// timestamp, which is later than that of the batch before them.
+fn recover_with(nodes: &Nodes, partition: &str, appended: Vec<Vec<u8>>) -> (Process, WallMillis) {
+    assert!(nodes.cluster(&["stop"]).status.success());
+    let path = nodes.folder.join("node-1/data").join(partition).join("00000000000000000000.log");
+    let mut segment = std::fs::read(&path).expect("a segment");
+    let last = batches(&segment).last().expect("a batch").expect("a whole batch").0;
+    let timestamp = WallMillis(last.max_timestamp.0 + 1);
+    for (mut batch, index) in appended.into_iter().zip(0..) {
+        let mut header = BatchHeader::parse(&batch).expect("a header");
+        (header.base_offset, header.leader_epoch) = (last.next_offset().plus(index), last.leader_epoch);
+        (header.base_timestamp, header.max_timestamp) = (timestamp, timestamp);
+        header.write(&mut batch);
+        header.crc = crc32c(&batch[CRC_FROM..]);
+        header.write(&mut batch);
+        segment.extend(batch);
+    }
+    std::fs::write(&path, segment).expect("the segment is written");
+    (restart_after(nodes, "rm -f data/.kafka_cleanshutdown"), timestamp)
+}
+
+#[test]
+fn consume_exits_when_the_log_ends_in_a_transaction_marker() {
+    let nodes = node_with_a_record("marker");
+    let _node = recover_with(&nodes, "orders-0", vec![transactional(b"key", b"b"), marker(COMMIT)]);
+    let mut command = nodes.gregor(&["consume", "orders", "--from-beginning", "--exit"]);
+    let mut consumer = Process(command.stdout(Stdio::piped()).spawn().expect("it runs"));
+    let values: Vec<String> = lines_of(consumer.0.stdout.take().expect("a pipe")).collect();
+    assert_eq!(values, ["a", "b"]);
+    assert!(consumer.0.wait().expect("it ends").success());
+}
+
+#[test]
+fn timestamp_lookup_skips_an_undecodable_batch_that_recovery_kept() {
+    let nodes = node_with_a_record("undecodable");
+    let (_node, timestamp) = recover_with(&nodes, "orders-0", vec![undecodable()]);
+    assert_eq!(write_lines(&nodes, "c\n"), "");
+    let partition = ListOffsetsPartition::default().with_timestamp(timestamp.0).with_current_leader_epoch(-1);
+    let topic = ListOffsetsTopic::default().with_name(topic_name("orders")).with_partitions(vec![partition]);
+    let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+    let response = ask(&mut connect(nodes.base_port), "test", 7, &request).expect("a response");
+    let found = &response.topics[0].partitions[0];
+    assert_eq!((found.error_code, found.offset), (0, 2));
+}
+
+#[test]
+fn coordinator_skips_aborted_commits_and_undecodable_batches_when_it_loads() {
+    let nodes = node_with_a_record("aborted-commit");
+    nodes.ok("consume orders --group a --from-beginning -n 1");
+    let appended = vec![undecodable(), offset_commit(100), marker(COMMIT), offset_commit(900), marker(ABORT)];
+    // The hash of "a" is 97, and the topic has 50 partitions.
+    let _node = recover_with(&nodes, "__consumer_offsets-47", appended);
+    assert_eq!(nodes.committed("a"), [100]);
+}
