@@ -7,7 +7,7 @@ use crate::{
     observed::{Fact, Kinds, Observed},
 };
 use protocol::ids::{BrokerId, Offset, TopicPartition};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
 /// See the module.
@@ -16,6 +16,8 @@ pub struct RecoveryKeepsSynced {
     /// The replicas whose machine lost power since they were last opened. Of the others nothing at all may be missing, for
     /// only their process ended. A crash of the process during the recovery does not bring back what the machine lost.
     lost_power: BTreeSet<(BrokerId, TopicPartition)>,
+    /// The corrupt batches that a recovery in progress has reported as missing. The ledger forgets them with that report.
+    removed_corrupt: BTreeMap<(BrokerId, TopicPartition), Vec<Offset>>,
 }
 
 /// A batch that recovery finds below what was synced is the one that was synced there.
@@ -61,9 +63,14 @@ impl Invariant for RecoveryKeepsSynced {
         if let Fact::Log(event @ LogEvent::Recovered { .. }) = observed.fact {
             return recovered(ledger, observed.broker, event);
         }
+        if let Fact::Log(LogEvent::Missing { partition, from, to }) = observed.fact {
+            let corrupt = ledger.all_rot(observed.broker, *partition).filter(|at| (*from..*to).contains(at));
+            self.removed_corrupt.entry((observed.broker, *partition)).or_default().extend(corrupt);
+        }
         let Fact::Log(LogEvent::Opened { partition, log_start_offset, log_end_offset, .. }) = observed.fact else {
             return Ok(());
         };
+        let removed_corrupt = self.removed_corrupt.remove(&(observed.broker, *partition)).unwrap_or_default();
         let Some(replica) = ledger.replica(observed.broker, *partition) else { return Ok(()) };
         let broker = observed.broker;
         let deleted = ledger.deleted.get(partition).copied().unwrap_or(Offset::ZERO);
@@ -93,6 +100,12 @@ impl Invariant for RecoveryKeepsSynced {
             (begin..=end).contains(log_end_offset)
         };
         let floor = if ledger.all_rot(broker, *partition).any(explains) { Offset::ZERO } else { floor };
+        // Only the corrupt batch itself may be gone: what follows a gap must survive it.
+        let start_of_removed = |end: Offset, corrupt: &Offset| match replica.log.at(*corrupt) {
+            Some(batch) if batch.end() >= end => batch.base_offset.min(end),
+            _ => end,
+        };
+        let floor = removed_corrupt.iter().rev().fold(floor, start_of_removed);
         // A log that is cut there ends with the last batch that no cleaner took out.
         let floor = ledger.cleaned(*partition).map_or(floor, |of| of.begin_of_gone(floor));
         if *log_end_offset < floor {
@@ -188,6 +201,23 @@ mod tests {
         };
         assert!(opens(1).is_ok());
         assert!(opens(0).is_err());
+    }
+
+    #[test]
+    fn recovery_may_report_its_last_batch_as_missing_only_when_that_batch_is_corrupt() {
+        let opens = |corrupt, end| {
+            let (partition, fixture) = (orders(), Story::new(RecoveryKeepsSynced::default()));
+            let fixture = (0..3).fold(fixture, |fixture, at| fixture.append(1, at, 0, 9, Origin::Leader));
+            let fixture = fixture.world(WorldEvent::Rotted { broker: 1, partition, offset: Offset(corrupt) });
+            let fixture = fixture.world(WorldEvent::Crashed { broker: 1, power: false });
+            let fixture = fixture.log(1, LogEvent::Missing { partition, from: Offset(end), to: Offset(3) });
+            let (log_start_offset, log_end_offset) = (Offset::ZERO, Offset(end));
+            fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, cut_bytes: 0 }).verdict
+        };
+        assert!(opens(2, 2).is_ok());
+        assert!(opens(0, 2).is_err(), "another batch is corrupt");
+        assert!(opens(2, 1).is_err(), "a sound batch before the corrupt one is gone");
+        assert!(opens(1, 1).is_err(), "a sound batch after the corrupt one is gone");
     }
 
     #[test]
