@@ -1,4 +1,4 @@
-"""The few Kafka requests that bench/neighbours sends, in their oldest supported versions."""
+"""The few Kafka requests that the benchmarks send, in their oldest supported versions."""
 
 import gzip
 import socket
@@ -7,6 +7,7 @@ from functools import reduce
 from struct import pack, unpack_from
 
 CRC_TABLE = [reduce(lambda crc, _: crc >> 1 ^ 0x82F63B78 * (crc & 1), range(8), byte) for byte in range(256)]
+GZIP = (1, lambda data: gzip.compress(data, 1))
 
 
 def crc32c(data):
@@ -28,15 +29,15 @@ def string(text):
     return pack(">h", len(text)) + text.encode()
 
 
-def batch(values, timestamp=None, compressed=False, key=b""):
-    """A record batch in which each key occurs twice."""
+def batch(values, timestamp=None, codec=(0, bytes), key=b""):
+    """A record batch in which each key occurs twice. `codec` is its number and its function."""
     timestamp = timestamp or int(time.time() * 1000)
     records = b"".join(
         sized(b"\0\0" + uvarint(2 * index) + sized(key + b"%d" % (index // 2)) + sized(value) + b"\0")
         for index, value in enumerate(values)
     )
-    body = pack(">hiqqqhii", compressed, len(values) - 1, timestamp, timestamp, -1, -1, -1, len(values))
-    body += gzip.compress(records, 1) if compressed else records
+    body = pack(">hiqqqhii", codec[0], len(values) - 1, timestamp, timestamp, -1, -1, -1, len(values))
+    body += codec[1](records)
     return pack(">qiibI", 0, len(body) + 9, -1, 2, crc32c(body)) + body
 
 
@@ -48,12 +49,12 @@ def one_partition(topic, partition):
     return pack(">i", 1) + string(topic) + pack(">ii", 1, partition)
 
 
-def produce(topic, records, partition=0):
-    return request(0, 3, pack(">hhi", -1, -1, 30000) + one_partition(topic, partition) + pack(">i", len(records)) + records)
+def produce(topic, records, partition=0, version=3):
+    return request(0, version, pack(">hhi", -1, -1, 30000) + one_partition(topic, partition) + pack(">i", len(records)) + records)
 
 
-def produce_error(response):
-    return unpack_from(">h", response, len(response) - 22)[0]
+def produce_error(response, version=3):
+    return unpack_from(">h", response, len(response) - (22 if version < 5 else 30))[0]
 
 
 def fetch(topic, offset, min_bytes=1, max_bytes=1 << 20, wait_ms=500):
