@@ -44,12 +44,14 @@ mod list_offsets;
 mod list_partition_reassignments;
 mod locate;
 mod metadata;
+mod new_partitions;
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod produce;
 mod producer_ids;
+mod producer_snapshot;
 mod sync_group;
 mod topic_configs;
 mod unregister_broker;
@@ -72,7 +74,7 @@ use context::{Answer, Outcome, RequestContext};
 use producer_ids::ProducerIds;
 use protocol::{
     frame::{FrameError, RequestHead, decode_body},
-    internal::BrokerProbeRequest,
+    internal::{BrokerProbeRequest, ProducerSnapshotRequest},
     messages::{
         AlterConfigsRequest, AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, ApiVersionsRequest,
         ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, CreatePartitionsRequest, CreateTopicsRequest,
@@ -228,6 +230,7 @@ table! {
     ConsumerGroupHeartbeatRequest => consumer_group_heartbeat,
     ConsumerGroupDescribeRequest => consumer_group_describe,
     BrokerProbeRequest => broker_probe,
+    ProducerSnapshotRequest => producer_snapshot,
 }
 
 /// Handles one request to its end, or until it has to wait.

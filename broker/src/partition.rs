@@ -20,6 +20,7 @@ pub mod moving;
 pub mod position;
 mod prefetching;
 mod preserving;
+mod producers;
 pub mod refusal;
 pub mod settings;
 pub mod state;
@@ -69,6 +70,8 @@ struct Replica {
     throttled: Throttled,
     /// How often the log was cut.
     cuts: u64,
+    /// The value of `cuts` when the empty log last got its leader's producers.
+    producers_seeded: Option<u64>,
     /// How often the log moved to another directory.
     moves: u64,
     loads: BTreeMap<BrokerId, prefetching::FollowerLoad>,
@@ -173,6 +176,7 @@ impl Partition {
             low_watermark_moved,
             throttled: Throttled::default(),
             cuts: 0,
+            producers_seeded: None,
             moves: 0,
             loads: BTreeMap::new(),
             damage_told: None,

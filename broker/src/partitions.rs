@@ -178,6 +178,8 @@ pub struct Partitions {
     order: Lock<()>,
     /// Woken when nobody leads any more what this broker has a replica of, and when another such replica is here.
     leader_lost: Notify,
+    /// Woken when a replica has become leader, or failed to.
+    election_ended: Arc<Notify>,
     fetching: mpsc::UnboundedSender<FetchChange>,
     moves: Lock<Moves>,
     failures: Lock<Option<mpsc::UnboundedReceiver<usize>>>,
@@ -424,9 +426,11 @@ impl Partitions {
             Updated::Elected(election) => {
                 self.change_fetching(FetchChange::Stop { partition: partition.id() });
                 let elections = self.directories[partition.directory()].elections.clone();
+                let ended = self.election_ended.clone();
                 task::spawn(async move {
                     let _turn = elections.acquire().await;
                     election.finish().await;
+                    ended.notify_waiters();
                 });
             }
             Updated::Follows { new_epoch: true, leader: None, .. } => {

@@ -14,11 +14,13 @@ use bytes::Bytes;
 
 mod clean_shutdown;
 mod log_extent;
+mod producer_snapshot;
 mod registration;
 mod wire;
 
 pub use clean_shutdown::CleanShutdownProof;
 pub use log_extent::{EPOCHS_MAX, LogExtent};
+pub use producer_snapshot::{ProducerSnapshotRequest, ProducerSnapshotResponse};
 pub use registration::{MetadataCheckpoint, MetadataPosition, heartbeat_age, with_heartbeat_age};
 use wire::{
     end_of_struct, put_bytes, put_count, put_string, put_tagged_u64, skip_tagged_fields, string_size, tagged_u64_size,
@@ -222,6 +224,7 @@ internal_call!(RaftRequest -> RaftResponse, api::RAFT, 1);
 internal_call!(MetadataFetchRequest -> MetadataFetchResponse, api::METADATA_FETCH, 0);
 internal_call!(BrokerProbeRequest -> BrokerProbeResponse, api::BROKER_PROBE, 0);
 internal_call!(ReplicaLogInfoRequest -> ReplicaLogInfoResponse, api::REPLICA_LOG_INFO, 0);
+internal_call!(ProducerSnapshotRequest -> ProducerSnapshotResponse, api::PRODUCER_SNAPSHOT, 0);
 
 impl Encodable for RaftRequest {
     fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {

@@ -224,7 +224,7 @@ struct Pending {
     producer_epoch: ProducerEpoch,
     last_sequence: Sequence,
     in_transaction: bool,
-    /// No state at all was there before this append: any sequence is taken (KIP-360).
+    /// No state at all was there before this append. It may have expired, so any sequence is taken (KIP-360).
     unknown: bool,
 }
 
@@ -307,7 +307,10 @@ impl ProducerState {
             let current = pending.producer_epoch;
             return Err(ProducerError::InvalidProducerEpoch { producer_id, producer_epoch, current });
         }
-        let in_order = if producer_epoch == pending.producer_epoch {
+        let in_order = if self.end_offset == Offset::ZERO && pending.producer_epoch == ProducerEpoch::NONE {
+            // A partition that never held a record has forgotten no producer: an earlier batch is missing (KAFKA-15591).
+            got == Sequence(0)
+        } else if producer_epoch == pending.producer_epoch {
             pending.unknown || got == pending.last_sequence.plus(1)
         } else {
             got == Sequence(0) || pending.producer_epoch == ProducerEpoch::NONE
@@ -360,6 +363,24 @@ impl ProducerState {
             self.ongoing.remove(&first_offset);
             self.unreplicated.insert(first_offset, header.last_offset());
         }
+    }
+
+    /// The state as of an earlier offset, for a replica whose log starts there. It lacks the producers whose retained batches
+    /// are all at or above `offset`: that replica learns of them from its log.
+    #[must_use]
+    pub fn below(&self, offset: Offset) -> Self {
+        let mut state = Self::new(offset);
+        for (producer_id, entry) in &self.producers {
+            let mut batches = Window::EMPTY;
+            let earlier = entry.batches.as_slice().iter().filter(|batch| batch.last_offset < offset);
+            earlier.for_each(|batch| batches.push(*batch));
+            let Some(last_timestamp) = batches.as_slice().last().map(|batch| batch.timestamp) else { continue };
+            let transaction_first_offset = entry.transaction_first_offset.filter(|first| *first < offset);
+            state.ongoing.extend(transaction_first_offset.map(|first| (first, *producer_id)));
+            let entry = ProducerEntry { last_timestamp, transaction_first_offset, batches, ..*entry };
+            state.producers.insert(*producer_id, entry);
+        }
+        state
     }
 
     /// The state reaches up to here although the offsets between hold no batch.

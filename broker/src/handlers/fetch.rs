@@ -8,6 +8,7 @@ use super::{
     Services,
     context::{Answer, Outcome, RequestContext},
     locate::{self, CurrentLeaders, Named},
+    new_partitions,
     view::View,
 };
 use crate::{
@@ -105,6 +106,31 @@ struct Reading {
 /// Only brokers' listeners serve followers: elsewhere each partition gets `TOPIC_AUTHORIZATION_FAILED`, as in Kafka without
 /// `CLUSTER_ACTION`.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: FetchRequest) -> Outcome {
+    // A follower retries by itself, and producers wait for its other partitions.
+    if request.replica_id.0 >= 0 || request.replica_state.replica_id.0 >= 0 {
+        return fetch(services, context, request);
+    }
+    new_partitions::when_ready(services, context, request, fetch)
+}
+
+impl new_partitions::ForLeaders for FetchRequest {
+    // A consumer may name a deleted topic in every fetch.
+    const WAITS_FOR_METADATA: bool = false;
+
+    fn partitions(&self, version: i16) -> impl Iterator<Item = (Named<'_>, PartitionIndex)> {
+        self.topics.iter().flat_map(move |topic| {
+            let by_id = version >= TOPIC_IDS_SINCE;
+            let named = if by_id { Named::Id(TopicId(topic.topic_id)) } else { Named::Name(topic.topic.as_str()) };
+            topic.partitions.iter().map(move |asked| (named, PartitionIndex(asked.partition)))
+        })
+    }
+
+    fn timeout_ms(&self) -> i32 {
+        self.max_wait_ms
+    }
+}
+
+fn fetch(services: &Arc<Services>, context: &RequestContext, request: FetchRequest) -> Outcome {
     let (turn, wanted) = match begin(services, context, &request) {
         Ok(begun) => begun,
         Err(error) => {

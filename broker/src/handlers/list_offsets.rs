@@ -4,6 +4,7 @@ use super::{
     Services,
     context::{Answer, Outcome, RequestContext},
     locate::{self, Named},
+    new_partitions::{self, ForLeaders},
 };
 use crate::partition::{
     fetching::{Asker, ListedOffset, OffsetSpec},
@@ -37,10 +38,30 @@ enum Wanted {
     Unsupported,
 }
 
-/// Only a lookup by timestamp waits. A partition that is named twice gets `INVALID_REQUEST`. Only a follower, on the brokers' listener, sees
+/// Waits only for a lookup by timestamp, or the leader of a new partition.
+///
+/// A partition that is named twice gets `INVALID_REQUEST`. Only a follower, on the brokers' listener, sees
 /// past the high watermark.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ListOffsetsRequest) -> Outcome {
-    Outcome::done_or_running(respond(services.clone(), context.clone(), request))
+    new_partitions::when_ready(services, context, request, |services, context, request| {
+        Outcome::done_or_running(respond(services.clone(), context.clone(), request))
+    })
+}
+
+impl ForLeaders for ListOffsetsRequest {
+    const WAITS_FOR_METADATA: bool = true;
+
+    fn partitions(&self, _version: i16) -> impl Iterator<Item = (Named<'_>, PartitionIndex)> {
+        self.topics.iter().flat_map(|topic| {
+            let named = Named::Name(topic.name.as_str());
+            topic.partitions.iter().map(move |asked| (named, PartitionIndex(asked.partition_index)))
+        })
+    }
+
+    fn timeout_ms(&self) -> i32 {
+        // A follower's other partitions must not wait.
+        if self.replica_id.0 >= 0 { 0 } else { i32::MAX }
+    }
 }
 
 async fn respond(services: Arc<Services>, context: RequestContext, request: ListOffsetsRequest) -> Answer {

@@ -11,6 +11,7 @@ use super::{
     Services,
     context::{Answer, Outcome, RequestContext},
     locate::{self, CurrentLeaders, Named},
+    new_partitions::{self, ForLeaders},
     view::{View, is_internal, text},
 };
 use crate::partition::{
@@ -22,14 +23,15 @@ use futures_util::{FutureExt, future::join_all};
 use metadata::image::Image;
 use protocol::{
     error_code::ErrorCode,
-    ids::{BrokerId, Offset, PartitionIndex, ProducerId, TopicId, TopicPartition},
+    ids::{BrokerId, Offset, PartitionIndex, TopicId, TopicPartition},
     messages::{
         ProduceRequest, ProduceResponse, StrBytes, TopicName,
+        produce_request::TopicProduceData,
         produce_response::{
             BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
         },
     },
-    record_batch::{BatchError, BatchHeader},
+    record_batch::BatchError,
 };
 use runtime::{
     buggify, rand,
@@ -44,8 +46,6 @@ const TOPIC_IDS_SINCE: i16 = 13;
 const REASONS_SINCE: i16 = 8;
 /// The first version that says who leads instead (KIP-951).
 const CURRENT_LEADER_SINCE: i16 = 10;
-/// How long a batch waits for the metadata to tell of its producer's id: another broker may have given it just now.
-const PRODUCER_ID_MAX: Duration = Duration::from_secs(1);
 /// "No timestamp" on the wire.
 const NO_TIMESTAMP: i64 = -1;
 
@@ -83,22 +83,39 @@ enum Refusal {
 }
 
 /// Appends, and answers at once unless something must be waited for: other replicas (acks=all), the device (topics that
-/// flush), a long validation, or metadata that tells of a new producer id.
+/// flush), a long validation, or the leader of a new partition.
 ///
 /// With acks=0 there is no answer; an error closes the connection, so that the client notices (`KafkaApis`).
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ProduceRequest) -> Outcome {
-    let mut image = services.metadata.image();
+    new_partitions::when_ready(services, context, request, produce)
+}
+
+impl ForLeaders for ProduceRequest {
+    const WAITS_FOR_METADATA: bool = true;
+
+    fn partitions(&self, version: i16) -> impl Iterator<Item = (Named<'_>, PartitionIndex)> {
+        self.topic_data.iter().flat_map(move |topic| {
+            let named = named(topic, version);
+            topic.partition_data.iter().map(move |data| (named, PartitionIndex(data.index)))
+        })
+    }
+
+    fn timeout_ms(&self) -> i32 {
+        // `timeout_ms` limits only the wait for replicas, and some clients send zero.
+        i32::MAX
+    }
+}
+
+fn named(topic: &TopicProduceData, version: i16) -> Named<'_> {
+    if version >= TOPIC_IDS_SINCE { Named::Id(TopicId(topic.topic_id)) } else { Named::Name(topic.name.as_str()) }
+}
+
+fn produce(services: &Arc<Services>, context: &RequestContext, request: ProduceRequest) -> Outcome {
+    let image = services.metadata.image();
     let (acks, timeout_ms) = (request.acks, request.timeout_ms);
     let topics = gather(&image, request, context.api_version);
     let (services, context) = (services.clone(), context.clone());
-    let mut appending = Box::pin(async move {
-        let known = |image: &Image| producer_ids_are_known(image, &topics);
-        if !known(&image) {
-            services.metadata.wait_until(time::now() + PRODUCER_ID_MAX, known).await;
-            image = services.metadata.image();
-        }
-        append(services, context, &image, acks, timeout_ms, topics).await
-    });
+    let mut appending = Box::pin(async move { append(services, context, &image, acks, timeout_ms, topics).await });
     // Nearly every request is appended without a wait, and needs no task.
     appending.as_mut().now_or_never().unwrap_or_else(|| Outcome::Running(appending))
 }
@@ -106,12 +123,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
 /// What the request holds, without the memory that it came in but for the records.
 fn gather(image: &Image, request: ProduceRequest, version: i16) -> Vec<TopicBatches> {
     let topics = request.topic_data.into_iter().map(|topic| {
-        let named = if version >= TOPIC_IDS_SINCE {
-            Named::Id(TopicId(topic.topic_id))
-        } else {
-            Named::Name(topic.name.as_str())
-        };
-        let found = named.find(image);
+        let found = named(&topic, version).find(image);
         let (name, topic_id, refused) = match found {
             // Kafka makes an exception for the client id `__admin_client`, which any client can claim.
             Ok(topic) if is_internal(&topic.name) => {
@@ -126,13 +138,6 @@ fn gather(image: &Image, request: ProduceRequest, version: i16) -> Vec<TopicBatc
         TopicBatches { name, topic_id, refused, batches: topic.partition_data.into_iter().map(batch).collect() }
     });
     topics.collect()
-}
-
-/// Whether every producer id of the request was given away, as far as the metadata tells.
-fn producer_ids_are_known(image: &Image, topics: &[TopicBatches]) -> bool {
-    let given = image.producer_ids.next_producer_id;
-    let unknown = |records: &Bytes| BatchHeader::parse(records).is_ok_and(|header| header.producer_id >= given);
-    !topics.iter().any(|topic| topic.batches.iter().any(|(_, records)| unknown(records)))
 }
 
 async fn append(
@@ -199,9 +204,6 @@ async fn append_one(
     if header.is_transactional() {
         // Nobody can have begun a transaction: there is no coordinator (see `init_producer_id`).
         return Err(Refusal::Code(ErrorCode::InvalidTxnState));
-    }
-    if header.producer_id != ProducerId::NONE && header.producer_id >= image.producer_ids.next_producer_id {
-        return Err(Refusal::Code(ErrorCode::UnknownProducerId));
     }
     // Offsets and epoch are stamped in place when the request's memory holds nothing else; otherwise in a copy.
     let mut batch = records.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));

@@ -6,6 +6,7 @@
 use super::context::{monotonic_now, wall_now};
 use super::flushing::Flushing;
 use super::refusal::AppendRefusal;
+use super::state::Role;
 use super::waiting::{Place, Waiting};
 use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
@@ -196,6 +197,12 @@ impl Acknowledgements {
 }
 
 impl Partition {
+    /// Whether the replica has no role yet, or is becoming leader in the first leader epoch.
+    pub fn awaits_first_leadership(&self) -> bool {
+        let state = &self.replica.lock().state;
+        matches!(state.role(), Role::Follower | Role::Becoming(_)) && state.leader_epoch() <= LeaderEpoch(0)
+    }
+
     /// Appends batches from a producer, which have been validated, at the end of the log, and stamps them with the leader
     /// epoch (`Partition.appendRecordsToLeader`).
     ///

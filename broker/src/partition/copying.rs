@@ -273,7 +273,7 @@ fn up_to_epoch(records: &[u8], asked: LeaderEpoch) -> Result<&[u8], CopyError> {
 }
 
 /// Whether the replica still follows in the leader epoch in which it asked, from the offset from which it asked.
-fn is_current(replica: &super::Replica, asked: &FollowerPosition) -> bool {
+pub(super) fn is_current(replica: &super::Replica, asked: &FollowerPosition) -> bool {
     let state = &replica.state;
     matches!(state.role(), Role::Follower)
         && state.leader_epoch() == asked.leader_epoch

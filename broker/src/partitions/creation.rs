@@ -74,9 +74,30 @@ impl Partitions {
             None => {
                 self.replicas.lock().give_up(of, creation, is_unrepaired);
                 self.leader_lost.notify_one();
+                self.election_ended.notify_waiters();
             }
         }
         self.replicas.lock().creating.remove(&name);
+    }
+
+    /// Whether a replica that the metadata names as first leader is still on its way there.
+    pub fn is_starting(&self, tp: TopicPartition) -> bool {
+        let hosted = self.replicas.lock().hosted.get(&tp).cloned();
+        match hosted {
+            Some(Hosted::Creating(_)) => true,
+            Some(Hosted::Here(partition)) => partition.awaits_first_leadership(),
+            None => false,
+        }
+    }
+
+    /// Waits until [`Self::is_starting`] ends, at most until the deadline.
+    pub async fn wait_until_started(&self, tp: TopicPartition, deadline: time::Instant) {
+        loop {
+            let ended = self.election_ended.notified();
+            if !self.is_starting(tp) || time::timeout_at(deadline, ended).await.is_err() {
+                return;
+            }
+        }
     }
 
     /// Tries again after a while to create a log, if the metadata still assigns it to this broker.

@@ -162,6 +162,7 @@ impl Partitions {
             replicas: Lock::new(super::RANK, Replicas { found, ..Replicas::default() }),
             order: Lock::new(super::ORDER_RANK, ()),
             leader_lost: Notify::new(),
+            election_ended: Arc::default(),
             fetching,
             moves: Lock::new(MOVES_RANK, Moves { interrupted, ..Moves::default() }),
             failures: Lock::new(FAILURES_RANK, Some(failures_taken)),

@@ -311,6 +311,7 @@ impl Partitions {
             let begins = piece.base_offset.min(from);
             if copy.log_end_offset() < begins {
                 copy.truncate_fully_and_start_at(begins)?.await?;
+                copy.seed_producers(partition.producers_below(begins))?.await?;
             }
             if piece.slice.is_empty() {
                 progress.end_offset.store(copy.log_end_offset().0, Ordering::Relaxed);

@@ -9,6 +9,8 @@
 //!                      a partition is new here and the leader has nothing to say: the poll is dropped, and begun anew
 //! ```
 
+mod producers;
+
 use super::session::{FetchSession, SessionRequest};
 use super::truncation;
 use crate::partition::Partition;
@@ -186,6 +188,8 @@ enum Polled {
     Answered(FetchResponse),
     /// It was dropped, for there is something to ask that is not in it.
     Dropped,
+    /// It was not sent: empty logs got their producers first.
+    Postponed,
 }
 
 /// Why a fetch has no answer.
@@ -232,11 +236,17 @@ impl Fetcher {
                 time::sleep(Duration::from_millis(rand::range(1..200))).await;
             }
             let wait = next.map_or(self.config.wait_max, |next| (next - time::now()).min(self.config.wait_max));
-            match self.poll(positions, wait).await {
+            let lacking = self.lacking_producers(&positions);
+            let polled = match lacking.is_empty() {
+                true => self.poll(positions, wait).await,
+                false => self.seed_producers(lacking).await.map(|()| Polled::Postponed),
+            };
+            match polled {
                 Ok(Polled::Answered(response)) => {
                     self.failures = 0;
                     self.take(response).await;
                 }
+                Ok(Polled::Postponed) => self.failures = 0,
                 Ok(Polled::Dropped) => reachable!("a long poll was dropped for a partition that is new"),
                 Err(error) => {
                     tracing::debug!(leader = self.leader.0, %error, "a fetch failed");
@@ -483,12 +493,16 @@ async fn begin_inside(
     data: &PartitionData,
 ) -> Result<Copied, ErrorCode> {
     reachable!("an empty log begins anew with the batch that its leader's log begins in");
+    let producers = partition.producers_below(base_offset);
     let restarted = partition.truncate(asked, |_| Cut::RestartAt(base_offset)).map_err(|error| error.error_code())?;
     if let Some(settled) = restarted.settled {
         // One that fails takes the replica offline, and what follows is refused.
         let _ = settled.await;
     }
     let asked = FollowerPosition { fetch_offset: base_offset, ..*asked };
+    if let Some(sync) = partition.seed_producers(&asked, producers).map_err(|error| error.error_code())? {
+        let _ = sync.await;
+    }
     partition.append_as_follower(&asked, &sent(data)).map_err(|error| error.error_code())
 }
 

@@ -147,10 +147,10 @@ fn what_is_refused_says_why_and_leaves_nothing() {
             ("size", batch(&[&large]), 1, ErrorCode::MessageTooLarge),
             ("nothing", bytes::Bytes::new(), 1, ErrorCode::InvalidRecord),
             (
-                "a producer id that nobody was given",
-                batch_of(&["a"], ProducerId(999_999), ProducerEpoch(0), Sequence(0)),
+                "a first sequence other than zero",
+                batch_of(&["a"], ProducerId(999_999), ProducerEpoch(0), Sequence(17)),
                 1,
-                ErrorCode::UnknownProducerId,
+                ErrorCode::OutOfOrderSequenceNumber,
             ),
         ];
         for (what, records, acks, expected) in cases {
@@ -382,4 +382,81 @@ fn a_topic_keeps_its_batches_in_the_codec_that_it_names() {
         assert!(header.compression() == Some(Compression::Gzip) && header.size() < 500, "{header:?}");
         check_crc(&header, &records).unwrap();
     });
+}
+
+#[test]
+fn first_request_succeeds_when_the_topic_was_just_created() {
+    run(31, || async {
+        let cluster = Cluster::start(3);
+        cluster.whole().await;
+        let brokers = [Cluster::connect(1).await, Cluster::connect(2).await, Cluster::connect(3).await];
+        for number in 0..18 {
+            let topic = format!("new-{number}");
+            if number % 2 == 0 {
+                create_topic(&brokers[0], &topic, 1, 3, &[]).await;
+            } else {
+                let named = protocol::messages::metadata_request::MetadataRequestTopic::default();
+                let request = protocol::messages::MetadataRequest::default()
+                    .with_topics(Some(vec![named.with_name(Some(topic_name(&topic)))]))
+                    .with_allow_auto_topic_creation(true);
+                brokers[0].call(&request).await.unwrap();
+            }
+            let connection = &brokers[leader(&brokers[0], &topic, 0).await as usize - 1];
+            let error_code = match number % 4 {
+                0 | 1 => produce(connection, &topic, 0, batch(&["first"]), -1).await.error_code,
+                _ => list_offset(connection, &topic, -1, 7).await.0,
+            };
+            assert_eq!(ErrorCode::from_wire(error_code), ErrorCode::None, "{topic}");
+        }
+    });
+}
+
+#[test]
+fn produce_succeeds_when_this_cluster_never_issued_the_producer_id() {
+    run(32, || async {
+        let cluster = Cluster::start(1);
+        cluster.whole().await;
+        let connection = Cluster::connect(1).await;
+        create_topic(&connection, "orders", 1, 1, &[]).await;
+        connect_to_leader(&connection, "orders").await;
+        for (producer_id, sequence, offset) in [(70_000, 0, 0), (70_001, 17, 1)] {
+            let records = batch_of(&["a"], ProducerId(producer_id), ProducerEpoch(1), Sequence(sequence));
+            let response = produce(&connection, "orders", 0, records, -1).await;
+            assert_eq!((response.error_code, response.base_offset), (0, offset));
+        }
+    });
+}
+
+#[test]
+fn new_leader_detects_a_retry_when_it_never_had_the_deleted_batch() {
+    use protocol::messages::{DeleteRecordsRequest, delete_records_request as delete};
+    // Offset 4 is the end of the log, and offset 3 is inside its last batch.
+    for log_start in [4, 3] {
+        run(33, move || async move {
+            let mut cluster = Cluster::start(3);
+            cluster.whole().await;
+            let connection = Cluster::connect(1).await;
+            create_topic(&connection, "orders", 1, 2, &[("min.insync.replicas", "1")]).await;
+            let connection = connect_to_leader(&connection, "orders").await;
+            let state = async || metadata(&connection, &["orders"]).await.topics[0].partitions[0].clone();
+            let (old, new) = (state().await.replica_nodes[0].0, state().await.replica_nodes[1].0);
+            cluster.stop(new).await;
+            let of = |producer_id| batch_of(&["a", "b"], ProducerId(producer_id), ProducerEpoch(0), Sequence(0));
+            for (producer_id, offset) in [(7, 0), (8, 2)] {
+                assert_eq!(produce(&connection, "orders", 0, of(producer_id), -1).await.base_offset, offset);
+            }
+            let partition = delete::DeleteRecordsPartition::default().with_offset(log_start);
+            let topic =
+                delete::DeleteRecordsTopic::default().with_name(topic_name("orders")).with_partitions(vec![partition]);
+            let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(5_000);
+            assert_eq!(connection.call(&request).await.unwrap().topics[0].partitions[0].error_code, 0);
+            cluster.boot(new);
+            eventually("the follower in sync", async || state().await.isr_nodes.len() == 2).await;
+            cluster.stop(old).await;
+            let connection = Cluster::connect(new).await;
+            eventually("the new leader", async || list_offset(&connection, "orders", -1, 7).await == (0, 4)).await;
+            let retried = produce(&connection, "orders", 0, of(7), -1).await;
+            assert_eq!((retried.error_code, retried.base_offset), (0, 0), "log start {log_start}");
+        });
+    }
 }

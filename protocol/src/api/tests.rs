@@ -136,6 +136,7 @@ fn the_codec_covers_every_version_that_is_served() {
     covers::<RaftRequest>();
     covers::<MetadataFetchRequest>();
     covers::<BrokerProbeRequest>();
+    covers::<ProducerSnapshotRequest>();
     covers::<ReplicaLogInfoRequest>();
     assert_eq!(API_TABLE.len(), 49, "a row was added: add its request here");
 }

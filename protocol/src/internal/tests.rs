@@ -108,6 +108,18 @@ proptest! {
     }
 
     #[test]
+    fn producer_snapshot_call_round_trips(principal: String, ids: (u128, i32, i32, i64), error_code: i16, snapshot: Vec<u8>) {
+        let topic_id = TopicId(uuid::Uuid::from_u128(ids.0));
+        request_survives(Plane::InterBroker, &ProducerSnapshotRequest {
+            principal,
+            partition: TopicPartition { topic_id, partition: PartitionIndex(ids.1) },
+            current_leader_epoch: LeaderEpoch(ids.2),
+            offset: Offset(ids.3),
+        });
+        response_survives::<ProducerSnapshotRequest>(&ProducerSnapshotResponse { error_code, snapshot: snapshot.into() });
+    }
+
+    #[test]
     fn ends_of_logs_survive_the_wire(
         names: (String, String), ids: (i32, i64), error_code: i16,
         ends in proptest::collection::vec((any::<u128>(), any::<i32>(), any::<(i32, i32)>(), any::<i64>()), 0..200),

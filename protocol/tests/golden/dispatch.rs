@@ -4,7 +4,9 @@ use bytes::{Bytes, BytesMut};
 use protocol::frame::{
     FrameError, RequestHead, decode_body, decode_response, encode_request, encode_response, response_correlation_id,
 };
-use protocol::internal::{BrokerProbeRequest, MetadataFetchRequest, RaftRequest, ReplicaLogInfoRequest};
+use protocol::internal::{
+    BrokerProbeRequest, MetadataFetchRequest, ProducerSnapshotRequest, RaftRequest, ReplicaLogInfoRequest,
+};
 use protocol::messages::*;
 
 /// Calls `$call::<Message>($arguments)` with the request type of a key.
@@ -60,6 +62,7 @@ macro_rules! by_key {
             20001 => $call::<MetadataFetchRequest>($($argument),*),
             20002 => $call::<BrokerProbeRequest>($($argument),*),
             20003 => $call::<ReplicaLogInfoRequest>($($argument),*),
+            20004 => $call::<ProducerSnapshotRequest>($($argument),*),
             other => panic!("api key {other} is in the table and not here"),
         }
     };

@@ -13,13 +13,14 @@ use runtime::hold::Held;
 pub const APIS: [&str; 4] = ["AlterPartition", "Fetch", "BrokerHeartbeat", "MetadataFetch"];
 
 /// The other APIs by which brokers and controllers speak to each other.
-pub const OTHER_APIS: [&str; 7] = [
+pub const OTHER_APIS: [&str; 8] = [
     "AllocateProducerIds",
     "AssignReplicasToDirs",
     "BrokerProbe",
     "BrokerRegistration",
     "Envelope",
     "OffsetForLeaderEpoch",
+    "ProducerSnapshot",
     "Raft",
 ];
 

@@ -163,6 +163,28 @@ impl Log {
         self.note_truncation()
     }
 
+    /// Whether the log starts after records that it never had, and knows none of their producers.
+    pub fn lacks_producers(&self) -> bool {
+        self.log_end_offset() > Offset::ZERO && self.producers.is_empty() && self.size() == 0
+    }
+
+    /// Takes over the producers of the records before the start of an empty log, so that it detects their retries. The task
+    /// makes the snapshot durable. Does nothing unless [`Self::lacks_producers`] holds and `producers` ends where the log does.
+    ///
+    /// # Errors
+    /// When the disk refuses; the log is then offline.
+    pub fn seed_producers(&mut self, producers: ProducerState) -> Result<SyncTask, LogError> {
+        self.check_online()?;
+        if producers.is_empty() || !self.lacks_producers() || producers.end_offset() != self.log_end_offset() {
+            return Ok(SyncTask::done());
+        }
+        self.snapshots.remove(&producers.end_offset());
+        self.producers = producers;
+        let written = self.write_snapshot();
+        self.guarded(written)?;
+        Ok(self.durability.task(Plan { others: true, names: true, ..Plan::default() }))
+    }
+
     /// Removes all files of these segments, and begins another at an offset.
     fn replace_files(&mut self, before: &[Segment], offset: Offset, now: WallMillis) -> Result<Segment, LogError> {
         for segment in before.iter().rev() {

@@ -233,3 +233,21 @@ proptest! {
         prop_assert_eq!(replayed, state);
     }
 }
+
+#[test]
+fn unknown_producer_must_start_at_sequence_zero_when_the_partition_never_held_a_record() {
+    let refused =
+        ProducerError::OutOfOrderSequence { producer_id: ProducerId(2), last: Sequence::NONE, got: Sequence(17) };
+    for epoch in [0, 3] {
+        assert_eq!(after(0).check(&[batch((2, epoch), 17, 1, 0)]), Err(refused));
+        assert_eq!(after(0).check(&[batch((2, epoch), 0, 1, 0)]), Ok(Verdict::Append));
+    }
+    assert_eq!(after(1).check(&[batch((2, 0), 17, 1, 0)]), Ok(Verdict::Append));
+    assert_eq!(ProducerState::new(Offset(9)).check(&[batch((2, 0), 17, 1, 0)]), Ok(Verdict::Append));
+}
+
+#[test]
+fn state_below_an_offset_equals_the_state_at_that_offset() {
+    assert_eq!(after(5).below(Offset(6)), after(3));
+    assert!(after(3).below(Offset(1)).is_empty(), "the offset is inside the first batch");
+}

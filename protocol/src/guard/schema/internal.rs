@@ -73,3 +73,19 @@ pub const REPLICA_LOG_INFO_REQUEST: Schema = Schema {
 
 /// ReplicaLogInfoResponse, version 0.
 pub const REPLICA_LOG_INFO_RESPONSE: Schema = Schema { flexible_since: 0, fields: &[int16("error_code")] };
+
+/// ProducerSnapshotRequest, version 0.
+pub const PRODUCER_SNAPSHOT_REQUEST: Schema = Schema {
+    flexible_since: 0,
+    fields: &[
+        string("principal"),
+        uuid("topic_id"),
+        int32("partition"),
+        int32("current_leader_epoch"),
+        int64("offset"),
+    ],
+};
+
+/// ProducerSnapshotResponse, version 0.
+pub const PRODUCER_SNAPSHOT_RESPONSE: Schema =
+    Schema { flexible_since: 0, fields: &[int16("error_code"), bytes("snapshot")] };

@@ -1,0 +1,79 @@
+//! Delays a client's request briefly for partitions that were just created.
+//!
+//! A client can learn of a new partition before its leader has the metadata or the log. Kafka responds with
+//! `UNKNOWN_TOPIC_OR_PARTITION` or `NOT_LEADER_OR_FOLLOWER` then, and clients that do not retry fail.
+
+use super::{
+    Services,
+    context::{Outcome, RequestContext},
+    locate::Named,
+};
+use metadata::image::Image;
+use protocol::ids::{LeaderEpoch, PartitionIndex, TopicPartition};
+use runtime::time::{self, Instant};
+use std::{sync::Arc, time::Duration};
+
+/// How long a request waits for the metadata to have a partition. A deleted topic costs each request this much.
+const METADATA_WAIT_MAX: Duration = Duration::from_millis(250);
+/// How long a request waits in all. Its other partitions, and the requests behind it, wait too.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// A request that names partitions for their leader.
+pub(super) trait ForLeaders: Send + Sync + 'static {
+    /// Whether it also waits for partitions that the metadata does not have.
+    const WAITS_FOR_METADATA: bool;
+
+    /// The partitions that it names in this version.
+    fn partitions(&self, version: i16) -> impl Iterator<Item = (Named<'_>, PartitionIndex)>;
+
+    /// How long the client lets it wait, in milliseconds.
+    fn timeout_ms(&self) -> i32;
+}
+
+/// Calls `handle`: at once, unless the request names a new partition that this broker cannot serve yet.
+pub(super) fn when_ready<R: ForLeaders>(
+    services: &Arc<Services>,
+    context: &RequestContext,
+    request: R,
+    handle: fn(&Arc<Services>, &RequestContext, R) -> Outcome,
+) -> Outcome {
+    let (image, version) = (services.metadata.image(), context.api_version);
+    let is_known = move |request: &R, image: &Image| {
+        !R::WAITS_FOR_METADATA || request.partitions(version).all(|named| find(image, named).is_some())
+    };
+    if is_known(&request, &image) && starting(services, &image, &request, version).next().is_none() {
+        return handle(services, context, request);
+    }
+    let now = time::now();
+    let deadline: Instant = context.deadline_within(request.timeout_ms()).min(now + WAIT_MAX);
+    let (services, context) = (services.clone(), context.clone());
+    Outcome::Running(Box::pin(async move {
+        services.metadata.wait_until(deadline.min(now + METADATA_WAIT_MAX), |image| is_known(&request, image)).await;
+        let starting: Vec<_> = starting(&services, &services.metadata.image(), &request, version).collect();
+        runtime::sometimes!(!starting.is_empty(), "a request waits for the leader of a new partition");
+        for tp in starting {
+            services.partitions.wait_until_started(tp, deadline).await;
+        }
+        handle(&services, &context, request)
+    }))
+}
+
+fn find(image: &Image, (named, partition): (Named<'_>, PartitionIndex)) -> Option<TopicPartition> {
+    let topic = named.find(image).ok()?;
+    topic.partition(partition).map(|_| TopicPartition { topic_id: topic.id, partition })
+}
+
+/// The partitions of the request whose first leader is this broker, and is not ready. A later election delays no request: the
+/// client may have to go elsewhere.
+fn starting<'a>(
+    services: &'a Services,
+    image: &'a Image,
+    request: &'a impl ForLeaders,
+    version: i16,
+) -> impl Iterator<Item = TopicPartition> {
+    request.partitions(version).filter_map(|named| find(image, named)).filter(|tp| {
+        let first = (Some(services.config.node_id), LeaderEpoch(0));
+        image.partition(*tp).is_some_and(|state| (state.leader, state.leader_epoch) == first)
+            && services.partitions.is_starting(*tp)
+    })
+}

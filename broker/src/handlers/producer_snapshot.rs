@@ -1,0 +1,31 @@
+//! ProducerSnapshot (20004): a follower whose log is empty asks for the producers of the records before it.
+
+use super::{
+    Services,
+    context::{Outcome, RequestContext},
+    locate::{self, Named},
+};
+use protocol::{
+    error_code::ErrorCode,
+    internal::{ProducerSnapshotRequest, ProducerSnapshotResponse},
+};
+use std::sync::Arc;
+use storage::ProducerState;
+
+/// Responds at once, from memory. The errors are those of a Fetch.
+pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ProducerSnapshotRequest) -> Outcome {
+    context.done(&match producers(services, &request) {
+        Ok(producers) => ProducerSnapshotResponse {
+            error_code: ErrorCode::None.code(),
+            snapshot: producers.encode_snapshot().into(),
+        },
+        Err(error) => ProducerSnapshotResponse { error_code: error.code(), ..Default::default() },
+    })
+}
+
+fn producers(services: &Services, request: &ProducerSnapshotRequest) -> Result<ProducerState, ErrorCode> {
+    let image = services.metadata.image();
+    let topic = Named::Id(request.partition.topic_id).find(&image)?;
+    let replica = locate::replica(services, topic, request.partition.partition)?;
+    replica.committed_producers_below(request.current_leader_epoch, request.offset).map_err(|error| error.error_code())
+}

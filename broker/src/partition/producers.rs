@@ -1,0 +1,68 @@
+//! The producer state that precedes an empty log.
+//!
+//! A follower that starts at its leader's log start has not seen the deleted batches. Elected without their producers, it would
+//! append a retry of one of them again, as Kafka does. So it gets the producers from the leader before it fetches, as a
+//! follower of a tiered partition does (KIP-405). Driven by `replication::fetcher`; watched by `one_offset_per_value`.
+
+use super::Partition;
+use super::copying::is_current;
+use super::refusal::FetchRefusal;
+use super::state::FollowerPosition;
+use protocol::ids::{LeaderEpoch, Offset};
+use runtime::task::JoinHandle;
+use std::sync::Arc;
+use storage::{LogError, ProducerState};
+
+impl Partition {
+    /// The leader's producers as of `offset`. None above the high watermark: a batch that is still truncated must not count as
+    /// appended.
+    ///
+    /// # Errors
+    /// When this replica does not lead in that leader epoch.
+    pub fn committed_producers_below(
+        &self,
+        current_leader_epoch: LeaderEpoch,
+        offset: Offset,
+    ) -> Result<ProducerState, FetchRefusal> {
+        let replica = self.replica.lock();
+        replica.state.check_epoch(Some(current_leader_epoch), true)?;
+        let is_committed = offset <= replica.state.high_watermark();
+        Ok(if is_committed { replica.log.producers().below(offset) } else { ProducerState::new(offset) })
+    }
+
+    /// This replica's producers as of `offset`, which is not above its log start.
+    pub fn producers_below(&self, offset: Offset) -> ProducerState {
+        self.replica.lock().log.producers().below(offset)
+    }
+
+    /// Whether the log is empty, knows no producers, and has not asked a leader for them since it was last truncated.
+    pub fn lacks_producers(&self) -> bool {
+        let replica = self.replica.lock();
+        replica.producers_seeded != Some(replica.cuts) && replica.log.lacks_producers()
+    }
+
+    /// Gives the empty log the producers before it, unless the replica has moved on from `asked`. Returns what must end before the
+    /// next fetch.
+    ///
+    /// # Errors
+    /// While the log moves to another directory; or when the disk fails, which takes the replica offline.
+    pub fn seed_producers(
+        self: &Arc<Self>,
+        asked: &FollowerPosition,
+        producers: ProducerState,
+    ) -> Result<Option<JoinHandle<()>>, LogError> {
+        let mut replica = self.replica.lock();
+        if !is_current(&replica, asked) {
+            return Ok(None);
+        }
+        if !producers.is_empty() {
+            replica.check_not_held()?;
+            // A copy in another log directory lacks them, and must start again.
+            replica.cuts += 1;
+        }
+        let durable = replica.log.seed_producers(producers).inspect_err(|error| self.fail(&mut replica, error))?;
+        replica.producers_seeded = Some(replica.cuts);
+        runtime::sometimes!(!durable.is_done(), "an empty log took over the producers of deleted records");
+        Ok((!durable.is_done()).then(|| self.settle(&mut replica, durable)))
+    }
+}

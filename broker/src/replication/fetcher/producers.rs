@@ -1,0 +1,73 @@
+//! Gets the leader's producer state for empty logs that do not start at offset zero, before they are fetched.
+
+use super::{FetchFailure, Fetcher};
+use crate::metadata_cache::principal;
+use crate::partition::{Partition, context::wall_now, state::FollowerPosition};
+use futures_util::future::join_all;
+use protocol::error_code::ErrorCode;
+use protocol::ids::{Offset, TopicPartition};
+use protocol::internal::{ProducerSnapshotRequest, ProducerSnapshotResponse};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use storage::ProducerState;
+
+/// How many requests are in flight at once.
+const IN_FLIGHT_MAX: usize = 64;
+
+impl Fetcher {
+    /// Some of the replicas that must get their producers before they fetch.
+    pub(super) fn lacking_producers(
+        &self,
+        positions: &BTreeMap<TopicPartition, FollowerPosition>,
+    ) -> Vec<(Arc<Partition>, FollowerPosition)> {
+        positions
+            .iter()
+            .filter(|(_, at)| at.fetch_offset > Offset::ZERO && at.fetch_offset == at.log_start_offset)
+            .filter_map(|(tp, at)| Some((self.followed.current(tp, at.leader_epoch)?, *at)))
+            .filter(|(partition, _)| partition.lacks_producers())
+            .take(IN_FLIGHT_MAX)
+            .collect()
+    }
+
+    /// Gives each replica the leader's producers, or pauses it. An older leader has none to give.
+    pub(super) async fn seed_producers(
+        &mut self,
+        lacking: Vec<(Arc<Partition>, FollowerPosition)>,
+    ) -> Result<(), FetchFailure> {
+        let connection = self.connection().await?;
+        let is_supported = connection.version_of::<ProducerSnapshotRequest>().is_ok();
+        let (connection, local) = (&connection, self.context.local);
+        let responses = join_all(lacking.iter().map(|(partition, at)| async move {
+            if !is_supported {
+                return Ok(Ok(ProducerState::new(at.fetch_offset)));
+            }
+            let request = ProducerSnapshotRequest {
+                principal: principal(local),
+                partition: partition.id(),
+                current_leader_epoch: at.leader_epoch,
+                offset: at.fetch_offset,
+            };
+            connection.call(&request).await.map(|response| decode(&response, at.fetch_offset))
+        }));
+        let responses = responses.await.into_iter().collect::<Result<Vec<_>, _>>()?;
+        let mut syncs = Vec::new();
+        for ((partition, at), producers) in lacking.iter().zip(responses) {
+            let seed = |producers| partition.seed_producers(at, producers).map_err(|error| error.error_code());
+            match producers.and_then(seed) {
+                Ok(sync) => syncs.extend(sync),
+                Err(error) => self.pause(&partition.id(), at.leader_epoch, error),
+            }
+        }
+        join_all(syncs).await;
+        Ok(())
+    }
+}
+
+fn decode(response: &ProducerSnapshotResponse, offset: Offset) -> Result<ProducerState, ErrorCode> {
+    match ErrorCode::from_wire(response.error_code) {
+        // The log expires them itself.
+        ErrorCode::None => ProducerState::decode_snapshot(&response.snapshot, offset, wall_now(), i64::MAX)
+            .map_err(|_| ErrorCode::CorruptMessage),
+        error => Err(error),
+    }
+}

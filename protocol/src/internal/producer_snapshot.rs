@@ -1,0 +1,90 @@
+//! The call by which a follower gets the producer state that precedes its empty log.
+
+use super::check_version;
+use super::wire::{
+    end_of_struct, put_bytes, put_string, skip_tagged_fields, string_size, take_bytes, take_string, unsigned_size,
+};
+use crate::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+use crate::messages::{ByteBuf, ByteBufMut, Decodable, Encodable};
+use bytes::Bytes;
+
+/// 20004, follower to leader: the idempotent producers of the records below an offset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProducerSnapshotRequest {
+    /// Who asks, as `User:name`.
+    pub principal: String,
+    /// Of which partition.
+    pub partition: TopicPartition,
+    /// The leader epoch in which the follower fetches.
+    pub current_leader_epoch: LeaderEpoch,
+    /// Where the follower's empty log starts.
+    pub offset: Offset,
+}
+
+/// The response to a [`ProducerSnapshotRequest`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ProducerSnapshotResponse {
+    /// Kafka's code; zero if what follows counts.
+    pub error_code: i16,
+    /// The contents of a `.snapshot` file for that offset.
+    pub snapshot: Bytes,
+}
+
+impl Encodable for ProducerSnapshotRequest {
+    fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
+        check_version::<Self>(version)?;
+        put_string(buf, &self.principal);
+        buf.put_u128(self.partition.topic_id.0.as_u128());
+        buf.put_i32(self.partition.partition.0);
+        buf.put_i32(self.current_leader_epoch.0);
+        buf.put_i64(self.offset.0);
+        end_of_struct(buf);
+        Ok(())
+    }
+
+    fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
+        check_version::<Self>(version)?;
+        Ok(string_size(&self.principal) + 16 + 4 + 4 + 8 + 1)
+    }
+}
+
+impl Decodable for ProducerSnapshotRequest {
+    fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
+        check_version::<Self>(version)?;
+        let request = Self {
+            principal: take_string(buf)?,
+            partition: TopicPartition {
+                topic_id: TopicId(uuid::Uuid::from_u128(buf.try_get_u128()?)),
+                partition: PartitionIndex(buf.try_get_i32()?),
+            },
+            current_leader_epoch: LeaderEpoch(buf.try_get_i32()?),
+            offset: Offset(buf.try_get_i64()?),
+        };
+        skip_tagged_fields(buf)?;
+        Ok(request)
+    }
+}
+
+impl Encodable for ProducerSnapshotResponse {
+    fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
+        check_version::<Self>(version)?;
+        buf.put_i16(self.error_code);
+        put_bytes(buf, &self.snapshot);
+        end_of_struct(buf);
+        Ok(())
+    }
+
+    fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
+        check_version::<Self>(version)?;
+        Ok(2 + unsigned_size(self.snapshot.len() + 1) + self.snapshot.len() + 1)
+    }
+}
+
+impl Decodable for ProducerSnapshotResponse {
+    fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
+        check_version::<Self>(version)?;
+        let response = Self { error_code: buf.try_get_i16()?, snapshot: take_bytes(buf)? };
+        skip_tagged_fields(buf)?;
+        Ok(response)
+    }
+}
