@@ -25,6 +25,7 @@ use crate::{
     durability::{Durability, Plan},
     error::LogError,
     event::CleanedBatch,
+    gap_index::{GAP_INDEX, GapEntries, GapIndex},
     leader_epochs::LeaderEpochs,
     log::read,
     producer_state::EndTransactionMarker,
@@ -92,6 +93,7 @@ pub(crate) struct Source {
     pub created: WallMillis,
     pub file: File,
     pub stem: Arc<str>,
+    pub gap_index: GapIndex,
 }
 
 /// The cleaning of one log, from its beginning up to a bound.
@@ -139,7 +141,7 @@ pub struct CleanedSegment {
     pub(crate) replaced: Vec<Offset>,
     /// Bytes of their batches.
     pub(crate) replaced_bytes: u64,
-    pub(crate) indexes: [File; 2],
+    pub(crate) indexes: Vec<File>,
     pub(crate) directory: String,
     pub(crate) disk: Disk,
     pub(crate) log: Identity,
@@ -253,7 +255,7 @@ impl Cleaning {
         transactions: &mut CleanedTransactions,
     ) -> Result<bool, CleanError> {
         let Cleanable { first_dirty, first_uncleanable, .. } = self.cleanable;
-        let mut batches = self.batches(source);
+        let mut batches = self.batches(source)?;
         while let Some(Batch { header, bytes, .. }) = batches.next()? {
             if header.next_offset() > first_uncleanable {
                 return Ok(false);
@@ -324,7 +326,7 @@ impl Cleaning {
         // before the next segment. What does lack there was never on the device.
         let ends_in = group.iter().rposition(|source| source.size > 0);
         for (at, source) in group.iter().enumerate() {
-            let mut batches = self.batches(source);
+            let mut batches = self.batches(source)?;
             while let Some(Batch { header, bytes, is_last }) = batches.next()? {
                 self.log.check()?;
                 let marker = if header.is_control() { recovery::end_transaction_marker(bytes) } else { None };
@@ -374,9 +376,10 @@ impl Cleaning {
         }))
     }
 
-    fn batches<'a>(&'a self, source: &'a Source) -> Batches<'a> {
+    fn batches<'a>(&'a self, source: &'a Source) -> Result<Batches<'a>, LogError> {
         let reader = BatchReader::new(source.file.clone(), source.size, self.cleaner.io_buffer_bytes);
-        Batches { reader, source, epochs: &self.epochs, position: 0, offset: source.base_offset }
+        let gap_entries = source.gap_index.entries(&source.stem, 0..source.size)?;
+        Ok(Batches { reader, source, gap_entries, epochs: &self.epochs, position: 0, offset: source.base_offset })
     }
 }
 
@@ -401,7 +404,7 @@ impl CleanedSegment {
 
     /// Removes its files: it is not wanted.
     pub(crate) fn discard(&self) -> Result<(), LogError> {
-        let files = ["log", "index", "timeindex"].map(|suffix| self.segment.path(suffix) + CLEANED_SUFFIX);
+        let files = ["log", "index", "timeindex", GAP_INDEX].map(|suffix| self.segment.path(suffix) + CLEANED_SUFFIX);
         files.iter().try_for_each(|path| recovery::remove_if_present(&self.disk, path))
     }
 
@@ -433,6 +436,7 @@ impl Source {
 struct Batches<'a> {
     reader: BatchReader,
     source: &'a Source,
+    gap_entries: GapEntries,
     epochs: &'a LeaderEpochs,
     position: u64,
     /// Where the batch before ended.
@@ -456,6 +460,7 @@ impl Batches<'_> {
         let batch = read(self.reader.batch(at), stem, at)?;
         let (header, bytes) = batch.map_err(|what| corrupt(stem, at, what))?;
         check_crc(&header, bytes).map_err(|error| corrupt(stem, at, error))?;
+        self.gap_entries.check(&header, at).map_err(|what| corrupt(stem, at, what))?;
         let fits = header.base_offset >= *offset && header.next_offset() <= source.end_offset;
         if !fits || header.last_offset_delta < 0 {
             return Err(corrupt(stem, at, format!("offset {} where {offset} was expected", header.base_offset)));

@@ -7,6 +7,7 @@
 
 mod batch_reader;
 mod durability;
+mod gap_index;
 mod index;
 mod offset_index;
 mod recovery;

@@ -41,7 +41,6 @@ use std::{
     io,
     sync::{Arc, atomic::AtomicU64},
 };
-use survey::survey;
 
 const PARTITION_METADATA: &str = "partition.metadata";
 /// How much a recovery reads at once.
@@ -467,7 +466,7 @@ impl Loading {
         if !self.gaps && self.is_compacted(segment, size, &known)? {
             return Ok(Damage::Compacted.into());
         }
-        let found = survey(segment, size, &known)?;
+        let found = self.survey(segment, size, &known)?;
         self.check_format(segment, &found)?;
         if found.is_whole() {
             return Ok(Damage::Missing { from: found.first.next_offset, to: Some(next) }.into());
@@ -478,8 +477,11 @@ impl Loading {
 
     /// The next segment begins at `end_offset`: this one's indexes go to their files.
     fn close_segment(&mut self, segment: &mut Segment, end_offset: Offset) -> Result<(), LogError> {
+        if segment.end_offset < end_offset {
+            segment.gap_index.index_last();
+        }
         let files = segment.close(&self.disk)?;
-        self.unsynced.extend(files.map(|file| (end_offset, file)));
+        self.unsynced.extend(files.into_iter().map(|file| (end_offset, file)));
         self.names_changed = true;
         segment.end_offset = end_offset;
         Ok(())

@@ -1,4 +1,4 @@
-//! One segment of a log: `<base offset>.log` with batches one after another, and its two indexes.
+//! One segment of a log: `<base offset>.log` with batches one after another, and its indexes.
 //!
 //! Positions are found by index and then by walking batch headers. The indexes are only hints: where one does not agree
 //! with the log, the segment is walked from its beginning.
@@ -6,6 +6,7 @@
 use crate::{
     config::LogConfig,
     error::LogError,
+    gap_index::{GAP_INDEX, GapIndex},
     offset_index::OffsetIndex,
     time_index::{TimeIndex, TimestampOffset},
 };
@@ -58,6 +59,7 @@ pub(crate) struct Segment {
     pub size: u64,
     pub offset_index: OffsetIndex,
     pub time_index: TimeIndex,
+    pub gap_index: GapIndex,
     /// The largest timestamp of all its batches.
     pub largest: TimestampOffset,
     /// The first batch's timestamp: the segment's age is counted from it.
@@ -117,6 +119,7 @@ impl Segment {
             size,
             offset_index: OffsetIndex::new(base_offset),
             time_index: TimeIndex::new(base_offset),
+            gap_index: GapIndex::default(),
             largest: TimestampOffset::NONE,
             first_timestamp: None,
             created: now,
@@ -171,6 +174,7 @@ impl Segment {
             self.bytes_since_index = 0;
         }
         self.bytes_since_index += size;
+        self.gap_index.note(header, position, header.base_offset > self.end_offset);
         if self.recent.len() == RECENT_MAX {
             self.recent.pop_front();
         }
@@ -241,10 +245,10 @@ impl Segment {
         self.find_from(earlier, offset)
     }
 
+    /// Nothing for an offset in a gap: the walk finds the batch before it too, which may have held the offset.
     fn find_recent(&self, offset: Offset) -> Option<Span> {
         let at = self.recent.partition_point(|batch| batch.base_offset <= offset).checked_sub(1)?;
-        let holds = self.recent[at].next_offset > offset;
-        self.recent.get(if holds { at } else { at + 1 }).copied()
+        Some(self.recent[at]).filter(|batch| batch.next_offset > offset)
     }
 
     /// The first batch from `position` on that ends at `offset` or later.
@@ -339,6 +343,7 @@ impl Segment {
         (self.size, self.end_offset) = (to.position, to.offset);
         self.offset_index.truncate(to.position);
         self.time_index.truncate(to.offset);
+        self.gap_index.truncate(to.position);
         while self.recent.back().is_some_and(|batch| batch.position >= to.position) {
             self.recent.pop_back();
         }
@@ -349,13 +354,14 @@ impl Segment {
         self.find_largest()
     }
 
-    /// Finds the largest timestamp, from the last entry of the time index on.
+    /// Finds the largest timestamp and the last batch, from the last entry of the time index on.
     fn find_largest(&mut self) -> Result<(), LogError> {
         let indexed = self.time_index.last().map_err(|error| LogError::io("read", self.path("timeindex"), error))?;
         let mut largest = indexed.unwrap_or(TimestampOffset::NONE);
         let position = indexed.map_or(Ok(0), |last| self.offset_index.lookup(last.offset));
         let mut headers = self.headers(position.unwrap_or(0), self.size);
-        while let Some((header, _)) = headers.next()? {
+        while let Some((header, position)) = headers.next()? {
+            self.gap_index.note(&header, position, false);
             if header.max_timestamp > largest.timestamp {
                 largest = TimestampOffset { timestamp: header.max_timestamp, offset: header.last_offset() };
             }
@@ -365,12 +371,12 @@ impl Segment {
     }
 
     /// The segment is not written any more: its indexes go to their files. Returns those, to be synced.
-    pub fn close(&mut self, disk: &Disk) -> Result<[File; 2], LogError> {
+    pub fn close(&mut self, disk: &Disk) -> Result<Vec<File>, LogError> {
         self.close_beside(disk, "")
     }
 
     /// As [`Self::close`], to files that have this suffix to their names until [`Self::take_place`].
-    pub fn close_beside(&mut self, disk: &Disk, suffix: &str) -> Result<[File; 2], LogError> {
+    pub fn close_beside(&mut self, disk: &Disk, suffix: &str) -> Result<Vec<File>, LogError> {
         self.time_index.append(self.largest);
         let (index, time_index) = (self.path("index") + suffix, self.path("timeindex") + suffix);
         let stored =
@@ -378,8 +384,10 @@ impl Segment {
         let path = time_index.clone();
         let stored_times =
             self.time_index.store(disk, time_index).map_err(|error| LogError::io("write", path, error))?;
+        let path = self.path(GAP_INDEX) + suffix;
+        let stored_gaps = self.gap_index.store(disk, &path)?;
         self.recent = VecDeque::new();
-        Ok([stored, stored_times])
+        Ok([stored, stored_times].into_iter().chain(stored_gaps).collect())
     }
 
     /// Its files have the names of a segment now.
@@ -389,29 +397,33 @@ impl Segment {
     }
 
     /// Writes the indexes to their files, for a clean stop, and keeps them in memory.
-    pub fn write_indexes(&mut self, disk: &Disk) -> Result<[File; 2], LogError> {
+    pub fn write_indexes(&mut self, disk: &Disk) -> Result<Vec<File>, LogError> {
         self.time_index.append(self.largest);
         let (index, time_index) = (self.path("index"), self.path("timeindex"));
         let written = self.offset_index.write(disk, &index).map_err(|error| LogError::io("write", index, error))?;
         let written_times =
             self.time_index.write(disk, &time_index).map_err(|error| LogError::io("write", time_index, error))?;
-        Ok([written, written_times])
+        let written_gaps = self.gap_index.write(disk, &self.path(GAP_INDEX))?;
+        Ok([written, written_times].into_iter().chain(written_gaps).collect())
     }
 
     /// Forgets what was noted, to walk the segment anew.
     pub fn reset(&mut self) {
         self.offset_index = OffsetIndex::new(self.base_offset);
         self.time_index = TimeIndex::new(self.base_offset);
+        self.gap_index = GapIndex::default();
         (self.largest, self.first_timestamp) = (TimestampOffset::NONE, None);
         (self.bytes_since_index, self.end_offset, self.size) = (0, self.base_offset, 0);
         self.recent.clear();
     }
 
-    /// Notes every batch by its header alone. Fails where the batches do not fill the file.
+    /// Notes every batch by its header alone. Fails where the batches do not fill the file, or contradict the gap index.
     pub fn index_by_headers(&mut self, interval_bytes: u64) -> Result<(), LogError> {
         let mut headers = self.headers(0, self.size);
+        let gap_entries = self.gap_index.entries(&self.stem, 0..self.size)?;
         self.reset();
         while let Some((header, position)) = headers.next()? {
+            gap_entries.check(&header, position).map_err(|what| self.corrupt(position, what))?;
             if header.base_offset < self.end_offset {
                 return Err(
                     self.corrupt(position, format!("offset {} follows {}", header.base_offset, self.end_offset))
@@ -429,6 +441,7 @@ impl Segment {
     /// batches behind the last entry. Answers no where the files are missing or do not fit the log.
     pub fn load_indexes(&mut self, disk: &Disk, gaps: bool) -> Result<bool, LogError> {
         let end = self.size;
+        self.gap_index = if gaps { GapIndex::load(disk, &self.stem, end)? } else { GapIndex::default() };
         let offsets = if_present(OffsetIndex::load(disk, &self.path("index"), self.base_offset, end));
         let times = if_present(TimeIndex::load(disk, &self.path("timeindex"), self.base_offset));
         let offsets = offsets.map_err(|error| LogError::io("read", self.path("index"), error))?;
@@ -447,6 +460,9 @@ impl Segment {
     /// where the last batch ends after `end_offset`, and the next segment begins there.
     pub fn open_indexes(&mut self, disk: &Disk, end_offset: Offset, gaps: bool) -> Result<bool, LogError> {
         let end = self.size;
+        if gaps {
+            self.gap_index = GapIndex::open(disk, &self.stem)?;
+        }
         let (index, time_index) = (self.path("index"), self.path("timeindex"));
         let offsets = if_present(OffsetIndex::open(disk, index.clone(), self.base_offset, end));
         let times = if_present(TimeIndex::open(disk, time_index.clone(), self.base_offset, end_offset));

@@ -20,6 +20,9 @@ const HEADER_BYTES: u64 = 17;
 /// Where the leader epoch lies in a batch.
 const EPOCH_AT: u64 = 12;
 
+/// The size of an entry of a gap index. It begins with a batch's position (`u32`) and its base offset (`i64`).
+const GAP_ENTRY_BYTES: usize = 16;
+
 /// Which segments of a log may be damaged.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {
@@ -112,10 +115,8 @@ impl World {
         let bytes = disk.written(path).filter(|bytes| !bytes.is_empty()).ok_or("the file is empty")?;
         let at = (pick / all.len() as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 16;
         let (position, damage) = damage(&bytes, at).ok_or("it would change nothing")?;
-        let is_wanted = self.shared.borrow().judge.ledger.strict.has("offset-flip-in-gap");
-        if !is_wanted && matches!(damage, Damage::FlipBit { position, bit } if moves_within_gap(&bytes, position, bit))
-        {
-            return Err("it is the known bug offset-flip-in-gap");
+        if matches!(damage, Damage::FlipBit { position, bit } if is_undetectable(disk, path, &bytes, position, bit)) {
+            return Err("the batch would move within a gap, and its gap index entry is not durable");
         }
         let offset = offset_at(&bytes, position);
         disk.damage(path, damage);
@@ -159,14 +160,34 @@ fn is_noticed(written: &[u8], damaged: &[u8]) -> bool {
     damaged.get(..sound) == written.get(..sound)
 }
 
-/// Whether a flipped bit gives a batch another base offset that still lies between its two neighbours, as in a compacted log.
-/// Nothing in Kafka's file formats shows this.
-fn moves_within_gap(segment: &[u8], position: u64, bit: u8) -> bool {
-    let starts = batch_starts(segment);
-    let mut flipped = segment.to_vec();
-    flipped[position as usize] ^= 1 << bit;
-    let is_in_base_offset = |around: &[u64]| (around[1]..around[1] + size_of::<i64>() as u64).contains(&position);
-    starts.windows(3).any(is_in_base_offset) && sound_bytes(&flipped) == segment.len()
+/// Whether a flip moves a batch within a gap before the batch's entry in the gap index is durable: from a roll, a repair or a swap
+/// until the next sync. A power loss could then leave no record of the original offset, and no broker could detect the flip.
+fn is_undetectable(disk: &Disk, path: &str, segment: &[u8], position: u64, bit: u8) -> bool {
+    let stem = path.strip_suffix(".log").expect("it is a segment");
+    let base = stem.rsplit_once('/').and_then(|(_, name)| name.parse().ok()).map_or(Offset::ZERO, Offset);
+    let Some((start, offset)) = moved_within_gap(segment, base, position, bit) else { return false };
+    let entry = [&(start as u32).to_be_bytes()[..], &offset.0.to_be_bytes()[..]].concat();
+    let has_entry = |index: Vec<u8>| index.chunks_exact(GAP_ENTRY_BYTES).any(|found| found.starts_with(&entry));
+    let index = format!("{stem}.gapindex");
+    !(disk.durable(&index).is_some_and(has_entry) && disk.written(&index).is_some_and(has_entry))
+}
+
+/// The position and the base offset of the batch to which a flipped bit gives another base offset that still lies between its
+/// neighbours, as in a compacted log. The segment begins at `base`, and ends with its last batch.
+fn moved_within_gap(segment: &[u8], base: Offset, position: u64, bit: u8) -> Option<(u64, Offset)> {
+    let mut headers = batches(segment).map_while(Result::ok).map(|(header, _)| header);
+    let (mut start, mut lowest) = (0, base);
+    let mut header = headers.next()?;
+    while position >= start + header.size() as u64 {
+        (start, lowest) = (start + header.size() as u64, header.next_offset());
+        header = headers.next()?;
+    }
+    // The base offset is the first eight bytes, big-endian.
+    let byte = 7_u64.checked_sub(position - start)?;
+    let moved = header.base_offset.0 ^ (1_i64 << (8 * byte + u64::from(bit)));
+    let end = headers.next().map_or(header.next_offset(), |next| next.base_offset);
+    let fits = moved >= lowest.0 && moved.saturating_add(i64::from(header.last_offset_delta)) < end.0;
+    fits.then_some((start, header.base_offset))
 }
 
 /// How many bytes at the beginning of a segment are whole batches, one behind the other.
@@ -269,12 +290,12 @@ mod tests {
     }
 
     #[test]
-    fn flip_is_withheld_only_if_the_batch_stays_between_its_neighbours() {
-        let segment = [batch(0, 1), batch(4, 2), batch(6, 3)].concat();
+    fn flip_moves_batch_within_gap_only_if_it_stays_between_its_neighbours() {
+        let segment = [batch(9, 1), batch(10, 2), batch(13, 3)].concat();
         let second = segment.len() as u64 / 3;
         let bits = (0..3 * second).flat_map(|position| (0..8).map(move |bit| (position, bit)));
-        let withheld: Vec<_> = bits.filter(|(position, bit)| moves_within_gap(&segment, *position, *bit)).collect();
-        assert_eq!(withheld, [(second + 7, 0)]);
+        let moves = |(position, bit): &(u64, u8)| moved_within_gap(&segment, Offset(8), *position, *bit).is_some();
+        assert_eq!(bits.filter(moves).collect::<Vec<_>>(), [(7, 0), (second + 7, 0), (2 * second + 7, 0)]);
     }
 
     #[test]

@@ -16,6 +16,7 @@ use crate::{
     durability::{Plan, SyncTask},
     error::{AppendError, LogError},
     event::LogEvent,
+    gap_index::GAP_INDEX,
     recovery,
     segment::Segment,
 };
@@ -30,8 +31,8 @@ use std::{
 };
 
 /// The suffixes of a segment's files in the order in which they are renamed: the batches count, the indexes can be built
-/// again.
-const SUFFIXES: [&str; 3] = ["index", "timeindex", "log"];
+/// again. The gap index follows the offset index: recovery builds it again only together with that one.
+const SUFFIXES: [&str; 4] = ["index", "timeindex", GAP_INDEX, "log"];
 
 impl Log {
     /// Below it every key has one record; for the checkpoint file.
@@ -148,6 +149,7 @@ impl Log {
             created: segment.created,
             file: segment.file.clone(),
             stem: segment.stem().clone(),
+            gap_index: segment.gap_index.clone(),
         };
         let rules = Rules {
             now,
@@ -216,7 +218,7 @@ impl Log {
         for at in place.clone() {
             let (stem, base) = (self.segments[at].stem().clone(), self.segments[at].base_offset);
             let keeps_snapshot = at == place.start || newest == Some(base);
-            let suffixes = ["log", "index", "timeindex", "txnindex"].into_iter();
+            let suffixes = ["log", "index", "timeindex", "txnindex", GAP_INDEX].into_iter();
             for suffix in suffixes.chain((!keeps_snapshot).then_some("snapshot")) {
                 self.rename_deleted(&format!("{stem}.{suffix}"), &mut deleted)?;
             }
@@ -232,7 +234,7 @@ impl Log {
     }
 
     fn rename_all(&self, segment: &Segment, from: &str, to: &str) -> Result<(), LogError> {
-        for suffix in SUFFIXES {
+        for suffix in SUFFIXES.into_iter().filter(|suffix| *suffix != GAP_INDEX || segment.gap_index.is_stored()) {
             let path = segment.path(suffix);
             let (from, to) = (format!("{path}{from}"), format!("{path}{to}"));
             self.disk.rename(&from, &to).map_err(|error| LogError::io("rename", from, error))?;

@@ -8,6 +8,7 @@ use super::Log;
 use crate::{
     error::LogError,
     event::LogEvent,
+    gap_index::GAP_INDEX,
     recovery,
     retention::{self, Stretch},
     segment::{Segment, stem},
@@ -131,7 +132,7 @@ impl Log {
 
     fn rename_files_of(&mut self, segment: &Segment, deleted: &mut DeletedFiles) -> Result<(), LogError> {
         let stem = stem(&self.directory, segment.base_offset);
-        for suffix in ["log", "index", "timeindex", "txnindex", "snapshot"] {
+        for suffix in ["log", "index", "timeindex", "txnindex", GAP_INDEX, "snapshot"] {
             self.rename_deleted(&format!("{stem}.{suffix}"), deleted)?;
         }
         self.snapshots.remove(&segment.base_offset);

@@ -4,6 +4,7 @@ use super::Log;
 use crate::{
     batch_reader::BatchReader,
     error::{LogError, ReadError},
+    gap_index::GapIndex,
     leader_epochs::EpochEntry,
     segment::{Boundary, Segment, Span, corrupt},
 };
@@ -41,6 +42,7 @@ struct Expected {
     end: Boundary,
     /// In which leader epochs the batches were written.
     epochs: Vec<EpochEntry>,
+    gap_index: GapIndex,
     /// The batch before, where offsets between it and the first one seem to be missing.
     before: Option<Before>,
 }
@@ -51,16 +53,19 @@ struct Before {
     stem: Arc<str>,
     file: File,
     span: Span,
+    gap_index: GapIndex,
 }
 
 impl Before {
     /// Whether it ends where it says. If not, it may hold the offset that was asked for.
     fn check(&self) -> Result<(), LogError> {
-        let Self { stem, file, span } = self;
+        let Self { stem, file, span, gap_index } = self;
         let mut reader = BatchReader::new(file.clone(), span.end, HEADER_BYTES);
         let (header, bytes) = read(reader.batch(span.position), stem, span.position)?
             .map_err(|what| corrupt(stem, span.position, what))?;
-        check_crc(&header, bytes).map_err(|error| corrupt(stem, span.position, error))
+        check_crc(&header, bytes).map_err(|error| corrupt(stem, span.position, error))?;
+        let gap_entries = gap_index.entries(stem, span.position..span.end)?;
+        gap_entries.check(&header, span.position).map_err(|what| corrupt(stem, span.position, what))
     }
 }
 
@@ -103,12 +108,13 @@ impl LogSlice {
     }
 
     /// No CRC covers a base offset. So `sound` passes a batch only if it follows the one before without a gap, or the next header
-    /// agrees with it.
+    /// agrees with it. Next to a gap the gap index must agree too.
     fn check_against(&self, expected: &Expected, sound: &mut Boundary) -> Result<(), LogError> {
         expected.before.as_ref().map_or(Ok(()), Before::check)?;
         let corrupt = |position, what: String| corrupt(&expected.stem, position, what);
         let (mut at, end) = (self.slice.position, self.slice.position + self.slice.length);
         let mut reader = BatchReader::new(self.slice.file.clone(), end, CHECK_BYTES);
+        let gap_entries = expected.gap_index.entries(&expected.stem, at..end)?;
         let mut offset = self.base_offset;
         while at < end {
             let header = read(reader.header(at), &expected.stem, at)?.map_err(|what| corrupt(at, what))?;
@@ -116,6 +122,7 @@ impl LogSlice {
                 return Err(corrupt(at, format!("offset {} where {offset} was expected", header.base_offset)));
             }
             *sound = Boundary { position: at, offset };
+            gap_entries.check(&header, at).map_err(|what| corrupt(at, what))?;
             let (_, bytes) = read(reader.batch(at), &expected.stem, at)?.map_err(|what| corrupt(at, what))?;
             check_crc(&header, bytes).map_err(|error| corrupt(at, error.to_string()))?;
             if header.last_offset_delta < 0 {
@@ -242,7 +249,7 @@ impl Log {
         let after = entries.partition_point(|entry| entry.start_offset < offsets.end);
         let epochs = entries[first.min(after)..after].to_vec();
         let end = Boundary { position: segment.size, offset: segment.end_offset };
-        Box::new(Expected { stem: segment.stem().clone(), end, epochs, before })
+        Box::new(Expected { stem: segment.stem().clone(), end, epochs, gap_index: segment.gap_index.clone(), before })
     }
 
     /// The segment whose range holds an offset; the first one for offsets before.
@@ -259,13 +266,20 @@ impl Log {
         let mut before = None;
         for segment in &self.segments[at..] {
             let found = segment.look_up(offset.max(segment.base_offset))?;
-            let of_segment = |span| Before { stem: segment.stem().clone(), file: segment.file.clone(), span };
+            let of_segment = |span| Before {
+                stem: segment.stem().clone(),
+                file: segment.file.clone(),
+                span,
+                gap_index: segment.gap_index.clone(),
+            };
             before = found.before.map(of_segment).or(before);
             if let Some(span) = found.span {
                 return Ok(Some((segment, span, before.filter(|_| span.base_offset > offset))));
             }
         }
         if self.gaps {
+            // No slice follows whose check would show that the last batch has moved.
+            before.as_ref().map_or(Ok(()), Before::check)?;
             return Ok(None);
         }
         let path = self.segments[at].path("log");

@@ -6,6 +6,7 @@
 use super::{Log, read};
 use crate::{
     error::LogError,
+    gap_index::GapIndex,
     segment::{Headers, Segment, corrupt},
 };
 use protocol::{
@@ -67,6 +68,7 @@ struct SegmentView {
     stem: Arc<str>,
     size: u64,
     largest: WallMillis,
+    gap_index: GapIndex,
 }
 
 impl SegmentView {
@@ -114,6 +116,7 @@ impl Log {
             stem: segment.stem().clone(),
             size: segment.size,
             largest: segment.largest.timestamp,
+            gap_index: segment.gap_index.clone(),
         };
         TimestampLookup {
             target,
@@ -215,6 +218,8 @@ impl TimestampLookup {
         let batch = FileSlice { file: segment.file.clone(), position, length: header.size() as u64 };
         let bytes = read(batch.read(), &segment.stem, position)?;
         check_crc(header, &bytes).map_err(|error| corrupt(&segment.stem, position, error))?;
+        let gap_entries = segment.gap_index.entries(&segment.stem, position..position + 1)?;
+        gap_entries.check(header, position).map_err(|what| corrupt(&segment.stem, position, what))?;
         let unpacked = Unpacked::checked(&bytes, DECOMPRESSED_BYTES_MAX).inspect_err(|error| {
             let offset = header.base_offset.0;
             if self.undecodable_logged.fetch_max(offset, Ordering::Relaxed) < offset {

@@ -5,6 +5,7 @@ use crate::{
     durability::{EPOCHS_FILE, Plan, SyncTask},
     error::LogError,
     event::LogEvent,
+    gap_index::GAP_INDEX,
     producer_state::ProducerState,
     recovery,
     segment::{Segment, stem},
@@ -235,7 +236,7 @@ impl Log {
 
     /// Removes a segment's files, and the producer snapshot at its base.
     pub(crate) fn remove_files_of(&mut self, segment: &Segment) -> Result<(), LogError> {
-        for suffix in ["log", "index", "timeindex", "txnindex"] {
+        for suffix in ["log", "index", "timeindex", "txnindex", GAP_INDEX] {
             let path = segment.path(suffix);
             recovery::remove_if_present(&self.disk, &path)?;
         }

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     error::LogError,
+    gap_index::GAP_INDEX,
     log::Gap,
     segment::{Headers, stem},
     stray::{StrayCopy, pieces},
@@ -244,13 +245,18 @@ impl Repair<'_> {
     fn rename(&self, from: Offset, to: Offset) -> Result<(), LogError> {
         let path = self.path(from);
         self.disk.rename(&path, &self.path(to)).map_err(|error| LogError::io("rename", path, error))?;
-        self.remove_indexes(from)?;
-        self.remove_indexes(to)
+        self.remove_indexes(to)?;
+        // No batch has changed its position, and the gap index may be the only evidence that one has changed its offset.
+        let [old, new] = [from, to].map(|base| format!("{}.{GAP_INDEX}", stem(self.directory, base)));
+        if self.disk.exists(&old) {
+            self.disk.rename(&old, &new).map_err(|error| LogError::io("rename", &old, error))?;
+        }
+        self.remove_indexes(from)
     }
 
     fn remove_indexes(&self, base: Offset) -> Result<(), LogError> {
         let stem = stem(self.directory, base);
-        let mut suffixes = ["index", "timeindex", "txnindex"].into_iter();
+        let mut suffixes = ["index", "timeindex", "txnindex", GAP_INDEX].into_iter();
         suffixes.try_for_each(|suffix| remove_if_present(self.disk, &format!("{stem}.{suffix}")))
     }
 

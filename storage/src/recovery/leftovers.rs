@@ -8,6 +8,7 @@ use super::{Loading, parse_offset, remove_if_present};
 use crate::{
     cleaner::SWAP_SUFFIX,
     error::LogError,
+    gap_index::GAP_INDEX,
     log::Gap,
     segment::{Headers, stem},
 };
@@ -123,7 +124,7 @@ impl Loading {
                 ("snapshot", Some(offset)) => {
                     self.snapshots.insert(offset);
                 }
-                ("index" | "timeindex" | "txnindex", Some(base)) => stock.indexes.push((base, path)),
+                ("index" | "timeindex" | "txnindex" | GAP_INDEX, Some(base)) => stock.indexes.push((base, path)),
                 ("swap", _)
                     if name.get(..20).and_then(parse_offset).is_some_and(|base| stock.swaps.contains(&base)) => {}
                 ("deleted" | "cleaned" | "swap" | "tmp", _) => {
@@ -160,13 +161,13 @@ impl Loading {
         for replaced in bases.iter().filter(|replaced| base <= **replaced && **replaced < end) {
             let is_first = *replaced == base;
             let stem = super::stem(&self.directory, *replaced);
-            let suffixes = ["log", "index", "timeindex", "txnindex"].into_iter();
+            let suffixes = ["log", "index", "timeindex", "txnindex", GAP_INDEX].into_iter();
             for suffix in suffixes.chain((!is_first).then_some("snapshot")) {
                 remove_if_present(&self.disk, &format!("{stem}.{suffix}"))?;
             }
         }
         // The old indexes must not be taken for the new segment's, where the new ones did not come through.
-        for suffix in ["index", "timeindex", "log"] {
+        for suffix in ["index", "timeindex", GAP_INDEX, "log"] {
             let to = format!("{stem}.{suffix}");
             let from = format!("{to}{SWAP_SUFFIX}");
             if self.disk.exists(&from) {

@@ -7,11 +7,12 @@ use super::{
     epochs::{adopt, adopt_in_gap},
     remove_if_present,
     soundness::{Expected, sound},
-    survey::{Known, Run, Survey, survey},
+    survey::{Known, Run, Survey},
 };
 use crate::{
     batch_reader::BatchReader,
     error::LogError,
+    gap_index::GAP_INDEX,
     leader_epochs::LeaderEpochs,
     segment::{Boundary, Segment, stem},
 };
@@ -78,10 +79,9 @@ impl Loading {
         if base == end || self.missing.iter().any(|gap| gap.from == end && gap.to == base) {
             return true;
         }
-        if base < end
-            || !(self.config.compacts || self.is_kafkas)
-            || self.orphans.iter().any(|(of, _)| (end..base).contains(of))
-        {
+        // Kafka leaves the gap index of a segment that it removes.
+        let is_lost = |(of, path): &(Offset, String)| (end..base).contains(of) && !path.ends_with(GAP_INDEX);
+        if base < end || !(self.config.compacts || self.is_kafkas) || self.orphans.iter().any(is_lost) {
             return false;
         }
         if base > self.recovery_point && !self.is_clean && runtime::mutant!("S29") {
@@ -98,7 +98,7 @@ impl Loading {
         if !self.gaps && self.is_compacted(segment, size, known)? {
             return Err(Damage::Compacted.into());
         }
-        let found = survey(segment, size, known)?;
+        let found = self.survey(segment, size, known)?;
         if found.is_whole() {
             return Ok(());
         }
@@ -144,7 +144,7 @@ impl Loading {
     /// was compacted. The last batch proves nothing, for its offset may have rotted.
     pub(super) fn is_compacted(&self, segment: &Segment, size: u64, known: &Known) -> Result<bool, LogError> {
         let expected = Expected { gaps: true, ..known.expected };
-        let found = survey(segment, size, &Known { expected, compacted: true, ..*known })?;
+        let found = self.survey(segment, size, &Known { expected, compacted: true, ..*known })?;
         let mut headers = segment.headers(segment.size, size);
         let first = headers.next().ok().flatten().map(|(header, position)| position + header.size() as u64);
         Ok(found.is_whole() && first.is_some_and(|end| end < size))
@@ -161,13 +161,13 @@ impl Loading {
     ) -> Result<Option<Damage>, LogError> {
         let unknown = self.unknown(segment.base_offset, None);
         let expected = Expected { offset: bounded.next_offset, gaps: false, ..unknown.expected };
-        let whole = survey(segment, size, &Known { run: *bounded, expected, ..unknown })?.first;
+        let whole = self.survey(segment, size, &Known { run: *bounded, expected, ..unknown })?.first;
         // What is there in between is damaged: its leader epoch is not under its CRC.
         if whole.end <= bounded.end || whole.next_offset <= next {
             return Ok(None);
         }
         let other = Segment::open(&self.disk, &self.directory, next, Open::Existing, self.now)?;
-        let own = survey(&other, other.size, &self.unknown(next, after.first().copied()))?.first;
+        let own = self.survey(&other, other.size, &self.unknown(next, after.first().copied()))?.first;
         let mut reader = BatchReader::new(segment.file.clone(), size, HEADER_BYTES);
         let superseded =
             reader.header(bounded.end).map_err(|error| LogError::io("read", segment.path("log"), error))?;
@@ -216,7 +216,7 @@ impl Loading {
             let segment = Segment::open(&self.disk, &self.directory, *base, Open::Existing, self.now)?;
             let known = self.unknown(*base, bases.get(at + 1).copied());
             let expected = Expected { gaps: true, ..known.expected };
-            let found = survey(&segment, segment.size, &Known { expected, ..known })?;
+            let found = self.survey(&segment, segment.size, &Known { expected, ..known })?;
             if found.first.end > 0 || !found.rest.is_empty() {
                 return Ok(true);
             }
@@ -240,7 +240,7 @@ impl Loading {
     /// Removes a segment's files.
     pub(super) fn remove_files(&mut self, base: Offset) -> Result<(), LogError> {
         let stem = stem(&self.directory, base);
-        for suffix in ["log", "index", "timeindex", "txnindex", "snapshot"] {
+        for suffix in ["log", "index", "timeindex", "txnindex", GAP_INDEX, "snapshot"] {
             remove_if_present(&self.disk, &format!("{stem}.{suffix}"))?;
         }
         self.snapshots.remove(&base);
@@ -261,6 +261,7 @@ impl Loading {
         before: &mut Offset,
     ) -> Result<Known, LogError> {
         let size = segment.size;
+        let gap_entries = self.stored_gap_entries(segment, size)?;
         segment.reset();
         let mut reader = BatchReader::new(segment.file.clone(), size, SCAN_BYTES);
         let mut known = self.unknown(segment.base_offset, after.first().copied());
@@ -279,7 +280,10 @@ impl Loading {
         let mut is_rewritten = false;
         while segment.size < size {
             let read = reader.batch(segment.size).map_err(|error| LogError::io("read", segment.path("log"), error))?;
-            let checked = read.and_then(|(header, batch)| Ok((sound(&header, batch, &expected)?, batch)));
+            let checked = read.and_then(|(header, batch)| {
+                gap_entries.check(&header, segment.size)?;
+                Ok((sound(&header, batch, &expected)?, batch))
+            });
             let header = match checked {
                 Ok((header, batch)) => {
                     let may_be_lost =

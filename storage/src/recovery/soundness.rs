@@ -22,7 +22,7 @@ pub(super) struct Expected {
 
 /// Whether a batch continues its segment, or why not.
 ///
-/// The offset of a batch is not under its CRC: where offsets may be missing, only the next segment tells that it rotted.
+/// The offset of a batch is not under its CRC: where offsets may be missing, only the next segment and the gap index show that it is corrupt.
 pub(super) fn sound(header: &BatchHeader, batch: &[u8], expected: &Expected) -> Result<BatchHeader, String> {
     fits(header, expected)?;
     check_crc(header, batch).map_err(|error| error.to_string())?;

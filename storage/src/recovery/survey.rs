@@ -1,10 +1,15 @@
 //! Which batches of a segment's file are sound, although others are not.
 
 use super::{
-    SCAN_BYTES,
+    Loading, SCAN_BYTES,
     soundness::{Expected, fits, sound},
 };
-use crate::{batch_reader::BatchReader, error::LogError, segment::Segment};
+use crate::{
+    batch_reader::BatchReader,
+    error::LogError,
+    gap_index::{GapEntries, GapIndex},
+    segment::Segment,
+};
 use protocol::{
     ids::{LeaderEpoch, Offset},
     record_batch::{BatchHeader, HEADER_BYTES, MAGIC_AT},
@@ -78,12 +83,23 @@ pub(super) struct Known {
     pub compacted: bool,
 }
 
-/// Finds all that is sound in a segment's file of this size.
-pub(super) fn survey(segment: &Segment, size: u64, known: &Known) -> Result<Survey, LogError> {
-    let reader = BatchReader::new(segment.file.clone(), size, SCAN_BYTES);
-    let (file, window) = (segment.file.clone(), (0, Vec::new()));
-    let mut surveyor = Surveyor { reader, file, size, known, window };
-    surveyor.survey().map_err(|error| LogError::io("read", segment.path("log"), error))
+impl Loading {
+    /// The entries of a segment's gap index as its file has them: recovery checks the batches against those before it writes new ones.
+    pub(super) fn stored_gap_entries(&self, segment: &Segment, size: u64) -> Result<GapEntries, LogError> {
+        if !self.gaps {
+            return Ok(GapEntries::default());
+        }
+        GapIndex::open(&self.disk, segment.stem())?.entries(segment.stem(), 0..size)
+    }
+
+    /// Finds all that is sound in a segment's file of this size.
+    pub(super) fn survey(&self, segment: &Segment, size: u64, known: &Known) -> Result<Survey, LogError> {
+        let gap_entries = self.stored_gap_entries(segment, size)?;
+        let reader = BatchReader::new(segment.file.clone(), size, SCAN_BYTES);
+        let (file, window) = (segment.file.clone(), (0, Vec::new()));
+        let mut surveyor = Surveyor { reader, file, size, known, gap_entries, window };
+        surveyor.survey().map_err(|error| LogError::io("read", segment.path("log"), error))
+    }
 }
 
 struct Surveyor<'a> {
@@ -91,6 +107,7 @@ struct Surveyor<'a> {
     file: File,
     size: u64,
     known: &'a Known,
+    gap_entries: GapEntries,
     /// A piece of the file, and where it begins.
     window: (u64, Vec<u8>),
 }
@@ -203,7 +220,9 @@ impl Surveyor<'_> {
         if position >= self.size {
             return Ok(None);
         }
-        let is_promising = self.reader.header(position)?.is_ok_and(|header| fits(&header, expected).is_ok());
+        let header = self.reader.header(position)?;
+        let is_promising = header
+            .is_ok_and(|header| fits(&header, expected).is_ok() && self.gap_entries.check(&header, position).is_ok());
         if !is_promising {
             return Ok(None);
         }

@@ -7,6 +7,7 @@ mod cleaning;
 mod crash;
 mod damage;
 mod failures;
+mod gap_index;
 mod kafka_files;
 mod model;
 mod support;

@@ -1,0 +1,216 @@
+//! `<base offset>.gapindex`: the base offsets of the batches that lie next to a gap in a segment's offsets.
+//!
+//! No CRC covers a base offset. Between two contiguous neighbours a flipped bit shows as an overlap, but next to a gap the batch can
+//! move and still be in order. Kafka's offset index cannot settle that: it has no checksum, so a mismatch may be its own corruption.
+//!
+//! An entry of 16 bytes has a batch's position (`u32`), its base offset (`i64`), and a CRC-32C of those two and of the batch's leader
+//! epoch and CRC. An entry that is corrupt, or stale because the segment was rewritten, matches no batch and is ignored. A lost file
+//! loses only this check. The file is gregor's own, Kafka ignores it, and a segment without gaps has none.
+
+use crate::error::LogError;
+use protocol::{
+    ids::{LeaderEpoch, Offset},
+    record_batch::{BatchHeader, crc32c},
+};
+use runtime::disk::{Disk, File, Open};
+use std::{io, ops::Range, sync::Arc};
+
+/// The suffix of the file's name.
+pub(crate) const GAP_INDEX: &str = "gapindex";
+const ENTRY_BYTES: usize = 16;
+
+#[derive(Clone, Copy, Debug)]
+struct GapEntry {
+    position: u32,
+    base_offset: Offset,
+    checksum: u32,
+}
+
+impl GapEntry {
+    fn decode(bytes: &[u8]) -> Self {
+        Self {
+            position: u32::from_be_bytes(bytes[..4].try_into().expect("four bytes")),
+            base_offset: Offset(i64::from_be_bytes(bytes[4..12].try_into().expect("eight bytes"))),
+            checksum: u32::from_be_bytes(bytes[12..].try_into().expect("four bytes")),
+        }
+    }
+
+    fn encode(&self, into: &mut Vec<u8>) {
+        into.extend_from_slice(&self.position.to_be_bytes());
+        into.extend_from_slice(&self.base_offset.0.to_be_bytes());
+        into.extend_from_slice(&self.checksum.to_be_bytes());
+    }
+}
+
+/// What an entry's checksum covers.
+#[derive(Clone, Copy, Debug)]
+struct PlacedBatch {
+    position: u64,
+    base_offset: Offset,
+    leader_epoch: LeaderEpoch,
+    crc: u32,
+}
+
+impl PlacedBatch {
+    fn of(header: &BatchHeader, position: u64) -> Self {
+        Self { position, base_offset: header.base_offset, leader_epoch: header.leader_epoch, crc: header.crc }
+    }
+
+    fn checksum(&self) -> u32 {
+        let mut bytes = [0; 24];
+        bytes[..8].copy_from_slice(&self.position.to_be_bytes());
+        bytes[8..16].copy_from_slice(&self.base_offset.0.to_be_bytes());
+        bytes[16..20].copy_from_slice(&self.leader_epoch.0.to_be_bytes());
+        bytes[20..].copy_from_slice(&self.crc.to_be_bytes());
+        crc32c(&bytes)
+    }
+}
+
+/// The entries for a part of a segment, in memory.
+#[derive(Debug, Default)]
+pub(crate) struct GapEntries(Vec<GapEntry>);
+
+impl GapEntries {
+    /// Fails where this batch was written at this position with a base offset that differs in one bit. Any other difference more
+    /// likely means that another program has compacted the segment, and that an identical batch has taken this position.
+    pub fn check(&self, header: &BatchHeader, position: u64) -> Result<(), String> {
+        let Ok(at) = self.0.binary_search_by_key(&position, |entry| u64::from(entry.position)) else { return Ok(()) };
+        let GapEntry { base_offset, checksum, .. } = self.0[at];
+        let written = PlacedBatch { base_offset, ..PlacedBatch::of(header, position) };
+        if (base_offset.0 ^ header.base_offset.0).count_ones() == 1 && written.checksum() == checksum {
+            return Err(format!("offset {} in a batch that was written at offset {base_offset}", header.base_offset));
+        }
+        Ok(())
+    }
+}
+
+/// The gap index of one segment. A clone is cheap, and is read without the log's lock.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct GapIndex {
+    /// The entries while the segment is written.
+    entries: Arc<Vec<GapEntry>>,
+    /// The file of a closed segment, and how many entries it has.
+    stored: Option<(File, usize)>,
+    /// The segment's last batch: it gets an entry if a gap follows.
+    last: Option<PlacedBatch>,
+}
+
+impl GapIndex {
+    /// The index in the file of the segment with this stem; an empty one if there is no file.
+    pub fn open(disk: &Disk, stem: &str) -> Result<Self, LogError> {
+        let path = format!("{stem}.{GAP_INDEX}");
+        let file = match disk.open(&path, Open::Existing) {
+            Ok(file) => file,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
+            Err(error) => return Err(LogError::io("open", path, error)),
+        };
+        let length = file.len().map_err(|error| LogError::io("measure", path, error))?;
+        Ok(Self { stored: Some((file, length as usize / ENTRY_BYTES)), ..Self::default() })
+    }
+
+    /// As [`Self::open`], in memory, for a segment of so many bytes that is written again.
+    pub fn load(disk: &Disk, stem: &str, segment_size: u64) -> Result<Self, LogError> {
+        let GapEntries(mut entries) = Self::open(disk, stem)?.entries(stem, 0..segment_size)?;
+        // The file may be corrupt.
+        entries.retain(|entry| u64::from(entry.position) < segment_size);
+        entries.sort_by_key(|entry| entry.position);
+        Ok(Self { entries: Arc::new(entries), ..Self::default() })
+    }
+
+    /// Whether it has a file that is searched.
+    pub fn is_stored(&self) -> bool {
+        self.stored.is_some()
+    }
+
+    /// The entries of the batches that begin within these positions.
+    pub fn entries(&self, stem: &str, positions: Range<u64>) -> Result<GapEntries, LogError> {
+        let Some((file, count)) = &self.stored else {
+            let below = |position: u64| self.entries.partition_point(|entry| u64::from(entry.position) < position);
+            let found = self.entries.get(below(positions.start)..below(positions.end));
+            return Ok(GapEntries(found.unwrap_or_default().to_vec()));
+        };
+        match read_entries(file, *count, positions) {
+            Ok(entries) => Ok(GapEntries(entries)),
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(GapEntries::default()),
+            Err(error) => Err(LogError::io("read", format!("{stem}.{GAP_INDEX}"), error)),
+        }
+    }
+
+    /// Notes the batch that is appended; after a gap, it and the one before get entries.
+    pub fn note(&mut self, header: &BatchHeader, position: u64, follows_gap: bool) {
+        if follows_gap {
+            self.index_last();
+        }
+        self.last = Some(PlacedBatch::of(header, position));
+        if follows_gap {
+            self.index_last();
+        }
+    }
+
+    /// Gives the last batch an entry, unless it has one.
+    pub fn index_last(&mut self) {
+        let Some(last) = self.last else { return };
+        let Ok(position) = u32::try_from(last.position) else { return };
+        if self.entries.last().is_none_or(|entry| entry.position < position) {
+            let entry = GapEntry { position, base_offset: last.base_offset, checksum: last.checksum() };
+            Arc::make_mut(&mut self.entries).push(entry);
+        }
+    }
+
+    /// Removes the entries of batches that begin at `position` or later. The index must be in memory.
+    pub fn truncate(&mut self, position: u64) {
+        Arc::make_mut(&mut self.entries).retain(|entry| u64::from(entry.position) < position);
+        self.last = None;
+    }
+
+    /// Writes the file, if there are entries, and returns it, to be synced. The index stays in memory.
+    pub fn write(&self, disk: &Disk, path: &str) -> Result<Option<File>, LogError> {
+        if self.entries.is_empty() {
+            return Ok(None);
+        }
+        let mut bytes = Vec::with_capacity(self.entries.len() * ENTRY_BYTES);
+        self.entries.iter().for_each(|entry| entry.encode(&mut bytes));
+        let failed = |error: io::Error| LogError::io("write", path, error);
+        let file = disk.open(path, Open::Create).map_err(failed)?;
+        // In place, so that a power loss keeps the entries that were durable before.
+        file.write_at(&bytes, 0).map_err(failed)?;
+        if file.len().map_err(failed)? > bytes.len() as u64 {
+            file.truncate(bytes.len() as u64).map_err(failed)?;
+        }
+        Ok(Some(file))
+    }
+
+    /// As [`Self::write`], and searches the file from now on.
+    pub fn store(&mut self, disk: &Disk, path: &str) -> Result<Option<File>, LogError> {
+        let file = self.write(disk, path)?;
+        let count = self.entries.len();
+        *self = Self { stored: file.clone().map(|file| (file, count)), ..Self::default() };
+        Ok(file)
+    }
+}
+
+fn read_entries(file: &File, count: usize, positions: Range<u64>) -> io::Result<Vec<GapEntry>> {
+    let from = first_not_below(file, 0..count, positions.start)?;
+    let to = first_not_below(file, from..count, positions.end)?;
+    let mut bytes = vec![0; (to - from) * ENTRY_BYTES];
+    if !bytes.is_empty() {
+        file.read_exact_at(&mut bytes, (from * ENTRY_BYTES) as u64)?;
+    }
+    Ok(bytes.chunks_exact(ENTRY_BYTES).map(GapEntry::decode).collect())
+}
+
+/// The first of these entries of a file whose batch begins at `position` or later.
+fn first_not_below(file: &File, entries: Range<usize>, position: u64) -> io::Result<usize> {
+    let (mut low, mut high) = (entries.start, entries.end);
+    while low < high {
+        let middle = low + (high - low) / 2;
+        let mut bytes = [0; ENTRY_BYTES];
+        file.read_exact_at(&mut bytes, (middle * ENTRY_BYTES) as u64)?;
+        if u64::from(GapEntry::decode(&bytes).position) < position {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    Ok(low)
+}

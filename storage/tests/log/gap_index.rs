@@ -1,0 +1,216 @@
+//! A flipped bit that moves a batch within a gap is detected, and a corrupt gap index does not make a sound log corrupt.
+
+use crate::support::*;
+use protocol::{
+    compression::Compression,
+    ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMillis},
+    record_batch::{BatchBuilder, batches, patch},
+};
+use runtime::{
+    disk::Disk,
+    simulation::{self, disk::Damage},
+};
+use storage::{CleanError, CleanerConfig, Log, LogConfig, ReadError, Recovery};
+
+const CHECK_ALL: Recovery = Recovery::Unclean { recovery_point: Offset(0) };
+/// The offsets of the closed segment's batches, which have one record each. Each stays in order when its lowest bit flips.
+const OFFSETS: [i64; 6] = [0, 3, 4, 8, 12, 15];
+
+fn compacted() -> LogConfig {
+    LogConfig { compacts: true, deletes: false, min_cleanable_dirty_ratio: 0.0, ..LogConfig::default() }
+}
+
+fn path(suffix: &str) -> String {
+    format!("{DIRECTORY}/{:020}.{suffix}", 0)
+}
+
+fn keyed(key: i64) -> Vec<u8> {
+    let mut builder = BatchBuilder::new(Compression::None);
+    builder.push(WallMillis(key), Some(&[key as u8]), Some(&[0]), &[]);
+    builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE).to_vec()
+}
+
+fn follow(log: &mut Log, offset: i64) {
+    let mut batch = keyed(offset);
+    patch(&mut batch, Offset(offset), LeaderEpoch(0));
+    log.append_as_follower(&batch).expect("a healthy disk");
+}
+
+/// A follower's log with a closed segment of [`OFFSETS`], and offset 16 in the active one.
+async fn replicated(disk: &Disk) -> Log {
+    let mut log = create(disk, compacted()).await;
+    OFFSETS.into_iter().for_each(|offset| follow(&mut log, offset));
+    assert!(log.roll(NOW).expect("a healthy disk"));
+    follow(&mut log, 16);
+    log
+}
+
+/// The same offsets, with gaps that the cleaner made.
+async fn cleaned(disk: &Disk) -> Log {
+    let mut log = create(disk, compacted()).await;
+    for offset in 0..16 {
+        lead(&mut log, keyed(if OFFSETS.contains(&offset) { offset } else { 15 }), 0).expect("a healthy disk");
+    }
+    assert!(log.roll(NOW).expect("a healthy disk"));
+    lead(&mut log, keyed(16), 0).expect("a healthy disk");
+    let mut cleaning = log.begin_cleaning(CleanerConfig::default(), Offset(17), NOW).expect("it is compacted");
+    cleaning.prepare().expect("it is sound");
+    while let Some(segment) = cleaning.clean_next().expect("it is sound") {
+        segment.sync().await.expect("a healthy disk");
+        log.swap_in(segment).expect("it is the same log").remove(disk).expect("a healthy disk");
+    }
+    log
+}
+
+async fn close(mut log: Log) {
+    log.close().expect("a healthy disk").await.expect("a healthy disk");
+}
+
+/// Flips the lowest bit of the base offset of a batch of the closed segment.
+fn flip(platter: &simulation::disk::Disk, batch: usize) {
+    let position = (batch * keyed(0).len() + 7) as u64;
+    assert!(platter.damage(&path("log"), Damage::FlipBit { position, bit: 0 }));
+}
+
+fn is_corrupt_at(log: &Log, offset: i64) -> bool {
+    match log.read(Offset(offset), log.log_end_offset(), 1, true) {
+        Ok(slice) => slice.check().is_err_and(|error| error.is_damage()),
+        Err(error) => matches!(error, ReadError::Log(error) if error.is_damage()),
+    }
+}
+
+/// The base offsets of all batches, which must be sound.
+fn held(log: &Log) -> Vec<i64> {
+    let (mut at, mut found) = (log.log_start_offset(), Vec::new());
+    while at < log.log_end_offset() {
+        let read = log.read(at, log.log_end_offset(), 1 << 20, true).expect("it is there");
+        read.check().expect("it is sound");
+        let bytes = read.slice.read().expect("it can be read");
+        found.extend(batches(&bytes).map(|batch| batch.expect("whole").0.base_offset.0));
+        at = read.next_offset.max(at.plus(1));
+    }
+    found
+}
+
+fn all_offsets() -> Vec<i64> {
+    OFFSETS.into_iter().chain([16]).collect()
+}
+
+#[test]
+fn read_reports_corruption_when_batch_moved_within_gap() {
+    for batch in 0..OFFSETS.len() {
+        for is_cleaned in [false, true] {
+            simulated(1, move |disk, platter| async move {
+                let log = if is_cleaned { cleaned(&disk).await } else { replicated(&disk).await };
+                assert_eq!(held(&log), all_offsets());
+                flip(&platter, batch);
+                assert!(is_corrupt_at(&log, OFFSETS[batch]), "batch {batch}, cleaned: {is_cleaned}");
+                assert!(is_corrupt_at(&log, OFFSETS[batch] ^ 1), "batch {batch}, cleaned: {is_cleaned}");
+            });
+        }
+    }
+}
+
+#[test]
+fn read_reports_moved_batch_after_clean_restart() {
+    simulated(1, |disk, platter| async move {
+        close(cleaned(&disk).await).await;
+        flip(&platter, 3);
+        let log = open(&disk, compacted(), Recovery::Clean).await.expect("it opens");
+        assert!(is_corrupt_at(&log, 8) && !is_corrupt_at(&log, 12));
+    });
+}
+
+#[test]
+fn read_reports_moved_batch_when_gap_followed_restart_or_truncation() {
+    for truncates in [false, true] {
+        simulated(1, move |disk, platter| async move {
+            let mut log = create(&disk, compacted()).await;
+            follow(&mut log, 0);
+            if truncates {
+                follow(&mut log, 1);
+                log.truncate_to(Offset(1)).expect("a healthy disk").await.expect("a healthy disk");
+                log.flush().await.expect("a healthy disk");
+            } else {
+                close(log).await;
+                log = open(&disk, compacted(), Recovery::Clean).await.expect("it opens");
+            }
+            follow(&mut log, 3);
+            close(log).await;
+            flip(&platter, 0);
+            let log = open(&disk, compacted(), Recovery::Clean).await.expect("it opens");
+            assert!(is_corrupt_at(&log, 0), "truncates: {truncates}");
+        });
+    }
+}
+
+#[test]
+fn timestamp_lookup_reports_corruption_when_batch_moved_within_gap() {
+    simulated(1, |disk, platter| async move {
+        let log = replicated(&disk).await;
+        flip(&platter, 3);
+        let found = log.timestamp_lookup(WallMillis(8), log.log_end_offset()).run();
+        assert!(found.is_err_and(|error| error.is_damage()));
+    });
+}
+
+#[test]
+fn cleaner_reports_corruption_when_batch_moved_within_gap() {
+    simulated(1, |disk, platter| async move {
+        let log = replicated(&disk).await;
+        flip(&platter, 3);
+        let mut cleaning = log.begin_cleaning(CleanerConfig::default(), Offset(17), NOW).expect("it is compacted");
+        assert!(matches!(cleaning.prepare(), Err(CleanError::Log(error)) if error.is_damage()));
+    });
+}
+
+#[test]
+fn recovery_removes_only_moved_batch_when_it_scans_or_rebuilds_index() {
+    for batch in 0..OFFSETS.len() {
+        for recovery in [CHECK_ALL, Recovery::Clean] {
+            simulated(1, move |disk, platter| async move {
+                close(replicated(&disk).await).await;
+                flip(&platter, batch);
+                assert!(platter.damage(&path("index"), Damage::Remove));
+                let mut others = all_offsets();
+                others.remove(batch);
+                for recovery in [recovery, CHECK_ALL] {
+                    let log = open(&disk, compacted(), recovery).await.expect("it opens");
+                    assert_eq!(held(&log), others, "batch {batch}, {recovery:?}");
+                    let gap = log.first_gap().expect("a record is missing");
+                    assert!((gap.from.0..gap.to.0).contains(&OFFSETS[batch]), "batch {batch}: {gap:?}");
+                }
+            });
+        }
+    }
+}
+
+#[test]
+fn log_stays_sound_when_gap_index_is_corrupt_or_lost() {
+    let flips = (0..16 * OFFSETS.len() as u64).map(|position| Damage::FlipBit { position, bit: 0 });
+    for damage in flips.chain([Damage::Remove, Damage::LoseTail { length: 21 }]) {
+        simulated(1, move |disk, platter| async move {
+            close(replicated(&disk).await).await;
+            assert!(platter.damage(&path("gapindex"), damage));
+            for recovery in [Recovery::Clean, CHECK_ALL] {
+                let log = open(&disk, compacted(), recovery).await.expect("it opens");
+                assert_eq!((held(&log), log.lacks_records()), (all_offsets(), false), "{damage:?}");
+            }
+        });
+    }
+}
+
+#[test]
+fn log_stays_sound_when_another_program_compacted_segment() {
+    simulated(1, |disk, platter| async move {
+        close(replicated(&disk).await).await;
+        // The batch at offset 8 goes, and the one at 12, which differs in one bit, takes its position.
+        let (bytes, size) = (platter.written(&path("log")).expect("a file"), keyed(0).len());
+        let rewritten = [&bytes[..3 * size], &bytes[4 * size..]].concat();
+        disk.write_atomically(&path("log"), &rewritten).await.expect("a healthy disk");
+        for recovery in [Recovery::Clean, CHECK_ALL] {
+            let log = open(&disk, compacted(), recovery).await.expect("it opens");
+            assert_eq!((held(&log), log.lacks_records()), (vec![0, 3, 4, 12, 15, 16], false));
+        }
+    });
+}
