@@ -26,10 +26,9 @@ const RUN_SECONDS_MAX: u64 = 600;
 /// Says what is wrong with the name or the file.
 pub fn scenario(job: &Job) -> Result<Scenario, String> {
     if job.source == SWARM {
-        return Ok(swarm::scenario_with(job.seed, &job.strict));
+        return Ok(swarm::scenario(job.seed));
     }
-    let kept = kept(&job.source)?;
-    Ok(Scenario { strict: kept.strict.and(&job.strict), ..kept })
+    kept(&job.source)
 }
 
 /// A scenario that was built in, or that is in a file.
@@ -278,9 +277,6 @@ fn start(job: &Job, index: usize, extra: Extra<'_>, scratch: &Scratch) -> std::i
     if let Some(mutant) = &job.mutant {
         // A planted bug may well panic: its report says so, and a replay tells where.
         command.args(["--mutant", mutant]).stderr(Stdio::null());
-    }
-    if !job.strict.is_empty() {
-        command.arg(format!("--strict={}", job.strict));
     }
     if let Some(canary) = extra.canary {
         command.args(["--canary", canary]);

@@ -7,7 +7,6 @@ use crate::event::{Budget, DiskChange, NamedPartition, PartitionName, WorldEvent
 use crate::observed::{Fact, Observed};
 use crate::operations::Operation;
 use crate::rising::{Rising, count_below};
-use crate::strict::Strict;
 use broker::event::ReplicaEvent;
 use metadata::{
     delta,
@@ -195,8 +194,6 @@ pub struct Ledger {
     pub controllers: usize,
     /// How much may be lost in this run.
     pub budget: Budget,
-    /// The known bugs that this run looks for: what they do is a violation in it, and in no other.
-    pub strict: Strict,
     /// The server properties that the scenario sets on any node.
     pub server_properties: BTreeSet<String>,
     /// Virtual time of the last event, in nanoseconds.
@@ -207,8 +204,6 @@ pub struct Ledger {
     replicas_least: BTreeMap<TopicPartition, usize>,
     /// The partitions for which an operator asked for an unclean election that has not been held.
     given_up: BTreeSet<TopicPartition>,
-    /// The partitions of which a replica has begun again at its leader's log start: it knows no producers of before.
-    pub began_again: BTreeSet<TopicPartition>,
     /// The topics to which others write than those who tag their records; nothing where a tested program may write to any.
     pub foreign: Option<BTreeSet<String>>,
     /// The nodes, by id.

@@ -35,7 +35,6 @@ pub mod service;
 #[cfg(madsim)]
 pub mod shrink;
 pub mod story;
-pub mod strict;
 pub mod summary;
 pub mod survivors;
 #[cfg(madsim)]

@@ -2,7 +2,7 @@
 //!
 //! A swarm's seed draws one of these too, so that whatever a seed found can be printed, kept and changed by hand.
 
-use crate::{event::Budget, faults::hold, operations::Operation, strict::Strict, when::Condition};
+use crate::{event::Budget, faults::hold, operations::Operation, when::Condition};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,9 +26,6 @@ pub struct Scenario {
     /// Mutants that this scenario must catch, or it is stale.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pins: Vec<String>,
-    /// The known bugs that it looks for.
-    #[serde(default, skip_serializing_if = "Strict::is_empty")]
-    pub strict: Strict,
     /// How long the faults' phase lasts, in virtual time.
     pub lasts: Span,
     /// The cluster.
@@ -513,7 +510,6 @@ impl Scenario {
         if let Some(unknown) = self.pins.iter().find(|pin| crate::mutants::find(pin).is_none()) {
             return Err(format!("there is no mutant '{unknown}' to catch"));
         }
-        self.strict.check()?;
         let mut properties = metadata::config::Properties::new();
         let of_nodes = self.cluster.node_properties.iter();
         if let Some((id, _)) = of_nodes.clone().find(|(id, _)| id.parse::<i32>().is_err()) {

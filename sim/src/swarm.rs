@@ -6,7 +6,6 @@ use crate::{
     event::Budget,
     faults::{self, hold},
     scenario::{Acks, Assigning, Cluster, Delivers, Expect, Scenario, Span, Step, Topic, Workload, WorkloadKind},
-    strict::Strict,
 };
 use draws::Draws;
 use std::collections::BTreeMap;
@@ -45,11 +44,6 @@ const VARIED_EVERY: u64 = 8;
 /// The scenario of a seed: mostly whatever the dice say, now and then a variation of a story that is kept because it is
 /// dangerous.
 pub fn scenario(seed: u64) -> Scenario {
-    scenario_with(seed, &Strict::default())
-}
-
-/// As [`scenario`], for a run that looks for known bugs.
-pub fn scenario_with(seed: u64, strict: &Strict) -> Scenario {
     let draws = Draws { seed };
     let mut scenario = match draws.draw("varied", 0).is_multiple_of(VARIED_EVERY) {
         true => variation::scenario(&draws),
@@ -62,7 +56,7 @@ pub fn scenario_with(seed: u64, strict: &Strict) -> Scenario {
         }
     };
     changes::add(&draws, &mut scenario);
-    Scenario { strict: strict.clone(), ..scenario }
+    scenario
 }
 
 fn drawn(draws: &Draws) -> Scenario {
@@ -118,7 +112,6 @@ fn drawn(draws: &Draws) -> Scenario {
         title: format!("what the swarm drew from seed {seed:x}"),
         seeds: vec![seed],
         pins: Vec::new(),
-        strict: Strict::default(),
         lasts: Span::millis(LASTS_MS),
         cluster: cluster(draws, nodes, &workloads),
         timeline: timeline(draws, nodes.brokers, has_group(&workloads)),
@@ -197,7 +190,6 @@ pub fn load(seed: u64) -> Scenario {
         title: format!("500 records a second under what the swarm drew from seed {seed:x}"),
         seeds: vec![seed],
         pins: Vec::new(),
-        strict: Strict::default(),
         lasts: Span::millis(LASTS_MS),
         cluster: Cluster { brokers: BROKERS, combined: false, ..Cluster::default() },
         timeline: timeline(&Draws { seed }, BROKERS, false),

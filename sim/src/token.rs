@@ -1,8 +1,6 @@
 //! Pure. What names a run: where its scenario comes from, the seed, the mutant if there is one, and the code version.
-//! Printed with every failure, as `swarm:5bd1e9@3f2a9c1b`, `isr/leader-power-loss:1+Z04@3f2a9c1b` or, where it looked for known
-//! bugs, `swarm:5bd1e9~first-sequence@3f2a9c1b`.
+//! Printed with every failure, as `swarm:5bd1e9@3f2a9c1b` or `isr/leader-power-loss:1+Z04@3f2a9c1b`.
 
-use crate::strict::Strict;
 use std::fmt;
 
 /// The digest of the source that this binary was built from.
@@ -20,8 +18,6 @@ pub struct Job {
     pub seed: u64,
     /// The mutant that is switched on.
     pub mutant: Option<String>,
-    /// The known bugs that are looked for.
-    pub strict: Strict,
 }
 
 /// The source of scenarios that are drawn from their seed.
@@ -50,26 +46,19 @@ impl Token {
         let wrong = || format!("'{text}' is not a run: write it as swarm:5bd1e9@{CODE_VERSION}");
         let (run, code_version) = text.rsplit_once('@').ok_or_else(wrong)?;
         let (source, seed) = run.rsplit_once(':').ok_or_else(wrong)?;
-        let (seed, strict) = match seed.split_once('~') {
-            Some((seed, strict)) => (seed, Strict::parse(strict)?),
-            None => (seed, Strict::default()),
-        };
         let (seed, mutant) =
             seed.split_once('+').map_or((seed, None), |(seed, mutant)| (seed, Some(mutant.to_string())));
         let seed = u64::from_str_radix(seed, 16).map_err(|_| wrong())?;
-        Ok(Self { job: Job { source: source.into(), seed, mutant, strict }, code_version: code_version.into() })
+        Ok(Self { job: Job { source: source.into(), seed, mutant }, code_version: code_version.into() })
     }
 }
 
 impl fmt::Display for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Job { source, seed, mutant, strict } = &self.job;
+        let Job { source, seed, mutant } = &self.job;
         write!(f, "{source}:{seed:x}")?;
         if let Some(mutant) = mutant {
             write!(f, "+{mutant}")?;
-        }
-        if !strict.is_empty() {
-            write!(f, "~{strict}")?;
         }
         write!(f, "@{}", self.code_version)
     }
@@ -98,8 +87,8 @@ mod tests {
 
     #[test]
     fn a_token_is_read_back() {
-        for (mutant, strict) in [(None, Strict::default()), (Some("Z04".to_string()), Strict::all())] {
-            let token = Token::of(&Job { source: "isr/leader-power-loss".into(), seed: 0x5bd1, mutant, strict });
+        for mutant in [None, Some("Z04".to_string())] {
+            let token = Token::of(&Job { source: "isr/leader-power-loss".into(), seed: 0x5bd1, mutant });
             assert_eq!(Token::parse(&token.to_string()), Ok(token));
         }
         assert!(Token::parse("5bd1").is_err());

@@ -138,7 +138,6 @@ impl World {
         };
         {
             let ledger = &mut world.shared.borrow_mut().judge.ledger;
-            ledger.strict = scenario.strict.clone();
             let writes = |load: &&Workload| matches!(load.kind, WorkloadKind::Raw | WorkloadKind::Recreate);
             ledger.foreign = Some(scenario.workloads.iter().filter(writes).map(|load| load.topic.clone()).collect());
             ledger.server_properties = scenario.cluster.property_names();

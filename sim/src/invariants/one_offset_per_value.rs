@@ -33,14 +33,6 @@ impl Invariant for OneOffsetPerValue {
         match sent.lies {
             // A topic that was deleted and created again may have it once more: its producer was not told that the other had it.
             Some(_) if sent.to.topic_id != place.topic_id => Ok(()),
-            // Where the first one was deleted, a replica that never had it may lead: it does not know that this is a retry.
-            Some(first)
-                if first < ledger.deleted_below(&sent.to)
-                    && ledger.began_again.contains(&sent.to.by_id())
-                    && !ledger.strict.has("forgotten-producer") =>
-            {
-                Ok(())
-            }
             Some(first) if (&sent.to, first) != (place, *offset) => {
                 Err(format!("record {tag} stands at {} offset {first} and at {place} offset {offset}", sent.to))
             }

@@ -2,9 +2,9 @@
 //! new epoch begins at zero, and so does a producer that is new to the partition (KIP-98, KIP-360).
 //!
 //! Neither retention nor compaction excuses a gap: what was committed once is remembered here. Nor does it that a partition has
-//! forgotten a producer, which takes a day without a record (`producer.id.expiration.ms`), and clocks jump by an hour at most. What
-//! is excused are known bugs: a partition takes any first sequence of a producer that it does not know (`first-sequence`), and where
-//! all that a producer wrote is deleted, a replica that began again knows nothing of it (`forgotten-producer`).
+//! forgotten a producer, which takes a day without a record (`producer.id.expiration.ms`), and clocks jump by an hour at most.
+//! One case is excused, as in Kafka: a producer that wrote to a topic which was deleted continues its sequence in a new topic of
+//! that name, if other producers have written there first (KIP-360). The first batch of a partition has no excuse (KAFKA-15591).
 
 use super::Invariant;
 use crate::{
@@ -17,8 +17,14 @@ use std::collections::BTreeMap;
 /// See the module.
 #[derive(Default)]
 pub struct ProducerSequence {
-    /// The epoch and the next sequence of each producer, and where its last batch ends.
-    next: BTreeMap<(TopicPartition, ProducerId), (ProducerEpoch, Sequence, Offset)>,
+    /// The epoch and the next sequence of each producer.
+    next: BTreeMap<(TopicPartition, ProducerId), (ProducerEpoch, Sequence)>,
+}
+
+impl ProducerSequence {
+    fn outlived_a_topic(&self, ledger: &Ledger, producer_id: ProducerId) -> bool {
+        self.next.keys().any(|(tp, producer)| *producer == producer_id && ledger.image.topic(tp.topic_id).is_none())
+    }
 }
 
 impl Invariant for ProducerSequence {
@@ -40,27 +46,18 @@ impl Invariant for ProducerSequence {
                 continue;
             }
             let records = (batch.last_offset.0 - batch.base_offset.0 + 1) as i32;
-            let next = (batch.producer_epoch, batch.base_sequence.plus(records), batch.end());
+            let next = (batch.producer_epoch, batch.base_sequence.plus(records));
             let last = self.next.insert((*partition, batch.producer_id), next);
-            let deleted = ledger.deleted.get(partition).copied().unwrap_or(Offset::ZERO);
             let expected = match last {
-                Some((epoch, _, end))
-                    if epoch == batch.producer_epoch
-                        && end <= deleted
-                        && ledger.began_again.contains(partition)
-                        && !ledger.strict.has("forgotten-producer") =>
-                {
-                    None
-                }
-                Some((epoch, sequence, _)) if epoch == batch.producer_epoch => Some(sequence),
-                Some((epoch, ..)) if epoch > batch.producer_epoch => {
+                Some((epoch, sequence)) if epoch == batch.producer_epoch => Some(sequence),
+                Some((epoch, _)) if epoch > batch.producer_epoch => {
                     return Err(format!(
                         "{partition}: producer {} wrote offset {} in epoch {}, after epoch {epoch}",
                         batch.producer_id, batch.base_offset, batch.producer_epoch
                     ));
                 }
                 Some(_) => Some(Sequence(0)),
-                None if !ledger.strict.has("first-sequence") => None,
+                None if batch.base_offset > Offset::ZERO && self.outlived_a_topic(ledger, batch.producer_id) => None,
                 None => Some(Sequence(0)),
             };
             if expected.is_some_and(|expected| expected != batch.base_sequence) {
@@ -83,7 +80,6 @@ mod tests {
         super::stories::{Story, orders},
         *,
     };
-    use crate::strict::Strict;
     use protocol::ids::LeaderEpoch;
     use storage::event::{LogEvent, Origin};
 
@@ -117,7 +113,7 @@ mod tests {
 
     #[test]
     fn a_producer_that_is_new_to_a_partition_begins_at_zero() {
-        let first = |offset: i64, sequence, strict: Strict| {
+        let first = |offset: i64, sequence| {
             let other = |batch| match batch {
                 LogEvent::Appended {
                     partition,
@@ -144,14 +140,12 @@ mod tests {
                 }
                 other => other,
             };
-            let mut story = Story::new(ProducerSequence::default());
-            story.ledger.strict = strict;
+            let story = Story::new(ProducerSequence::default());
             let story = (0..offset).fold(story, |story, at| story.log(1, batch(at, 0, at as i32)));
             let story = story.log(1, other(batch(offset, 0, sequence)));
             story.high_watermark(1, 0, offset + 1, &[1, 2], &[1, 2]).verdict
         };
-        assert!(first(0, 0, Strict::all()).is_ok() && first(2, 0, Strict::all()).is_ok());
-        assert!(first(0, 5, Strict::all()).is_err() && first(2, 5, Strict::all()).is_err());
-        assert!(first(0, 5, Strict::default()).is_ok(), "a known bug");
+        assert!(first(0, 0).is_ok() && first(2, 0).is_ok());
+        assert!(first(0, 5).is_err() && first(2, 5).is_err());
     }
 }

@@ -53,9 +53,6 @@ impl Ledger {
             self.left(broker, of);
         }
         self.rot_event(broker, of, event);
-        if matches!(event, LogEvent::Restarted { .. }) {
-            self.began_again.insert(of);
-        }
         if matches!(event, LogEvent::Deleted { .. }) {
             return;
         }

@@ -16,7 +16,7 @@ const HOLDS_MAX: u64 = 4;
 /// The longest delay of one message, in milliseconds: longer than a group's session.
 const HOLD_MS_MAX: u64 = 6_000;
 
-/// Changes a scenario that was drawn, for a run that looks for these known bugs.
+/// Changes a scenario that was drawn: adds the clients that misbehave.
 pub fn draw(draws: &Draws, scenario: &mut Scenario) {
     scenario.workloads.extend(more(draws, &scenario.workloads));
     if scenario.workloads.iter().any(|workload| workload.kind == WorkloadKind::Raw) {

@@ -120,7 +120,6 @@ impl Show {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sim::strict::Strict;
 
     #[test]
     fn a_folder_is_named_after_its_run() {
@@ -128,7 +127,6 @@ mod tests {
             source: source.into(),
             seed: 0x5b,
             mutant: mutant.map(str::to_owned),
-            strict: Strict::default(),
         };
         assert_eq!(name(&job("swarm", None)), "swarm-5b");
         assert_eq!(name(&job("isr/leader-power-loss", Some("Z04"))), "isr-leader-power-loss-5b-Z04");

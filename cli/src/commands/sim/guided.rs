@@ -6,7 +6,6 @@ use runtime::time;
 use sim::{
     driver::{self, Done, Plan, Progress},
     guide::Guide,
-    strict::Strict,
     token::{Job, SWARM},
 };
 use std::path::PathBuf;
@@ -26,8 +25,6 @@ pub(super) struct Search {
     pub parallel: usize,
     /// Each twice.
     pub twice: bool,
-    /// The known bugs that are looked for.
-    pub strict: Strict,
     /// No round is begun after.
     pub until: Option<time::Instant>,
 }
@@ -70,9 +67,9 @@ impl Search {
             Some((scenario, seed)) => {
                 let path = std::path::absolute(self.folder.join(format!("guided-{index:06}.toml")))?;
                 folder::write(&path, scenario.to_toml().as_bytes()).await?;
-                Ok(Job { source: path.to_string_lossy().into_owned(), seed, mutant: None, strict: self.strict.clone() })
+                Ok(Job { source: path.to_string_lossy().into_owned(), seed, mutant: None })
             }
-            None => Ok(Job { source: SWARM.into(), seed, mutant: None, strict: self.strict.clone() }),
+            None => Ok(Job { source: SWARM.into(), seed, mutant: None }),
         }
     }
 }

@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn a_case_for_each_run_and_nothing_that_xml_cannot_hold() {
-        let job = |seed| Job { source: "isr/a<b".into(), seed, mutant: None, strict: sim::strict::Strict::default() };
+        let job = |seed| Job { source: "isr/a<b".into(), seed, mutant: None };
         let failure = Failure { claim: "acked_is_kept".into(), what: "a \"b\" & c\u{7}".into(), ..Failure::default() };
         let failed = Outcome { failure: Some(failure), ..Outcome::default() };
         let all = [

@@ -8,7 +8,6 @@ use sim::{
     faults,
     reach::{self, Reached},
     scenario::Span,
-    strict::Strict,
     token::{Job, SCENARIOS, SWARM, Token},
 };
 use std::{
@@ -82,9 +81,6 @@ struct How {
     /// Each run twice, in different surroundings, with the hashes compared
     #[arg(long)]
     twice: bool,
-    /// Looks for known bugs that are not fixed yet: all of them, or those of these names; `gregor sim list` shows them
-    #[arg(long, value_name = "NAME", num_args = 0..=1, require_equals = true, default_missing_value = "all", value_parser = Strict::parse)]
-    strict: Option<Strict>,
     /// How many processes at a time; as many as there are cores if not said
     #[arg(long)]
     jobs: Option<usize>,
@@ -103,13 +99,6 @@ struct How {
     /// How to print the result: `json` is one document, with every failure and its replay line
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
-}
-
-impl How {
-    /// The known bugs that are looked for.
-    fn strict(&self) -> Strict {
-        self.strict.clone().unwrap_or_default()
-    }
 }
 
 /// One part of a sweep.
@@ -140,7 +129,7 @@ impl Run {
     }
 
     fn all(&self) -> Result<ExitCode, Failure> {
-        let jobs = chosen(&self.names, self.seeds, &self.how.strict())?;
+        let jobs = chosen(&self.names, self.seeds)?;
         let code = many(plan(jobs.clone(), &self.how), &self.how, "scenarios", jobs.len() as u64, false)?;
         let stale = pins(&jobs, &self.how)?;
         Ok(if stale > 0 && code == ExitCode::SUCCESS { ExitCode::FAILURE } else { code })
@@ -165,17 +154,11 @@ impl Sweep {
         let until = self.lasts.map(|lasts| time::now() + lasts.0);
         if self.guided {
             let (folder, parallel) = (self.how.out.clone(), parallel(self.how.jobs));
-            let (twice, strict) = (self.how.twice, self.how.strict());
-            let search = guided::Search { from, count, folder, parallel, twice, strict, until };
+            let twice = self.how.twice;
+            let search = guided::Search { from, count, folder, parallel, twice, until };
             return watch(&self.how, "sweep", until, asked, is_sound, |told| block_on_real(search.run(told)));
         }
-        let strict = self.how.strict();
-        let job = move |index| Job {
-            source: SWARM.into(),
-            seed: from + index,
-            mutant: mutant.clone(),
-            strict: strict.clone(),
-        };
+        let job = move |index| Job { source: SWARM.into(), seed: from + index, mutant: mutant.clone() };
         let mut plan = plan(seeds.map(job), &self.how);
         plan.until = until;
         many(plan, &self.how, "sweep", asked, is_sound)
@@ -200,7 +183,7 @@ fn judged(bisect: bool, result: Result<ExitCode, Failure>) -> Result<ExitCode, F
 }
 
 /// The jobs that names stand for.
-fn chosen(names: &[String], seeds: Option<u64>, strict: &Strict) -> Result<Vec<Job>, Failure> {
+fn chosen(names: &[String], seeds: Option<u64>) -> Result<Vec<Job>, Failure> {
     let mut sources: Vec<String> = Vec::new();
     for name in names {
         let inside: Vec<String> = SCENARIOS
@@ -227,7 +210,7 @@ fn chosen(names: &[String], seeds: Option<u64>, strict: &Strict) -> Result<Vec<J
         };
         let own = if scenario.seeds.is_empty() { vec![1] } else { scenario.seeds };
         let seeds = seeds.map_or(own, |count| (1..=count).collect());
-        let job = |seed| Job { source: source.clone(), seed, mutant: None, strict: strict.clone() };
+        let job = |seed| Job { source: source.clone(), seed, mutant: None };
         jobs.extend(seeds.into_iter().map(job));
     }
     Ok(jobs)
@@ -336,12 +319,7 @@ fn pins(jobs: &[Job], how: &How) -> Result<usize, Failure> {
     let mut stale = 0;
     for (source, seeds) in seeds {
         for pin in driver::kept(source).map_err(Failure::usage)?.pins {
-            let job = |seed: &u64| Job {
-                source: source.into(),
-                seed: *seed,
-                mutant: Some(pin.clone()),
-                strict: Strict::default(),
-            };
+            let job = |seed: &u64| Job { source: source.into(), seed: *seed, mutant: Some(pin.clone()) };
             let jobs: Vec<Job> = seeds.iter().map(job).collect();
             let plan = Plan { stop_at_failure: true, ..Plan::new(jobs, parallel(how.jobs)) };
             let all = block_on_real(driver::execute(plan, |_, _| {}))?;

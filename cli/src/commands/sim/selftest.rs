@@ -1,7 +1,6 @@
 //! `gregor sim selftest`: does the search find bugs that are known to be there, and the check for determinism leaks?
 //!
-//! Injected bugs are in the code for this, and all must be found. Known bugs are real ones that are not fixed yet: they are looked
-//! for where that is asked, and how soon each is found says what the search is worth.
+//! Injected bugs are in the code for this, and all must be found.
 
 use super::{NOT_REACHED, parallel};
 use crate::output::{self, Failure, Format};
@@ -12,27 +11,22 @@ use runtime::{
 use sim::{
     driver::{self, Done, Extra, Plan},
     mutants::{self, Mutant},
-    strict::{self, KnownBug, Strict},
     token::{Job, SCENARIOS, SWARM, Token},
 };
 use std::process::ExitCode;
 
 /// What stands for all canaries.
 const CANARIES: &str = "canaries";
-/// What stands for all known bugs.
-const KNOWN_BUGS: &str = "known-bugs";
-/// Within how many seeds a known bug is looked for.
-const KNOWN_SEEDS_MAX: u64 = 2_000;
 /// The seed into whose run leaks are let.
 const CANARY_SEED: u64 = 1;
 
 /// See [`super::Command`].
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor sim selftest\n  gregor sim selftest known-bugs\n  gregor sim selftest Z04 S01\n  gregor sim selftest canaries\n  gregor sim selftest Z04 --rate 200"
+    after_help = "Examples:\n  gregor sim selftest\n  gregor sim selftest Z04 S01\n  gregor sim selftest canaries\n  gregor sim selftest Z04 --rate 200"
 )]
 pub struct Selftest {
-    /// Ids or names of mutants, names of canaries or of known bugs, `canaries`, `known-bugs`; without one all but known bugs
+    /// Ids or names of mutants, names of canaries, or `canaries`; all if none is named
     names: Vec<String>,
     /// Runs so many seeds of each mutant, caught or not, and tells how many catch it
     #[arg(long, value_name = "SEEDS")]
@@ -48,7 +42,7 @@ pub struct Selftest {
 impl Selftest {
     /// Runs the command.
     pub fn run(self) -> Result<ExitCode, Failure> {
-        let Chosen { mutants, canaries, known } = chosen(&self.names)?;
+        let Chosen { mutants, canaries } = chosen(&self.names)?;
         let mut holes = 0;
         let mut rows = Vec::new();
         for mutant in &mutants {
@@ -60,16 +54,6 @@ impl Selftest {
         if !mutants.is_empty() {
             let headings = ["ID", "MUTANT", "RESULT", "BY", "SEEDS", "RATE", "DIVERGED", "REPLAY"];
             output::print_rows(self.output, &headings, &rows)?;
-        }
-        rows.clear();
-        for bug in &known {
-            let (row, is_found) = self.of_known(bug)?;
-            eprintln!("{}", row.join("  "));
-            holes += usize::from(!is_found);
-            rows.push(row);
-        }
-        if !known.is_empty() {
-            output::print_rows(self.output, &["KNOWN BUG", "RESULT", "BY", "SEEDS", "REPLAY", "ABOUT"], &rows)?;
         }
         rows.clear();
         for canary in &canaries {
@@ -84,26 +68,9 @@ impl Selftest {
         Ok(ExitCode::from(if holes > 0 { NOT_REACHED } else { 0 }))
     }
 
-    /// Searches for a known bug until it is found or the seeds are used up.
-    fn of_known(&self, bug: &'static KnownBug) -> Result<(Vec<String>, bool), Failure> {
-        let strict = Strict::parse(bug.name).map_err(Failure::new)?;
-        let job = move |seed| Job { source: SWARM.into(), seed, mutant: None, strict: strict.clone() };
-        let seeds = 1..=self.rate.unwrap_or(KNOWN_SEEDS_MAX);
-        let plan = Plan { stop_at_failure: true, ..Plan::new(seeds.clone().map(job), parallel(self.jobs)) };
-        let mut all = block_on_real(driver::execute(plan, |_, _| {}))?;
-        all.sort_by_key(|done| done.job.seed);
-        let found = all.iter().find_map(|done| Some((&done.job, done.outcome.failure.as_ref()?)));
-        let (result, by, seeds, replay) = match found {
-            Some((job, failure)) => ("found", failure.claim.clone(), job.seed.to_string(), Token::of(job).to_string()),
-            None => ("not found", String::new(), format!("> {}", seeds.end()), String::new()),
-        };
-        Ok((vec![bug.name.into(), result.into(), by, seeds, replay, bug.about.into()], found.is_some()))
-    }
-
     /// Searches for a mutant until it is caught or its seeds are used up, and then by the scenarios that are kept for it.
     fn of_mutant(&self, mutant: &'static Mutant) -> Result<(Vec<String>, bool), Failure> {
-        let job =
-            |seed| Job { source: SWARM.into(), seed, mutant: Some(mutant.id.to_string()), strict: Strict::default() };
+        let job = |seed| Job { source: SWARM.into(), seed, mutant: Some(mutant.id.to_string()) };
         let seeds = 1..=self.rate.unwrap_or(mutant.seeds_max);
         let plan =
             Plan { stop_at_failure: self.rate.is_none(), ..Plan::new(seeds.clone().map(job), parallel(self.jobs)) };
@@ -142,28 +109,23 @@ impl Selftest {
 struct Chosen {
     mutants: Vec<&'static Mutant>,
     canaries: Vec<&'static Canary>,
-    known: Vec<&'static KnownBug>,
 }
 
 fn chosen(names: &[String]) -> Result<Chosen, Failure> {
     if names.is_empty() {
         let (mutants, canaries) = (mutants::all().collect(), canaries::ALL.iter().collect());
-        return Ok(Chosen { mutants, canaries, known: Vec::new() });
+        return Ok(Chosen { mutants, canaries });
     }
     let mut chosen = Chosen::default();
     for name in names {
         if name == CANARIES {
             chosen.canaries.extend(canaries::ALL);
-        } else if name == KNOWN_BUGS {
-            chosen.known.extend(strict::ALL);
         } else if let Some(mutant) = mutants::find(name) {
             chosen.mutants.push(mutant);
         } else if let Some(canary) = canaries::find(name) {
             chosen.canaries.push(canary);
-        } else if let Some(bug) = strict::ALL.iter().find(|bug| bug.name == name) {
-            chosen.known.push(bug);
         } else {
-            let wrong = format!("there is no mutant, canary or known bug '{name}'; `gregor sim list` shows them");
+            let wrong = format!("there is no mutant or canary '{name}'; `gregor sim list` shows them");
             return Err(Failure::usage(wrong));
         }
     }
@@ -176,8 +138,7 @@ fn pinning(mutant: &str) -> Result<Vec<Job>, Failure> {
     for (name, text) in SCENARIOS {
         let scenario = sim::scenario::Scenario::parse(text).map_err(Failure::usage)?;
         if scenario.pins.iter().any(|pin| pin == mutant) {
-            let job =
-                |seed| Job { source: (*name).into(), seed, mutant: Some(mutant.into()), strict: Strict::default() };
+            let job = |seed| Job { source: (*name).into(), seed, mutant: Some(mutant.into()) };
             jobs.extend(scenario.seeds.into_iter().map(job));
         }
     }
@@ -186,7 +147,7 @@ fn pinning(mutant: &str) -> Result<Vec<Job>, Failure> {
 
 /// Lets a leak into two runs of one seed, in different surroundings, and compares.
 async fn of_canary(canary: &Canary) -> Result<(Vec<String>, bool), Failure> {
-    let job = Job { source: SWARM.into(), seed: CANARY_SEED, mutant: None, strict: Strict::default() };
+    let job = Job { source: SWARM.into(), seed: CANARY_SEED, mutant: None };
     let leaking = Extra { canary: Some(canary.name), ..Extra::default() };
     let one = driver::again(&job, leaking).await?;
     let other = driver::again(&job, Extra { second: true, ..leaking }).await?;

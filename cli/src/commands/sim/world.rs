@@ -5,7 +5,6 @@ use clap::Subcommand;
 use sim::{
     driver, faults, invariants, mutants,
     run::{Options, Outcome},
-    strict::{self, Strict},
     token::{CODE_VERSION, Job, SCENARIOS, Token},
 };
 use std::{path::PathBuf, process::ExitCode};
@@ -44,7 +43,7 @@ pub enum Command {
     Shrink(shrink::Shrink),
     /// Keeps the scenario of a run as a file, with its seed and the planted bug that it catches
     Pin(shrink::Pin),
-    /// Lists scenarios, faults, invariants, canaries, mutants and known bugs
+    /// Lists scenarios, faults, invariants, canaries and mutants
     List {
         /// How to print it
         #[arg(short, long, value_enum, default_value = "table")]
@@ -89,8 +88,6 @@ pub struct One {
     seed: u64,
     #[arg(long)]
     mutant: Option<String>,
-    #[arg(long, value_parser = Strict::parse)]
-    strict: Option<Strict>,
     #[arg(long)]
     canary: Option<String>,
     #[arg(long)]
@@ -136,8 +133,7 @@ fn parallel(jobs: Option<usize>) -> usize {
 
 impl One {
     fn run(self) -> Result<ExitCode, Failure> {
-        let strict = self.strict.unwrap_or_default();
-        let job = Job { source: self.source, seed: self.seed, mutant: self.mutant, strict };
+        let job = Job { source: self.source, seed: self.seed, mutant: self.mutant };
         let keep = self.keep.then_some(0..u64::MAX);
         let record = self.record || self.folder.is_some();
         let options = Options { keep, record, canary: self.canary, ..Options::default() };
@@ -155,7 +151,7 @@ impl One {
 impl Replay {
     fn run(self) -> Result<ExitCode, Failure> {
         let (job, code_version) = if self.token.ends_with(".toml") {
-            (Job { source: self.token, seed: 1, mutant: None, strict: Strict::default() }, CODE_VERSION.to_string())
+            (Job { source: self.token, seed: 1, mutant: None }, CODE_VERSION.to_string())
         } else {
             let token = Token::parse(&self.token).map_err(Failure::usage)?;
             (token.job, token.code_version)
@@ -216,7 +212,6 @@ fn list(format: Format) -> Result<ExitCode, Failure> {
     let canaries = runtime::simulation::canaries::ALL;
     canaries.iter().for_each(|canary| add("canary", canary.name, canary.about));
     mutants::all().for_each(|mutant| add("mutant", &format!("{} {}", mutant.id, mutant.name), mutant.about));
-    strict::ALL.iter().for_each(|bug| add("known bug", bug.name, bug.about));
     output::print_rows(format, &["KIND", "NAME", "ABOUT"], &rows)?;
     Ok(ExitCode::SUCCESS)
 }
