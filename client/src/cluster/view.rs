@@ -1,7 +1,8 @@
 //! Pure. What a client believes of a cluster: its brokers, its topics, and who leads which partition.
 //!
 //! Belief only moves forward: a partition's leadership is replaced by one of the same or a later leader epoch and never by an
-//! older one (KIP-320), and a topic's identity never goes back to one that another has replaced (KIP-516). Driven by `cluster`.
+//! older one (KIP-320). Topic ids (KIP-516) have no order, so a stale response can replace the right id with an old one: a
+//! replaced id returns only when several responses in a row name it. Driven by `cluster`.
 
 use crate::PartitionName;
 use protocol::error_code::ErrorCode;
@@ -10,6 +11,10 @@ use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataR
 use protocol::messages::{MetadataResponse, WireBrokerId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// A replaced topic id returns when this many Metadata responses in a row name it. Each refresh asks another broker, so one
+/// stale broker does not bring back a deleted topic while the others respond.
+const REINSTATE_AFTER_RESPONSES: u32 = 3;
 
 /// A broker as clients reach it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,8 +80,10 @@ pub struct ClusterView {
     topics: BTreeMap<Arc<str>, Arc<Topic>>,
     /// What the newest answer said against a topic that was asked for.
     errors: BTreeMap<Arc<str>, ErrorCode>,
-    /// Identities of topics that have since been deleted and created again.
+    /// Topic ids that another id has replaced under the same name.
     retired: BTreeSet<TopicId>,
+    /// The retired id that the newest responses give a topic, and how many in a row did.
+    disputed: BTreeMap<Arc<str>, (TopicId, u32)>,
 }
 
 impl ClusterView {
@@ -173,12 +180,19 @@ impl ClusterView {
             return;
         }
         let topic_id = TopicId(answered.topic_id);
+        let disputed = self.disputed.remove(&name);
         if self.retired.contains(&topic_id) {
-            return;
+            let responses = disputed.filter(|(id, _)| *id == topic_id).map_or(1, |(_, responses)| responses + 1);
+            if responses < REINSTATE_AFTER_RESPONSES {
+                self.disputed.insert(name, (topic_id, responses));
+                return;
+            }
+            self.retired.remove(&topic_id);
         }
         self.errors.remove(&name);
         let known = Arc::make_mut(self.topics.entry(name).or_default());
-        if known.topic_id != topic_id {
+        // A response without ids (before version 10) does not mean that the topic was recreated.
+        if topic_id != TopicId::ZERO && known.topic_id != topic_id {
             if known.topic_id != TopicId::ZERO {
                 self.retired.insert(known.topic_id);
             }
@@ -289,8 +303,22 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_was_replaced_does_not_come_back() {
-        assert_eq!(leader_after(&[orders(1, 1, 4), orders(2, 2, 0), orders(1, 1, 9)]), Some((2, 0)));
+    fn view_keeps_the_new_topic_id_when_one_broker_stays_stale() {
+        let (old, new) = (orders(1, 1, 9), orders(2, 2, 0));
+        let responses = [&old, &new, &old, &new, &old, &new, &old].map(Clone::clone);
+        assert_eq!(leader_after(&responses), Some((2, 0)));
+    }
+
+    #[test]
+    fn view_returns_to_the_right_topic_id_when_a_stale_response_replaced_it() {
+        let (old, new) = (orders(1, 1, 9), orders(2, 2, 0));
+        assert_eq!(leader_after(&[&new, &old, &new, &new, &new].map(Clone::clone)), Some((2, 0)));
+        assert_eq!(leader_after(&[&new, &old, &new, &new, &new, &old].map(Clone::clone)), Some((2, 0)));
+    }
+
+    #[test]
+    fn view_keeps_the_topic_id_when_a_response_has_none() {
+        assert_eq!(leader_after(&[orders(1, 1, 4), orders(0, 1, 4), orders(1, 2, 5)]), Some((2, 5)));
     }
 
     #[test]

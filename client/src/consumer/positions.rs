@@ -126,6 +126,8 @@ struct Tracked {
     asked_in: LeaderEpoch,
     /// Who was asked for the records that it is busy with.
     fetched_from: Option<BrokerId>,
+    /// Its `state` and `validated_in` under earlier ids of its topic. An id returns when stale metadata had replaced it.
+    former: BTreeMap<TopicId, (State, LeaderEpoch)>,
 }
 
 /// Every assigned partition.
@@ -194,19 +196,31 @@ impl Positions {
 
     /// Resets the positions in every topic that was deleted and created again: an old position would skip records of the
     /// new topic. With a group it asks for the committed offsets again. `current` returns the id that a name has now, zero if it is unknown.
+    /// When a name returns to an earlier id, its partitions continue at the positions that they had under that id.
     pub fn reset_recreated(&mut self, has_group: bool, current: impl Fn(&str) -> TopicId) {
         let mut stale = Vec::new();
         for (topic, known) in &mut self.topic_ids {
             let current = current(topic);
-            if current != TopicId::ZERO && current != *known && std::mem::replace(known, current) != TopicId::ZERO {
-                stale.extend(self.partitions.keys().filter(|partition| partition.topic == *topic).cloned());
+            let before = *known;
+            if current != TopicId::ZERO && current != before && std::mem::replace(known, current) != TopicId::ZERO {
+                let partitions = self.partitions.keys().filter(|partition| partition.topic == *topic);
+                stale.extend(partitions.map(|partition| (partition.clone(), before, current)));
             }
         }
-        for partition in stale {
-            match self.partitions[&partition].state {
-                State::Resting => {}
+        for (partition, before, current) in stale {
+            let tracked = self.partitions.get_mut(&partition).expect("it is assigned");
+            let (state, former) = (tracked.state, tracked.former.remove(&current));
+            if matches!(state, State::Fetching(_) | State::Validating { .. }) {
+                tracked.former.insert(before, (state, tracked.validated_in));
+            }
+            match (state, former) {
+                (State::Resting, _) => {}
+                (_, Some((state, validated_in))) => {
+                    self.set(&partition, state);
+                    self.partitions.get_mut(&partition).expect("it is assigned").validated_in = validated_in;
+                }
                 // A response that is on its way is about the old topic.
-                resetting @ State::Resetting(_) => self.set(&partition, resetting),
+                (State::Resetting(_), None) => self.set(&partition, state),
                 _ if has_group => self.set(&partition, State::Awaiting),
                 _ => self.begin(partition),
             }
@@ -250,7 +264,8 @@ impl Positions {
 
     fn set(&mut self, partition: &PartitionName, state: State) {
         self.ticket_next += 1;
-        let is_paused = self.partitions.get(partition).is_some_and(|tracked| tracked.is_paused);
+        let kept = self.partitions.remove(partition).map(|tracked| (tracked.is_paused, tracked.former));
+        let (is_paused, former) = kept.unwrap_or_default();
         let tracked = Tracked {
             ticket: Ticket(self.ticket_next),
             state,
@@ -260,6 +275,7 @@ impl Positions {
             retry_at: MonotonicMillis(0),
             asked_in: LeaderEpoch::UNKNOWN,
             fetched_from: None,
+            former,
         };
         self.partitions.insert(partition.clone(), tracked);
     }

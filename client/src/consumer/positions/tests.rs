@@ -387,3 +387,16 @@ fn position_is_reset_when_its_topic_is_recreated() {
         assert_eq!(positions.position(&tp).is_some(), is_kept, "topic id {id}");
     }
 }
+
+#[test]
+fn position_is_restored_when_its_topic_id_returns() {
+    for has_group in [false, true] {
+        let mut positions = Positions::new(Some(ResetTo::Latest));
+        positions.assign([partition(0)]);
+        positions.seek(&partition(0), at(5, None));
+        for (id, expected) in [(2, Some(at(5, None))), (1, None), (2, Some(at(5, None)))] {
+            positions.reset_recreated(has_group, |_| TopicId(uuid::Uuid::from_u128(id)));
+            assert_eq!(positions.position(&partition(0)), expected, "topic id {id}");
+        }
+    }
+}
