@@ -226,9 +226,15 @@ impl Cluster {
         partitions.into_iter().map(|partition| state.view.leader(partition)).collect()
     }
 
-    /// Takes in a leader that a broker named in an error (KIP-951).
-    pub fn learn_leader(&self, partition: &PartitionName, leader: Leader, address: Option<BrokerAddress>) {
-        if self.handle.shared.state.lock().view.learn_leader(partition, leader, address) {
+    /// Takes in a leader that a broker named in an error (KIP-951), for a request about the topic with `topic_id`.
+    pub fn learn_leader(
+        &self,
+        partition: &PartitionName,
+        topic_id: TopicId,
+        leader: Leader,
+        address: Option<BrokerAddress>,
+    ) {
+        if self.handle.shared.state.lock().view.learn_leader(partition, topic_id, leader, address) {
             self.handle.shared.changed();
         }
     }

@@ -206,9 +206,18 @@ impl ClusterView {
 
     /// Takes in who leads a partition from a Produce or Fetch error (KIP-951). True when that is news: a later leader epoch.
     ///
-    /// `address` is where the leader is, when the answer said so too.
-    pub fn learn_leader(&mut self, partition: &PartitionName, leader: Leader, address: Option<BrokerAddress>) -> bool {
-        let Some(topic) = self.topics.get_mut(&partition.topic) else { return false };
+    /// `address` is where the leader is, when the answer said so too. `topic_id` is the id that the topic had when the request
+    /// was sent: a leader epoch of a deleted topic would outrank every leader of the topic that replaced it.
+    pub fn learn_leader(
+        &mut self,
+        partition: &PartitionName,
+        topic_id: TopicId,
+        leader: Leader,
+        address: Option<BrokerAddress>,
+    ) -> bool {
+        let Some(topic) = self.topics.get_mut(&partition.topic).filter(|topic| topic.topic_id == topic_id) else {
+            return false;
+        };
         match topic.partitions.get(&partition.partition) {
             Some(known) if known.leader_epoch < leader.leader_epoch => {}
             _ => return false,
@@ -354,10 +363,20 @@ mod tests {
         let mut view = ClusterView::default();
         view.apply(&orders(1, 1, 4));
         let leader = |broker, epoch| Leader { broker: BrokerId(broker), leader_epoch: LeaderEpoch(epoch) };
-        assert!(!view.learn_leader(&partition(), leader(2, 4), None));
-        assert!(!view.learn_leader(&partition(), leader(7, 5), None), "nobody knows where broker 7 is");
-        assert!(view.learn_leader(&partition(), leader(2, 5), None));
+        let topic_id = TopicId(Uuid::from_u128(1));
+        assert!(!view.learn_leader(&partition(), topic_id, leader(2, 4), None));
+        assert!(!view.learn_leader(&partition(), topic_id, leader(7, 5), None), "nobody knows where broker 7 is");
+        assert!(view.learn_leader(&partition(), topic_id, leader(2, 5), None));
         assert_eq!(view.leader(&partition()), Some(leader(2, 5)));
+    }
+
+    #[test]
+    fn view_ignores_a_leader_hint_when_it_is_about_a_deleted_topic() {
+        let mut view = ClusterView::default();
+        view.apply(&orders(2, 2, 0));
+        let hint = Leader { broker: BrokerId(1), leader_epoch: LeaderEpoch(9) };
+        assert!(!view.learn_leader(&partition(), TopicId(Uuid::from_u128(1)), hint, None));
+        assert_eq!(view.leader(&partition()).map(|leader| leader.broker), Some(BrokerId(2)));
     }
 
     #[test]

@@ -272,7 +272,9 @@ fn by_partition(
                 let broker = BrokerId::from(data.current_leader.leader_id);
                 let leader_epoch = LeaderEpoch(data.current_leader.leader_epoch);
                 let leader = Leader { broker, leader_epoch };
-                shared.cluster.learn_leader(&partition, leader, addresses.get(&broker).cloned());
+                let requested = names.iter().find(|(_, requested)| **requested == name);
+                let requested_id = requested.map_or(topic_id, |(id, _)| *id);
+                shared.cluster.learn_leader(&partition, requested_id, leader, addresses.get(&broker).cloned());
             }
             answers.insert(partition, (topic_id, data));
         }

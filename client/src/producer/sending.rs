@@ -220,7 +220,12 @@ fn finish(shared: &Shared, request: Request<Waiter>, answer: Result<ProduceRespo
                     let broker = partition.current_leader.leader_id.into();
                     let leader_epoch = LeaderEpoch(partition.current_leader.leader_epoch);
                     let address = addresses.get(&broker).cloned();
-                    shared.cluster.learn_leader(batch.partition(), Leader { broker, leader_epoch }, address);
+                    shared.cluster.learn_leader(
+                        batch.partition(),
+                        batch.topic_id,
+                        Leader { broker, leader_epoch },
+                        address,
+                    );
                 }
                 judge_partition(partition)
             }
