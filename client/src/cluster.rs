@@ -220,6 +220,12 @@ impl Cluster {
         self.handle.shared.state.lock().view.leader(partition)
     }
 
+    /// The partition's leader and the id of its topic, from the same metadata. Sends no request.
+    pub fn leader_and_topic_id(&self, partition: &PartitionName) -> Option<(Leader, TopicId)> {
+        let state = self.handle.shared.state.lock();
+        Some((state.view.leader(partition)?, state.view.topic(&partition.topic)?.topic_id))
+    }
+
     /// Who leads each of these partitions, as far as is known, under one lock.
     pub fn leaders<'a>(&self, partitions: impl IntoIterator<Item = &'a PartitionName>) -> Vec<Option<Leader>> {
         let state = self.handle.shared.state.lock();

@@ -132,6 +132,13 @@ impl FakeCluster {
         self.with(partition, |partition| partition.elect(Some(leader)));
     }
 
+    /// Deletes [`TOPIC`] and creates it again with a new id, empty and led by broker 1.
+    pub(crate) fn recreate_topic(&self) {
+        let mut state = self.shared.state.lock();
+        state.topic_id = TopicId(uuid::Uuid::from_u128(state.topic_id.0.as_u128() + 1));
+        state.partitions.values_mut().for_each(|partition| *partition = FakePartition::new(BrokerId(1)));
+    }
+
     /// Looks at a partition, or changes it.
     pub(crate) fn with<T>(&self, partition: PartitionIndex, look: impl FnOnce(&mut FakePartition) -> T) -> T {
         look(self.shared.state.lock().partitions.get_mut(&partition).expect("the partition exists"))

@@ -186,10 +186,12 @@ fn produce(
     let mut topics = Vec::new();
     for topic in &request.topic_data {
         let mut partitions = Vec::new();
+        let is_known = topic.name.as_str() == TOPIC || TopicId(topic.topic_id) == state.topic_id;
         for data in &topic.partition_data {
             let partition = state.partitions.get_mut(&PartitionIndex(data.index)).expect("the partition exists");
             let records = data.records.as_ref().expect("a batch");
             let appended = match partition.refusal(broker, LeaderEpoch::UNKNOWN) {
+                _ if !is_known => Err(ErrorCode::UnknownTopicId),
                 Some(code) => Err(code),
                 None if is_done => partition.append(records),
                 None => Ok(Offset::UNKNOWN),

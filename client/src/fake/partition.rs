@@ -63,8 +63,12 @@ impl FakePartition {
     }
 
     fn check_sequence(&self, header: &BatchHeader) -> Result<Option<Offset>, ErrorCode> {
-        let Some((epoch, known)) = self.producers.get(&header.producer_id) else { return Ok(None) };
         let (first, last) = (header.base_sequence.0, header.last_sequence().0);
+        let Some((epoch, known)) = self.producers.get(&header.producer_id) else {
+            // KAFKA-15591: a partition that never held a record accepts only sequence zero.
+            let is_gap = self.end == Offset(0) && first != 0;
+            return if is_gap { Err(ErrorCode::OutOfOrderSequenceNumber) } else { Ok(None) };
+        };
         if header.producer_epoch.0 < *epoch {
             return Err(ErrorCode::InvalidProducerEpoch);
         }

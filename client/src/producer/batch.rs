@@ -10,6 +10,7 @@ use bytes::{Bytes, BytesMut};
 use protocol::compression::Compression;
 use protocol::ids::{LeaderEpoch, MonotonicMillis, TopicId, WallMillis};
 use protocol::record_batch::{BatchBuilder, BatchHeader, Header, crc32c};
+use std::collections::BTreeSet;
 
 /// Where the bytes that the checksum covers begin.
 const CHECKSUMMED_FROM: usize = 21;
@@ -64,8 +65,10 @@ pub struct Batch<T> {
     pub(super) stamp: Option<Stamp>,
     /// How often it has been sent.
     pub(super) attempts: u32,
-    /// An attempt was sent, and whether it was appended is not known.
-    pub(super) may_be_appended: bool,
+    /// The topic id that the last attempt addressed; zero when it addressed the topic by name.
+    pub(super) addressed: TopicId,
+    /// What the attempts addressed that may have appended it.
+    pub(super) unresolved: BTreeSet<TopicId>,
     /// An earlier batch of the partition was under way when this one was sent last.
     pub(super) sent_behind: bool,
     /// Not to be sent again before, unless to a newer leader.
@@ -90,7 +93,8 @@ impl<T> Batch<T> {
             sealed: false,
             stamp: None,
             attempts: 0,
-            may_be_appended: false,
+            addressed: TopicId::ZERO,
+            unresolved: BTreeSet::new(),
             sent_behind: false,
             retry_at: now,
             sent_to: LeaderEpoch::UNKNOWN,
@@ -122,9 +126,19 @@ impl<T> Batch<T> {
         self.record_count
     }
 
+    /// Whether an attempt was sent that may have appended it.
+    pub(super) fn may_be_appended(&self) -> bool {
+        !self.unresolved.is_empty()
+    }
+
+    /// Whether an attempt may have appended it to the topic with this id. Zero stands for any topic of that name.
+    pub(super) fn may_be_in(&self, topic_id: TopicId) -> bool {
+        self.unresolved.iter().any(|id| *id == topic_id || *id == TopicId::ZERO || topic_id == TopicId::ZERO)
+    }
+
     /// What is known of its records if it is given up now.
     pub(super) fn fate(&self) -> ProduceErrorKind {
-        if self.may_be_appended { ProduceErrorKind::Unknown } else { ProduceErrorKind::Refused }
+        if self.may_be_appended() { ProduceErrorKind::Unknown } else { ProduceErrorKind::Refused }
     }
 
     /// Those who wait for its records, to be told early; the batch goes on without them.

@@ -39,8 +39,8 @@ pub struct BatchSettings {
 /// Whether a partition's batches can be sent now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
-    /// To this leader, on a connection that is open.
-    Open(Leader),
+    /// To this leader, on a connection that is open, and to the topic with this id; zero where Produce has only names.
+    Open(Leader, TopicId),
     /// Nobody is known to lead it, or the connection is not open yet. A change of the cluster will tell.
     Closed,
 }
@@ -102,6 +102,8 @@ struct Queue<T> {
     slots: BTreeMap<u64, Slot<T>>,
     in_flight: usize,
     sequences: Option<PartitionSequences>,
+    /// The topic id of the newest open route.
+    topic_id: TopicId,
 }
 
 #[derive(Debug)]
@@ -205,11 +207,20 @@ impl<T> Batches<T> {
         round: &mut BTreeMap<BrokerId, Request<T>>,
         plan: &mut Plan<T>,
     ) {
+        let Some(queue) = self.queues.get_mut(partition).filter(|queue| queue.first_waiting().is_some()) else {
+            return;
+        };
+        let route = route(partition);
+        if let Route::Open(_, topic_id) = route
+            && queue.address(topic_id)
+        {
+            self.restart(partition, &mut plan.finished);
+        }
         let Some(queue) = self.queues.get_mut(partition) else { return };
         let Some(batch) = queue.first_waiting() else { return };
         plan.wake_at = earliest(plan.wake_at, batch.expires(self.settings.delivery_timeout_ms));
-        let (leader, obstacle) = match route(partition) {
-            Route::Open(leader) => {
+        let (leader, obstacle) = match route {
+            Route::Open(leader, _) => {
                 let flushing = self.flushing > 0;
                 (Some(leader), queue.obstacle(&self.settings, &self.identities, flushing, leader, now))
             }
@@ -279,7 +290,9 @@ impl<T> Batches<T> {
             }
             Attempt::Failed(failure) => failure,
         };
-        batch.may_be_appended |= failure.may_be_appended;
+        if failure.may_be_appended {
+            batch.unresolved.insert(batch.addressed);
+        }
         let over =
             now >= batch.expires(self.settings.delivery_timeout_ms) || batch.attempts > self.settings.retries_max;
         match queue.verdict(&batch, &failure) {
@@ -306,7 +319,7 @@ impl<T> Batches<T> {
                 address: partition.to_string(),
                 api: "delivery",
                 after: std::time::Duration::from_millis(timeout_ms),
-                sent: batch.may_be_appended,
+                sent: batch.may_be_appended(),
             };
             self.give_up(batch, cause, finished);
         }
@@ -320,7 +333,8 @@ impl<T> Batches<T> {
         let Some(identity) = self.identities.after(current, restart) else { return };
         queue.sequences.as_mut().expect("they want a restart").restarted(identity);
         // What may be in the log under the old sequences cannot be sent under others: it might then be there twice.
-        let lost = queue.take_waiting(|batch| batch.stamp.is_some() && batch.may_be_appended);
+        let topic_id = queue.topic_id;
+        let lost = queue.take_waiting(|batch| batch.may_be_in(topic_id));
         for slot in queue.slots.values_mut() {
             if let Slot::Waiting(batch) = slot {
                 batch.stamp = None;
@@ -341,7 +355,7 @@ impl<T> Batches<T> {
                 Slot::InFlight(_) => false,
                 Slot::Waiting(later) => later.stamp.is_none(),
             });
-            let is_unused = is_newest && !batch.may_be_appended;
+            let is_unused = is_newest && !batch.may_be_appended();
             if !(is_unused && sequences.take_back(stamp, batch.record_count())) {
                 sequences.ask_restart(Restart::NextEpoch);
             }
@@ -420,7 +434,19 @@ enum Verdict {
 
 impl<T> Queue<T> {
     fn new() -> Self {
-        Self { slots: BTreeMap::new(), in_flight: 0, sequences: None }
+        Self { slots: BTreeMap::new(), in_flight: 0, sequences: None, topic_id: TopicId::ZERO }
+    }
+
+    /// Addresses batches to `topic_id` from now on. True when the topic was recreated and the sequences have to start again.
+    ///
+    /// An empty partition accepts only sequence zero (KAFKA-15591). The producer id changes too: a cluster that lost all its
+    /// data gives the old one to another producer, and the leader would drop the batches of one as duplicates of the other's.
+    fn address(&mut self, topic_id: TopicId) -> bool {
+        let before = std::mem::replace(&mut self.topic_id, topic_id);
+        let is_recreated = before != topic_id && before != TopicId::ZERO && topic_id != TopicId::ZERO;
+        let Some(sequences) = self.sequences.as_mut().filter(|_| is_recreated) else { return false };
+        sequences.ask_restart(Restart::OtherId);
+        true
     }
 
     fn first_waiting(&self) -> Option<&Batch<T>> {
@@ -496,6 +522,7 @@ impl<T> Queue<T> {
         batch.attempts += 1;
         batch.sent_behind = self.in_flight > 0;
         batch.sent_to = leader.leader_epoch;
+        batch.addressed = self.topic_id;
         self.in_flight += 1;
         self.slots.insert(id, Slot::InFlight(batch.stamp));
         batch

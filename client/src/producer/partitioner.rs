@@ -30,14 +30,16 @@ impl Sticky {
     ) -> PartitionIndex {
         assert!(partitions > 0, "a topic has at least one partition, not {partitions}");
         let draw = |from: u64| random % from;
-        let current = self.current.filter(|_| self.bytes < batch_bytes).unwrap_or_else(|| {
-            self.bytes = 0;
-            let led = led();
-            match led.len() {
-                0 => PartitionIndex(draw(partitions as u64) as i32),
-                led_count => led[draw(led_count as u64) as usize],
-            }
-        });
+        // A recreated topic may have fewer partitions.
+        let current =
+            self.current.filter(|current| current.0 < partitions && self.bytes < batch_bytes).unwrap_or_else(|| {
+                self.bytes = 0;
+                let led = led();
+                match led.len() {
+                    0 => PartitionIndex(draw(partitions as u64) as i32),
+                    led_count => led[draw(led_count as u64) as usize],
+                }
+            });
         self.current = Some(current);
         self.bytes += bytes;
         current
@@ -62,6 +64,13 @@ mod tests {
         let mut sticky = Sticky::default();
         let chosen = [0, 0, 1, 1, 1, 0, 0].map(|random| sticky.choose(4, led, 50, 100, random).0);
         assert_eq!(chosen, [1, 1, 3, 3, 3, 3, 1]);
+    }
+
+    #[test]
+    fn sticky_partition_changes_when_the_topic_no_longer_has_it() {
+        let mut sticky = Sticky::default();
+        assert_eq!(sticky.choose(4, led, 1, 100, 1), PartitionIndex(3));
+        assert_eq!(sticky.choose(1, Vec::new, 1, 100, 1), PartitionIndex(0));
     }
 
     #[test]

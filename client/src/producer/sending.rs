@@ -54,18 +54,24 @@ pub(super) async fn send_for_ever(shared: Arc<Shared>) {
 
 /// Sends what can be sent now. Returns when to look again.
 fn plan_and_send(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
-    let mut connections: BTreeMap<BrokerId, Option<Connection>> = BTreeMap::new();
+    // Each connection, and whether its Produce requests address topics by id.
+    let mut connections: BTreeMap<BrokerId, Option<(Connection, bool)>> = BTreeMap::new();
     let mut has_leaderless = false;
     let plan = {
         let mut state = shared.state.lock();
         let mut plan = state.batches.plan(now(), |partition| {
-            let Some(leader) = shared.cluster.leader(partition) else {
+            let Some((leader, topic_id)) = shared.cluster.leader_and_topic_id(partition) else {
                 has_leaderless = true;
                 return Route::Closed;
             };
-            let open = || shared.cluster.open_connection(leader.broker, Lane::Produce);
+            let open = || {
+                let connection = shared.cluster.open_connection(leader.broker, Lane::Produce)?;
+                let has_ids = connection.version_of::<ProduceRequest>().is_ok_and(|version| version >= TOPIC_IDS_FROM);
+                Some((connection, has_ids))
+            };
             match connections.entry(leader.broker).or_insert_with(open) {
-                Some(_) => Route::Open(leader),
+                Some((_, true)) => Route::Open(leader, topic_id),
+                Some((_, false)) => Route::Open(leader, TopicId::ZERO),
                 None => Route::Closed,
             }
         });
@@ -91,7 +97,8 @@ fn plan_and_send(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
     shared.tell(plan.finished);
     for request in plan.requests {
         let connection = connections.get(&request.broker).cloned().flatten();
-        send(shared, connection.expect("a route is open by its connection"), request);
+        let (connection, _) = connection.expect("a route is open by its connection");
+        send(shared, connection, request);
     }
     plan.wake_at
 }
@@ -129,13 +136,17 @@ fn submit(
     request: &mut Request<Waiter>,
 ) -> Result<Option<PendingResponse<ProduceRequest>>, ClientError> {
     let highest = connection.version_of::<ProduceRequest>()?;
-    let mut topics: BTreeMap<Arc<str>, TopicProduceData> = BTreeMap::new();
-    let mut has_ids = true;
+    let mut topics: BTreeMap<(Arc<str>, TopicId), TopicProduceData> = BTreeMap::new();
+    let has_ids = request.batches.iter().all(|batch| batch.addressed != TopicId::ZERO);
     for batch in &mut request.batches {
-        let partition = batch.partition().clone();
-        let topic = topics.entry(partition.topic.clone()).or_insert_with(|| {
-            let topic_id = shared.cluster.known_topic(&partition.topic).map_or(TopicId::ZERO, |topic| topic.topic_id);
-            has_ids &= topic_id != TopicId::ZERO;
+        if !has_ids {
+            batch.addressed = TopicId::ZERO;
+        }
+        let (partition, addressed) = (batch.partition().clone(), batch.addressed);
+        let topic = topics.entry((partition.topic.clone(), addressed)).or_insert_with(|| {
+            // The batch's sequence belongs to the id of the plan, even if the metadata has changed since.
+            let known = || shared.cluster.known_topic(&partition.topic).map_or(TopicId::ZERO, |topic| topic.topic_id);
+            let topic_id = if has_ids { addressed } else { known() };
             TopicProduceData::default().with_name(topic_name(&partition.topic)).with_topic_id(topic_id.0)
         });
         batch.sent_to_topic(TopicId(topic.topic_id));
@@ -204,8 +215,11 @@ fn finish(shared: &Shared, request: Request<Waiter>, answer: Result<ProduceRespo
         })
         .collect();
     let mut said: BTreeMap<PartitionName, &PartitionProduceResponse> = BTreeMap::new();
+    // The names come from the request: the metadata may have replaced a topic id while the request was in flight.
+    let names: BTreeMap<TopicId, Arc<str>> =
+        request.batches.iter().map(|batch| (batch.topic_id, batch.partition().topic.clone())).collect();
     for topic in &response.responses {
-        let by_id = || shared.cluster.name_of(TopicId(topic.topic_id));
+        let by_id = || names.get(&TopicId(topic.topic_id)).cloned();
         let name = if topic.name.is_empty() { by_id() } else { Some(Arc::from(topic.name.as_str())) };
         let Some(name) = name else { continue };
         for partition in &topic.partition_responses {

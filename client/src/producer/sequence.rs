@@ -1,7 +1,8 @@
 //! Pure. Under which producer id, producer epoch and sequence a batch is sent, so that the leader appends it once and in order.
 //!
 //! Source: KIP-98, KIP-360, and Kafka's `TransactionManager` and `TxnPartitionEntry`. Stricter in one place: a batch that may
-//! have been appended is never given another sequence, where Java's client would risk a duplicate. Driven by `batches`.
+//! have been appended is never given another sequence for the same topic id, where Java's client would risk a duplicate.
+//! Driven by `batches`.
 
 use protocol::ids::{ProducerEpoch, ProducerId, Sequence};
 

@@ -283,3 +283,45 @@ fn a_producer_id_is_asked_for_until_a_broker_gives_one() {
         assert_eq!(refused.cause.code(), Some(ErrorCode::ClusterAuthorizationFailed));
     });
 }
+
+#[test]
+fn producer_delivers_every_record_when_the_topic_is_recreated() {
+    in_both_worlds(|| async {
+        let cluster = FakeCluster::start(1, 1).await;
+        let producer = Producer::new(cluster.client(), ProducerOptions { batch_bytes: 100, ..options() });
+        for _ in 0..2 {
+            let results = produce(&producer, 20).await;
+            assert_all_acknowledged(&cluster, &results);
+            cluster.recreate_topic();
+        }
+    });
+}
+
+#[test]
+fn producer_starts_the_next_epoch_when_the_leader_lost_its_log() {
+    in_both_worlds(|| async {
+        let cluster = FakeCluster::start(1, 1).await;
+        let producer = Producer::new(cluster.client(), ProducerOptions { batch_bytes: 100, ..options() });
+        for _ in 0..2 {
+            let results = produce(&producer, 20).await;
+            assert_all_acknowledged(&cluster, &results);
+            cluster.with(P0, |partition| *partition = crate::fake::FakePartition::new(BrokerId(1)));
+        }
+    });
+}
+
+#[test]
+fn producer_accepts_an_acknowledgement_when_the_topic_id_changed_in_flight() {
+    in_both_worlds(|| async {
+        let cluster = FakeCluster::start(1, 1).await;
+        let client = cluster.client();
+        let producer = Producer::new(client.clone(), options());
+        cluster.script(api::PRODUCE, [Fault::DoAndWait(Duration::from_millis(300))]);
+        let delivery = producer.enqueue(TOPIC, Some(P0), numbered(0)).await.expect("there is room");
+        until("it is appended", || cluster.with(P0, |partition| partition.end()) == Offset(1)).await;
+        cluster.recreate_topic();
+        client.refresh().await.expect("the broker responds");
+        delivery.await.expect("acknowledged");
+        assert!(numbers(&cluster, 0).is_empty(), "it is not sent to the new topic");
+    });
+}

@@ -38,6 +38,10 @@ fn identity(producer_id: i64) -> ProducerIdentity {
     ProducerIdentity { producer_id: ProducerId(producer_id), producer_epoch: ProducerEpoch(0) }
 }
 
+fn topic_id(bits: u128) -> TopicId {
+    TopicId(uuid::Uuid::from_u128(bits))
+}
+
 fn appended(base_offset: i64) -> Attempt {
     Attempt::Appended { base_offset: Some(Offset(base_offset)), log_append_time: None }
 }
@@ -55,6 +59,7 @@ struct Bench {
     batches: Batches<u32>,
     now: MonotonicMillis,
     leader_epoch: i32,
+    topic_id: TopicId,
     finished: Vec<Finished<u32>>,
 }
 
@@ -62,7 +67,7 @@ impl Bench {
     fn new(settings: BatchSettings) -> Self {
         let mut batches = Batches::new(settings);
         batches.identity_given(identity(7));
-        Self { batches, now: MonotonicMillis(1000), leader_epoch: 1, finished: Vec::new() }
+        Self { batches, now: MonotonicMillis(1000), leader_epoch: 1, topic_id: topic_id(1), finished: Vec::new() }
     }
 
     /// A record so large that each has a batch of its own.
@@ -77,8 +82,8 @@ impl Bench {
     }
 
     fn plan(&mut self) -> Vec<Batch<u32>> {
-        let leader = leader(self.leader_epoch);
-        let mut plan = self.batches.plan(self.now, |_| Route::Open(leader));
+        let route = Route::Open(leader(self.leader_epoch), self.topic_id);
+        let mut plan = self.batches.plan(self.now, |_| route);
         self.finished.append(&mut plan.finished);
         plan.requests.into_iter().flat_map(|request| request.batches).collect()
     }
@@ -156,10 +161,10 @@ fn nothing_is_sent_before_a_broker_has_given_a_producer_id() {
     let mut batches: Batches<u32> = Batches::new(settings());
     let parts = RecordParts { timestamp: WallMillis(0), key: None, value: Some(b"x"), headers: &[] };
     batches.append(&partition(0), parts, 1, MonotonicMillis(0));
-    let plan = batches.plan(MonotonicMillis(0), |_| Route::Open(leader(1)));
+    let plan = batches.plan(MonotonicMillis(0), |_| Route::Open(leader(1), TopicId::ZERO));
     assert!(plan.requests.is_empty() && plan.wants_identity);
     batches.identity_given(identity(7));
-    let plan = batches.plan(MonotonicMillis(0), |_| Route::Open(leader(1)));
+    let plan = batches.plan(MonotonicMillis(0), |_| Route::Open(leader(1), TopicId::ZERO));
     assert!(plan.requests.len() == 1 && !plan.wants_identity);
 }
 
@@ -176,7 +181,7 @@ fn five_batches_of_a_partition_are_under_way_at_most() {
 fn a_request_has_one_batch_of_each_partition() {
     let mut bench = Bench::new(settings());
     (0..3).for_each(|index| bench.send_to(index, 10 + index as u32));
-    let plan = bench.batches.plan(bench.now, |_| Route::Open(leader(1)));
+    let plan = bench.batches.plan(bench.now, |_| Route::Open(leader(1), TopicId::ZERO));
     assert_eq!(plan.requests.len(), 1);
     assert_eq!(plan.requests[0].batches.len(), 3);
 }
@@ -292,11 +297,46 @@ fn a_fenced_producer_id_is_replaced_by_another() {
     let batch = bench.plan().pop().expect("one batch");
     bench.answer(batch, refused(ErrorCode::InvalidProducerEpoch));
     bench.later(100);
-    let plan = bench.batches.plan(bench.now, |_| Route::Open(leader(1)));
+    let plan = bench.batches.plan(bench.now, |_| Route::Open(leader(1), TopicId::ZERO));
     assert!(plan.requests.is_empty() && plan.wants_identity);
     bench.batches.identity_given(identity(8));
     let sent = bench.plan();
     assert_eq!(sent[0].stamp.map(|stamp| stamp.identity), Some(identity(8)));
+}
+
+#[test]
+fn batches_start_at_sequence_zero_in_order_when_the_topic_is_recreated() {
+    let mut bench = remembered();
+    (1..=2).for_each(|record| bench.send(record));
+    for batch in bench.plan() {
+        bench.answer(batch, refused(ErrorCode::UnknownTopicId));
+    }
+    bench.topic_id = topic_id(2);
+    bench.later(100);
+    assert!(bench.plan().is_empty(), "it waits for another producer id");
+    bench.batches.identity_given(identity(8));
+    for (record, sequence) in [(1, 0), (2, 1)] {
+        let mut sent = bench.plan();
+        assert_eq!(sequences(&sent), [(record, 0, sequence)]);
+        bench.answer(sent.remove(0), appended(i64::from(sequence)));
+    }
+    assert_eq!(bench.fates(), [(1, "at 0".to_owned()), (2, "at 1".to_owned())]);
+}
+
+#[test]
+fn batch_is_not_sent_under_another_sequence_when_its_topic_id_returns() {
+    let mut bench = remembered();
+    bench.send(1);
+    let batch = bench.plan().pop().expect("one batch");
+    bench.answer(batch, disconnected());
+    for (id, producer_id) in [(2, 8), (1, 9)] {
+        bench.topic_id = topic_id(id);
+        assert!(bench.plan().is_empty());
+        bench.batches.identity_given(identity(producer_id));
+    }
+    bench.later(100);
+    assert!(bench.plan().is_empty());
+    assert_eq!(bench.fates(), [(1, "unknown".to_owned())]);
 }
 
 #[test]
