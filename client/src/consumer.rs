@@ -374,7 +374,13 @@ impl Consumer {
             let partition = arrival.partition.clone();
             match ended {
                 Ok(false) => break,
-                Ok(true) => drop(state.arrivals.pop_front()),
+                Ok(true) => {
+                    state.arrivals.pop_front();
+                    if records.is_empty() {
+                        // The poll is about to wait, and has not sent the next fetch of this partition yet.
+                        self.shared.arrived.notify_one();
+                    }
+                }
                 Err(cause) if records.is_empty() => {
                     state.arrivals.pop_front();
                     return Err(ConsumerError::Damaged { partition, offset: position.offset, cause });

@@ -225,3 +225,17 @@ fn a_poll_that_is_dropped_loses_nothing() {
         assert_eq!(read(&consumer, 5).await, (0..5).collect::<Vec<_>>());
     });
 }
+
+#[test]
+fn poll_fetches_again_when_the_previous_poll_took_exactly_the_last_record() {
+    in_both_worlds(|| async {
+        let cluster = FakeCluster::start(1, 1).await;
+        append(&cluster, 0, 0..4);
+        let consumer = consumer(&cluster, ConsumerOptions { poll_records_max: 4, ..ConsumerOptions::default() });
+        assert_eq!(read(&consumer, 4).await, [0, 1, 2, 3]);
+        append(&cluster, 0, 4..5);
+        let started = time::now();
+        assert_eq!(read(&consumer, 1).await, [4]);
+        assert!(started.elapsed() < LONG / 2, "{:?}", started.elapsed());
+    });
+}
