@@ -72,7 +72,13 @@ impl Node {
         plaintext_only(&listeners, get("listener.security.protocol.map").as_deref())?;
         let controller_names = names(get("controller.listener.names").as_deref());
         let own_controller = listeners.iter().find(|listener| controller_names.contains(&listener.name));
-        let voters = voters(get("controller.quorum.voters").as_deref(), id, own_controller)?;
+        let voter_list = get("controller.quorum.voters");
+        // Each of these controllers would elect itself.
+        if voter_list.is_none() && names(get("controller.quorum.bootstrap.servers").as_deref()).len() > 1 {
+            let what = "is missing, and controller.quorum.bootstrap.servers does not replace it";
+            return Err(wrong("controller.quorum.voters", &format!("{what}: write 1@host:9093 for each controller")));
+        }
+        let voters = voters(voter_list.as_deref(), id, own_controller)?;
         let controller_bind = if roles.contains("controller") {
             let listener = own_controller.ok_or_else(|| {
                 wrong("controller.listener.names", "names no listener: a controller needs one of 'listeners'")
@@ -522,6 +528,14 @@ mod tests {
             node(COMBINED).expect("valid").voters,
             BTreeMap::from([(BrokerId(1), "localhost:9093".to_string())])
         );
+    }
+
+    #[test]
+    fn controller_refuses_to_be_the_only_voter_when_bootstrap_servers_name_several() {
+        let with = |more: &str| node(&format!("{COMBINED}\ncontroller.quorum.bootstrap.servers={more}"));
+        assert!(with("a:9093,b:9093").is_err_and(|failure| failure.contains("controller.quorum.voters is missing")));
+        assert!(with("localhost:9093").is_ok());
+        assert!(with("a:9093,b:9093\ncontroller.quorum.voters=1@a:9093,2@b:9093").is_ok());
     }
 
     #[test]
