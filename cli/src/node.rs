@@ -8,6 +8,7 @@ use crate::{
     http::{self, Health},
     logging::{self, say},
     output::Failure,
+    procfs,
 };
 use broker::{Broker, BrokerConfig, BrokerFailure, ListenerConfig};
 use controller::{Controller, ControllerConfig};
@@ -89,7 +90,8 @@ impl Node {
         };
         let broker = if roles.contains("broker") {
             let inter_broker = get("inter.broker.listener.name");
-            Some(broker_listeners(&listeners, &advertised, &controller_names, inter_broker.as_deref())?)
+            let host = default_advertised_host(id, &voters);
+            Some(broker_listeners(&listeners, &advertised, &controller_names, inter_broker.as_deref(), &host)?)
         } else {
             None
         };
@@ -447,12 +449,21 @@ fn voters(text: Option<&str>, id: BrokerId, own: Option<&Endpoint>) -> Result<BT
     }
 }
 
+/// The host that a listener on all interfaces advertises: the machine's name, as in Kafka, if another controller may be on another
+/// machine. With `localhost` there, a follower would connect to itself.
+fn default_advertised_host(id: BrokerId, voters: &BTreeMap<BrokerId, String>) -> String {
+    let is_loopback = |address: &str| ["localhost:", "127.", "[::1]:"].iter().any(|host| address.starts_with(*host));
+    let is_distributed = voters.iter().any(|(voter, address)| *voter != id && !is_loopback(address));
+    is_distributed.then(procfs::host_name).flatten().unwrap_or_else(|| "localhost".into())
+}
+
 /// The listener for clients, and the one for brokers. Where they are the same, the broker opens another one for brokers.
 fn broker_listeners(
     listeners: &[Endpoint],
     advertised: &[Endpoint],
     controller_names: &BTreeSet<String>,
     inter_broker: Option<&str>,
+    default_host: &str,
 ) -> Result<(ListenerConfig, ListenerConfig), Failure> {
     let ours: Vec<&Endpoint> = listeners.iter().filter(|listener| !controller_names.contains(&listener.name)).collect();
     let config = |listener: &Endpoint| {
@@ -460,7 +471,7 @@ fn broker_listeners(
         ListenerConfig {
             name: listener.name.clone(),
             bind: format!("{}:{}", any_host(&listener.host), listener.port),
-            advertised_host: if is_any(&found.host) { "localhost".into() } else { found.host.clone() },
+            advertised_host: if is_any(&found.host) { default_host.into() } else { found.host.clone() },
             advertised_port: found.port,
         }
     };
@@ -536,6 +547,17 @@ mod tests {
         assert!(with("a:9093,b:9093").is_err_and(|failure| failure.contains("controller.quorum.voters is missing")));
         assert!(with("localhost:9093").is_ok());
         assert!(with("a:9093,b:9093\ncontroller.quorum.voters=1@a:9093,2@b:9093").is_ok());
+    }
+
+    #[test]
+    fn broker_advertises_its_host_name_when_the_quorum_spans_machines() {
+        let advertised = |voters: &str| {
+            let text = format!("{}\ncontroller.quorum.voters={voters}", COMBINED.replace("host.example", ""));
+            node(&text).expect("valid").broker.expect("a broker").1.advertised_host
+        };
+        assert_eq!(advertised("1@a:9093,2@b:9093"), procfs::host_name().unwrap_or_else(|| "localhost".into()));
+        assert_eq!(advertised("1@a:9093"), "localhost");
+        assert_eq!(advertised("1@localhost:9093,2@127.0.0.1:9193"), "localhost");
     }
 
     #[test]
