@@ -99,8 +99,13 @@ impl Node {
             .or_else(|| get("log.dir"))
             .unwrap_or_else(|| "/tmp/kafka-logs".into())
             .split(',')
-            .map(|directory| PathBuf::from(directory.trim()))
+            .map(str::trim)
+            .filter(|directory| !directory.is_empty())
+            .map(PathBuf::from)
             .collect();
+        if log_directories.is_empty() {
+            return Err(wrong("log.dirs", "names no directory: write /var/lib/gregor"));
+        }
         let metadata_directory = get("metadata.log.dir").map_or_else(|| log_directories[0].clone(), PathBuf::from);
         let rack = get("broker.rack");
         Ok(Self {
@@ -132,15 +137,17 @@ impl Node {
         Some(format!("{}:{port}", listener.advertised_host))
     }
 
-    /// Writes `meta.properties` into each directory that has none.
+    /// Writes `meta.properties` into each directory that has none, after it has checked all directories.
     ///
     /// # Errors
     /// A directory of another cluster or node, or one that was formatted already unless `again` allows it.
     pub async fn format(&self, cluster_id: &str, again: bool) -> Result<Vec<PathBuf>, Failure> {
-        let mut formatted = Vec::new();
+        if cluster_id.trim().is_empty() {
+            return Err(Failure::usage("the cluster id is empty: `gregor storage random-uuid` prints one"));
+        }
+        let mut unformatted = Vec::new();
         for directory in self.directories() {
-            let disk = Disk::real(&directory)?;
-            let found = match MetaProperties::read(&disk) {
+            let found = match MetaProperties::read(&Disk::real_unchecked(&directory)) {
                 Err(error) if again && self.can_start_without(&directory, &error) => continue,
                 found => found?,
             };
@@ -149,6 +156,7 @@ impl Node {
                     let (theirs, place) = (found.cluster_id, directory.display());
                     return Err(Failure::new(format!("{place} belongs to cluster {theirs}, not to {cluster_id}")));
                 }
+                self.check_node_id(&directory, &found)?;
                 if !again {
                     let place = directory.display();
                     return Err(Failure::new(format!(
@@ -157,11 +165,21 @@ impl Node {
                 }
                 continue;
             }
-            let directory_id = Some(DirectoryId(runtime::rand::uuid()));
-            MetaProperties { cluster_id: cluster_id.into(), node_id: self.id, directory_id }.write(&disk).await?;
-            formatted.push(directory);
+            unformatted.push(directory);
         }
-        Ok(formatted)
+        for directory in &unformatted {
+            let (disk, directory_id) = (Disk::real(directory)?, Some(DirectoryId(runtime::rand::uuid())));
+            MetaProperties { cluster_id: cluster_id.into(), node_id: self.id, directory_id }.write(&disk).await?;
+        }
+        Ok(unformatted)
+    }
+
+    fn check_node_id(&self, directory: &Path, meta: &MetaProperties) -> Result<(), Failure> {
+        if meta.node_id == self.id {
+            return Ok(());
+        }
+        let place = directory.display();
+        Err(Failure::new(format!("{place} belongs to node {}, and node.id is {}", meta.node_id, self.id)))
     }
 
     /// Runs the node until one of the signals arrives; `ready` is called once it serves.
@@ -297,12 +315,7 @@ impl Node {
                 Err(error) if self.can_start_without(&directory, &error) => continue,
                 meta => meta.map_err(|error| Failure::new(format!("{place}: {error}")))?.ok_or_else(unformatted)?,
             };
-            if meta.node_id != self.id {
-                return Err(Failure::new(format!(
-                    "{place} belongs to node {}, and node.id is {}",
-                    meta.node_id, self.id
-                )));
-            }
+            self.check_node_id(&directory, &meta)?;
             found.insert(meta.cluster_id);
         }
         match (found.pop_first(), found.is_empty()) {

@@ -231,6 +231,25 @@ fn called_by_the_name_of_a_script_it_is_that_tool() {
 }
 
 #[test]
+fn storage_format_writes_nothing_when_it_refuses() {
+    let folder = Folder::new("format");
+    let format = |node_id: i32, directories: &str, cluster_id: &str| {
+        let listeners = "listeners=CONTROLLER://:0\ncontroller.listener.names=CONTROLLER";
+        let properties = format!("process.roles=controller\nnode.id={node_id}\n{listeners}\nlog.dirs={directories}\n");
+        std::fs::write(folder.path("server.properties"), properties).expect("a file");
+        let mut command = Command::new(env!("CARGO_BIN_EXE_gregor"));
+        command.args(["storage", "format", "-g", "-t", cluster_id, "-c", "server.properties"]).current_dir(&folder.0);
+        command.output().expect("the binary runs").status.success()
+    };
+    let is_formatted = |directory: &str| folder.0.join(directory).join("meta.properties").exists();
+    let (ours, other) = ("AAAAAAAAAAAAAAAAAAAAAQ", "BBBBBBBBBBBBBBBBBBBBBQ");
+    assert!(format(1, "old,", ours) && is_formatted("old") && !is_formatted("."));
+    for (node_id, directories, cluster_id) in [(1, "new,old", other), (2, "new,old", ours), (1, "new", "")] {
+        assert!(!format(node_id, directories, cluster_id) && !is_formatted("new"), "{node_id} '{cluster_id}'");
+    }
+}
+
+#[test]
 fn what_is_no_link_is_not_written_over() {
     let folder = Folder::new("no-link");
     std::fs::write(folder.path("kafka-topics.sh"), "mine").expect("a file");
