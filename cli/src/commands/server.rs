@@ -84,9 +84,13 @@ impl Server {
             })
             .await
         });
-        match (served, full(&directories)) {
-            (Err(ended), Some(directory)) => begin_anew_with_space(&ended, directory, &directories),
-            (served, _) => served.map(|()| ExitCode::SUCCESS),
+        let Err(ended) = served else { return Ok(ExitCode::SUCCESS) };
+        // A dead mount never has space, and the node starts without it.
+        let directories: Vec<PathBuf> =
+            directories.into_iter().filter(|directory| space(directory).is_some()).collect();
+        match full(&directories) {
+            Some(directory) => begin_anew_with_space(&ended, directory, &directories),
+            None => Err(ended),
         }
     }
 
@@ -107,7 +111,7 @@ fn full(directories: &[PathBuf]) -> Option<&PathBuf> {
 
 /// What may still be written there, where that can be said.
 fn space(directory: &Path) -> Option<u64> {
-    Some(Disk::real(directory).ok()?.space().ok()?.usable_bytes)
+    Some(Disk::real_unchecked(directory).space().ok()?.usable_bytes)
 }
 
 /// A node that ended on a full disk has promised nothing that it does not have. It begins anew, from what is on its disks, as after

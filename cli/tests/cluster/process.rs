@@ -308,8 +308,11 @@ fn node_restarts_after_a_full_disk_when_it_runs_as_kafka_server_start_and_its_bi
     std::os::unix::fs::symlink("/proc", &data).expect("a link");
     let program = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("gregor-{}", std::process::id()));
     std::fs::hard_link(env!("CARGO_BIN_EXE_gregor"), &program).expect("a link");
+    // The node must not wait for space in a second directory that has failed.
+    std::os::unix::fs::symlink("dead", folder.join("dead")).expect("a link");
     let mut command = Command::new(&program);
-    command.arg0("kafka-server-start").arg("server.properties").current_dir(&folder);
+    command.arg0("kafka-server-start").args(["server.properties", "--override", "log.dirs=data,dead"]);
+    command.current_dir(&folder);
     let mut node = Process(command.stderr(Stdio::piped()).spawn().expect("it runs"));
     std::fs::remove_file(&program).expect("the link");
     let mut log = lines_of(node.0.stderr.take().expect("a pipe"));
