@@ -1,7 +1,10 @@
 //! `gregor consume`: prints records, from now on or from the beginning.
 
 use super::Bootstrap;
-use crate::output::{Failure, Format};
+use crate::{
+    committer::Committer,
+    output::{Failure, Format},
+};
 use client::{
     PartitionName,
     cluster::Cluster,
@@ -14,7 +17,6 @@ use protocol::ids::PartitionIndex;
 use runtime::task::{self, block_on_real};
 use serde_json::json;
 use std::{
-    collections::BTreeMap,
     io::{BufWriter, Write},
     process::ExitCode,
     time::Duration,
@@ -22,8 +24,6 @@ use std::{
 
 /// How long a topic may take to be known.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long a commit may take.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long leaving a group may take.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -107,23 +107,16 @@ impl Consume {
 
     async fn print_and_commit(&self, consumer: &Consumer) -> Result<(), Failure> {
         let (mut left, mut out) = (self.max_records.unwrap_or(u64::MAX), BufWriter::new(std::io::stdout().lock()));
+        let mut committer = Committer::default();
         while left > 0 {
-            let mut printed = BTreeMap::new();
-            for record in consumer.poll(Duration::from_millis(500)).await? {
-                if left == 0 {
-                    break;
-                }
-                self.print(&record, &mut out)?;
+            let records = consumer.poll(Duration::from_millis(500)).await?;
+            let (printed, unprinted) = records.split_at(left.min(records.len() as u64) as usize);
+            for record in printed {
+                self.print(record, &mut out)?;
                 left -= 1;
-                printed.extend([record.processed()]);
             }
             out.flush()?;
-            if !printed.is_empty()
-                && let Err(error) = consumer.commit_offsets(printed, COMMIT_TIMEOUT).await
-            {
-                // A rebalance took its partitions: whoever has them now prints the same records again.
-                eprintln!("not committed: {error}");
-            }
+            committer.commit(consumer, unprinted).await;
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use super::{
     BOOTSTRAP, COMMAND_CONFIG, ClientSettings, Tool, ZOOKEEPER,
     options::{Options, Spec},
 };
-use crate::{output::Failure, properties};
+use crate::{committer::Committer, output::Failure, properties};
 use client::{
     PartitionName,
     cluster::Cluster,
@@ -23,7 +23,6 @@ use runtime::{
     time,
 };
 use std::{
-    collections::BTreeMap,
     io::{self, BufWriter, Write},
     path::Path,
     process::ExitCode,
@@ -76,8 +75,7 @@ const OPTIONS: &[Spec] = &[
 /// How long a topic may take to be known.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(500);
-/// How long a commit may take, and how long leaving a group.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long leaving a group may take.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What is read, from where, and until when.
@@ -290,33 +288,25 @@ async fn print_all(reading: &Reading, consumer: &Consumer, read: &mut u64) -> Re
     let mut out = BufWriter::new(io::stdout().lock());
     let mut interrupted = std::pin::pin!(termination_requested());
     let mut last = time::now();
+    let mut committer = Committer::default();
     while *read < reading.messages_max {
         let records = runtime::select! {
             _ = &mut interrupted => return Ok(()),
             records = consumer.poll(POLL) => records?,
         };
+        let (printed, unprinted) = records.split_at((reading.messages_max - *read).min(records.len() as u64) as usize);
+        for record in printed {
+            reading.formatter.write(record, &mut out).map_err(written)?;
+            *read += 1;
+        }
+        out.flush().map_err(written)?;
+        if reading.group.is_some() && reading.commits {
+            committer.commit(consumer, unprinted).await;
+        }
         if !records.is_empty() {
             last = time::now();
         } else if reading.silence_max.is_some_and(|max| last.elapsed() >= max) {
             return Ok(());
-        }
-        let mut printed = BTreeMap::new();
-        for record in records {
-            reading.formatter.write(&record, &mut out).map_err(written)?;
-            *read += 1;
-            printed.extend([record.processed()]);
-            if *read == reading.messages_max {
-                break;
-            }
-        }
-        out.flush().map_err(written)?;
-        if reading.group.is_some()
-            && reading.commits
-            && !printed.is_empty()
-            && let Err(error) = consumer.commit_offsets(printed, COMMIT_TIMEOUT).await
-        {
-            // A rebalance took its partitions: whoever has them now prints the same records again.
-            eprintln!("not committed: {error}");
         }
     }
     Ok(())

@@ -142,6 +142,21 @@ fn a_group_is_looked_after_from_its_first_record_to_its_end() {
 }
 
 #[test]
+fn consume_commits_its_start_position_when_a_partition_has_no_new_records() {
+    let nodes = Nodes::start("idle-commit", 1);
+    nodes.ok("topic create orders -p 1");
+    nodes.produce("orders", "before\n");
+    // The group exists, with an offset of another topic only.
+    nodes.ok("topic create other -p 1");
+    nodes.reset("billing", "--topic other --to-latest");
+    let member = Member::join(&nodes, "orders", "billing");
+    assert!((0..LOOKS).any(|_| nodes.committed("billing").contains(&json!(1))), "the member did not commit");
+    member.leave();
+    nodes.produce("orders", "between\n");
+    assert_eq!(nodes.ok("consume orders --group billing -n 1"), "between\n");
+}
+
+#[test]
 fn a_group_is_put_wherever_it_is_to_go_on() {
     let nodes = Nodes::start("resets", 1);
     nodes.ok("topic create orders -p 2");
