@@ -60,6 +60,7 @@ fn a_mistake_gets_one_line_that_says_what_is_wrong() {
         (&["sim", "replay", "nonsense"], "is not a run"),
         (&["sim", "run", "no-such-scenario"], "there is no scenario"),
         (&["cluster", "--dir", "nowhere", "status"], "there is no cluster in nowhere"),
+        (&["cluster", "--dir", "nowhere", "upgrade", "--dry-run"], "there is no cluster in nowhere"),
         (&["produce", "orders", "--acks", "2"], "--acks is 0, 1 or all"),
     ] {
         let answer = gregor(arguments);

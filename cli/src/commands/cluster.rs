@@ -28,9 +28,9 @@ const WHOLE_WITHIN: Duration = Duration::from_secs(120);
     after_help = "Examples:\n  gregor cluster start -n 3\n  gregor cluster start -n 3 --controllers 3\n  gregor cluster kill 1\n  gregor cluster status --watch\n  gregor cluster restart --rolling"
 )]
 pub struct LocalNodes {
-    /// Where the nodes keep their data
-    #[arg(long, default_value = "gregor-data/cluster", global = true)]
-    dir: PathBuf,
+    /// Where the nodes keep their data; gregor-data/cluster by default
+    #[arg(long, global = true)]
+    dir: Option<PathBuf>,
     #[command(subcommand)]
     command: Command,
 }
@@ -93,7 +93,7 @@ enum Command {
 impl LocalNodes {
     /// Runs the command.
     pub fn run(self) -> Result<ExitCode, Failure> {
-        let dir = self.dir;
+        let dir = self.dir.clone().unwrap_or_else(|| PathBuf::from("gregor-data/cluster"));
         block_on_real(async move {
             match self.command {
                 #[cfg(madsim)]
@@ -131,7 +131,7 @@ impl LocalNodes {
                         None => roll(&cluster).await?,
                     }
                 }
-                Command::Upgrade(upgrade) => upgrade.run().await?,
+                Command::Upgrade(upgrade) => upgrade.run(self.dir.as_deref()).await?,
                 Command::Stop { node } => stop(&LocalCluster::open(&dir)?, node).await?,
             }
             Ok(ExitCode::SUCCESS)

@@ -79,6 +79,11 @@ impl Entity {
                 |_| Failure::new(format!("The entity name for brokers must be a valid integer broker id, found: {id}"));
             id.parse().map(BrokerId).map_err(wrong)
         };
+        let selectors = ["--entity-name", "--entity-default", "--topic", "--broker", "--broker-defaults"];
+        let given: Vec<&str> = selectors.into_iter().filter(|selector| options.has(selector)).collect();
+        if given.len() > 1 {
+            return Err(Failure::new(format!("{} cannot be specified together", given.join(" and "))));
+        }
         let name = options.get("--entity-name");
         match (options.get("--entity-type"), options.get("--topic"), options.get("--broker")) {
             (None, Some(topic), None) => Ok(Self::Topic(topic.to_owned())),
@@ -290,6 +295,13 @@ mod tests {
         assert_eq!(entity("--entity-type brokers"), Ok(Entity::Brokers));
         assert!(entity("--entity-type users").expect_err("not served").contains("users"));
         assert_eq!(entity("--all"), Err("At least one entity type must be specified".to_owned()));
+    }
+
+    #[test]
+    fn entity_is_refused_when_options_name_two() {
+        for line in ["--entity-type brokers --entity-name 1 --entity-default", "--topic a --entity-name b"] {
+            assert!(entity(line).is_err_and(|failure| failure.contains("cannot be specified together")), "{line}");
+        }
     }
 
     #[test]

@@ -261,6 +261,16 @@ fn kafkas_script_looks_after_groups_in_kafkas_columns() {
     let (forgotten, ok) = run("--delete-offsets --group billing --topic orders");
     assert!(ok && forgotten.contains("Request succeeded for deleting offsets from group billing."), "{forgotten}");
     nodes.reset("billing", "--topic orders --to-latest");
+
+    // A plan applies only to the groups that it names, and one that it omits does not stop the others.
+    nodes.reset("audit", "--topic orders --to-latest");
+    let file = nodes.folder.join("plan.csv");
+    for (plan, billing) in [("orders,0,1\n", 3), ("billing,orders,0,1\n", 1)] {
+        std::fs::write(&file, plan).expect("a file");
+        let (output, ok) = run(&format!("--reset-offsets --all-groups --from-file {} --execute", file.display()));
+        assert!(!ok, "{output}");
+        assert_eq!([nodes.committed("audit"), nodes.committed("billing")], [[json!(3)], [json!(billing)]], "{output}");
+    }
     let deleted = "Deletion of requested consumer groups ('billing') was successful.\n";
     assert_eq!(run("--delete --group billing"), (deleted.to_owned(), true));
 }

@@ -2,15 +2,20 @@
 
 use crate::{
     commands::{ADMIN_TIMEOUT, Bootstrap},
+    local_cluster::LocalCluster,
     output::{self, Failure, Format},
 };
-use client::{admin::Admin, cluster::Cluster};
+use client::{
+    admin::Admin,
+    cluster::{Cluster, ClusterOptions},
+};
 use metadata::image::METADATA_VERSION;
+use std::path::Path;
 
 /// The options of the command.
 #[derive(clap::Args)]
 #[command(
-    after_help = "No older build can join the cluster afterwards.\n\nExamples:\n  gregor cluster upgrade --dry-run\n  gregor cluster upgrade --bootstrap broker-1:9092"
+    after_help = "No older build can join the cluster afterwards. With --dir, it upgrades that local cluster and ignores --bootstrap.\n\nExamples:\n  gregor cluster upgrade --dry-run\n  gregor cluster upgrade --bootstrap broker-1:9092"
 )]
 pub struct Upgrade {
     #[command(flatten)]
@@ -27,9 +32,13 @@ pub struct Upgrade {
 }
 
 impl Upgrade {
-    /// Runs the command.
-    pub async fn run(self) -> Result<(), Failure> {
-        let admin = Admin::new(Cluster::new(self.bootstrap.options()?), ADMIN_TIMEOUT);
+    /// Runs the command, on the local cluster in `dir` if the command line names one.
+    pub async fn run(self, dir: Option<&Path>) -> Result<(), Failure> {
+        let options = match dir {
+            Some(dir) => ClusterOptions::new(LocalCluster::open(dir)?.bootstrap()),
+            None => self.bootstrap.options()?,
+        };
+        let admin = Admin::new(Cluster::new(options), ADMIN_TIMEOUT);
         let from = admin.finalized_level(METADATA_VERSION).await?;
         admin.upgrade_feature(METADATA_VERSION, self.to, self.dry_run).await?;
         let result = match (from == self.to, self.dry_run) {

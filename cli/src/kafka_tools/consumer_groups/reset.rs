@@ -37,12 +37,21 @@ pub(super) async fn run(groups: &ConsumerGroups, options: &Options) -> Result<()
     }
     let (mut resets, mut refusals) = (Vec::new(), Vec::new());
     for group in chosen(groups, options).await? {
-        match reset(groups, &group, &scope, &goal(options, asked, &group)?, options.has("--execute")).await {
+        let goal = goal(options, asked, &group)?;
+        if matches!(&goal, Goal::Plan(plan) if plan.is_empty()) {
+            refusals.push(format!("\nError: No reset plan for group {group} found."));
+            continue;
+        }
+        match reset(groups, &group, &scope, &goal, options.has("--execute")).await {
             Ok(plan) => resets.push((group, plan)),
             Err(ResetError::HasMembers { group, state }) => refusals.push(format!(
                 "\nError: Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
             )),
-            Err(error) => return Err(refused(&error)),
+            Err(error) => {
+                // The groups before this one are reset, and the table must show them.
+                refusals.push(refused(&error).what);
+                break;
+            }
         }
     }
     let is_single = options.all("--group").count() == 1;
@@ -116,11 +125,10 @@ fn goal(options: &Options, asked: &str, group: &str) -> Result<Goal, Failure> {
         "--to-current" => Goal::Current,
         _ => {
             let text = properties::read_text(Path::new(value))?;
-            let plan = parse_plan(&text, group).map_err(|wrong| broken(&format!("{value}: {wrong}")))?;
-            if plan.is_empty() {
-                return Err(Failure::new(format!("\nError: No reset plan for group {group} found.")));
+            if options.all("--group").count() != 1 && text.lines().any(|line| line.split(',').count() == 3) {
+                return Err(broken(&format!("{value}: a plan for several groups needs GROUP,TOPIC,PARTITION,OFFSET")));
             }
-            Goal::Plan(plan)
+            Goal::Plan(parse_plan(&text, group).map_err(|wrong| broken(&format!("{value}: {wrong}")))?)
         }
     })
 }
