@@ -185,7 +185,7 @@ impl LocalCluster {
         let bytes = Disk::real(folder)?.read(STATE)?;
         let cluster: Self =
             serde_json::from_slice(&bytes).map_err(|error| Failure::new(format!("{place}/{STATE}: {error}")))?;
-        Ok(Self { folder: std::path::absolute(folder)?, ..cluster })
+        Ok(Self { folder: canonical(folder)?, ..cluster })
     }
 
     /// Opens the folder's cluster, or makes one of this size.
@@ -204,7 +204,7 @@ impl LocalCluster {
             return Ok(cluster);
         }
         let nodes = size.nodes(base_port).map_err(|_| Failure::usage("the ports end above 65535"))?;
-        let cluster = Self { cluster_id: random_cluster_id(), nodes, folder: std::path::absolute(folder)? };
+        let cluster = Self { cluster_id: random_cluster_id(), nodes, folder: canonical(folder)? };
         for node in &cluster.nodes {
             let disk = Disk::real(cluster.node_folder(node.id))?;
             disk.write_atomically("server.properties", node.properties(&cluster).as_bytes()).await?;
@@ -226,7 +226,7 @@ impl LocalCluster {
     ) -> Result<Self, Failure> {
         let mut nodes = size.nodes(base_port).map_err(|_| Failure::usage("the ports end above 65535"))?;
         nodes.iter_mut().for_each(|node| node.behind = BEHIND);
-        let cluster = Self { cluster_id: random_cluster_id(), nodes, folder: std::path::absolute(folder)? };
+        let cluster = Self { cluster_id: random_cluster_id(), nodes, folder: canonical(folder)? };
         let more: String = properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
         for node in &cluster.nodes {
             let text = node.properties(&cluster) + &more;
@@ -276,7 +276,7 @@ impl LocalCluster {
         test_kill_process(pid).ok()?;
         // The number may be another process's by now.
         let command = procfs::command_line(pid.as_raw_nonzero().get());
-        let ours = self.node_folder(id).to_string_lossy().into_owned();
+        let ours = self.node_folder(id).join("server.properties").to_string_lossy().into_owned();
         // Where there is no procfs the number has to do.
         command.is_none_or(|command| command.contains(&ours)).then_some(pid)
     }
@@ -403,6 +403,12 @@ impl LocalCluster {
         );
         String::from_utf8_lossy(&read.unwrap_or_default()).into_owned()
     }
+}
+
+/// Creates the folder and resolves links and `..`: a node's process is recognized by the path in its command line.
+fn canonical(folder: &Path) -> std::io::Result<PathBuf> {
+    Disk::real(folder)?;
+    folder.canonicalize()
 }
 
 fn options() -> client::ConnectionOptions {

@@ -138,6 +138,13 @@ fn node_keeps_more_partitions_than_it_may_open_files() {
 }
 
 #[test]
+fn cluster_stop_finds_its_nodes_when_the_folder_has_another_path() {
+    let nodes = Nodes::start("other-path", 1);
+    let stopped = nodes.ok(&format!("cluster --dir {}/node-1/.. stop", nodes.folder.display()));
+    assert_eq!(stopped, "node 1 has stopped\n");
+}
+
+#[test]
 fn idle_http_connections_do_not_block_probes() {
     let nodes = Nodes::start("probes", 1);
     let _idle: Vec<_> = (0..100).map(|_| connect(nodes.base_port + 552)).collect();
