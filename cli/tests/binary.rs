@@ -97,6 +97,13 @@ fn a_segment_is_dumped_as_kafka_dumps_it() {
     std::fs::write(&file, [&batch[..], b"end"].concat()).expect("a file");
     let place = file.to_string_lossy();
     let out = gregor(&["log", "dump", "--print-data-log", &place]);
+    let exit_code = |bytes: &[u8]| {
+        std::fs::write(&file, bytes).expect("a file");
+        gregor(&["log", "dump", &place]).status.code()
+    };
+    let mut corrupt = batch.clone();
+    *corrupt.last_mut().expect("a byte") ^= 1;
+    assert_eq!([exit_code(&batch), exit_code(&corrupt), out.status.code()], [Some(0), Some(1), Some(1)]);
     let _ = std::fs::remove_dir_all(&folder);
     let expected = DUMPED.replace("FILE", &place).replace("SIZE", &parsed.size().to_string());
     assert_eq!(text(&out.stdout), expected.replace("CRC", &parsed.crc.to_string()));

@@ -131,7 +131,7 @@ struct Report {
 impl Report {
     fn is_clean(&self) -> bool {
         let balanced = self.sent == self.acknowledged + self.refused + self.unknown;
-        balanced && self.lost + self.duplicated + self.reordered + self.refused_but_there == 0
+        balanced && self.acknowledged > 0 && self.lost + self.duplicated + self.reordered + self.refused_but_there == 0
     }
 }
 
@@ -333,6 +333,11 @@ impl Ledger {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn report_fails_when_no_record_was_acknowledged() {
+        assert!(!Report { sent: 3, refused: 2, unknown: 1, ..Report::default() }.is_clean());
+    }
 
     #[test]
     fn a_report_is_clean_only_if_it_adds_up() {

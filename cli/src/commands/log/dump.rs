@@ -118,6 +118,9 @@ impl Dump {
             let header = BatchHeader::parse(&batch).map_err(io::Error::other)?;
             let is_valid = check_crc(&header, &batch).is_ok();
             writeln!(out, "{}", batch_line(&header, position, is_valid))?;
+            if !is_valid {
+                findings.push(format!("Checksum mismatch in {place} at position {position}"));
+            }
             if self.deep_iteration || self.print_data_log {
                 // What cannot be decoded cannot be printed: the batch's line has said that it is not valid.
                 for record in records(&batch, BATCH_BYTES_MAX).unwrap_or_default() {
@@ -132,6 +135,7 @@ impl Dump {
         }
         if position < length && self.max_bytes.is_none() {
             writeln!(out, "Found {} invalid bytes at the end of {name}", length - position)?;
+            findings.push(format!("No complete batch in {place} at position {position}"));
         }
         if !gaps.is_empty() {
             findings.push(format!("Non-consecutive offsets in {place}"));
