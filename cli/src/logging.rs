@@ -72,7 +72,8 @@ impl Wish {
             Some(filter) => EnvFilter::new(filter),
             None => EnvFilter::try_from_env(FILTER_VARIABLE).unwrap_or_else(|_| EnvFilter::new(default)),
         };
-        let logs = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| LogOutput);
+        // The simulator's dependencies enable colors, which break searches in log files.
+        let logs = tracing_subscriber::fmt().with_ansi(false).with_env_filter(filter).with_writer(|| LogOutput);
         match self.format.unwrap_or(LogFormat::Text) {
             LogFormat::Text => logs.with_timer(WorldTime).init(),
             LogFormat::Json => {

@@ -176,6 +176,7 @@ fn a_setting_that_does_nothing_here_is_told_once() {
         assert!(matches!(lines[..], [line] if line.contains(level)), "{key}: {said}");
     }
     assert!(said.contains("is not formatted"), "{said}");
+    assert!(!said.contains('\u{1b}'), "the log has color codes: {said:?}");
 }
 
 /// A folder of one test, gone with it.
