@@ -2,6 +2,8 @@
 //!
 //! It reads no environment: whoever starts a node passes the names of variables in.
 
+use metadata::config::keys::{self, Scope};
+
 /// What all of them begin with.
 const PREFIX: &str = "KAFKA_";
 /// Variables of the image and of Java that are no settings.
@@ -27,6 +29,26 @@ pub fn property(variable: &str) -> Option<String> {
     }
     let name = variable.strip_prefix(PREFIX)?;
     Some(name.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_"))
+}
+
+/// The variable that sets a property: the inverse of [`property`].
+pub fn variable(property: &str) -> String {
+    format!("{PREFIX}{}", property.to_uppercase().replace('_', "__").replace('-', "___").replace('.', "_"))
+}
+
+/// The `GREGOR_*` variables that the program or the repository's scripts read.
+const OWN_VARIABLES: &[&str] =
+    &["GREGOR_BLESS", "GREGOR_BOOTSTRAP", "GREGOR_INTEROP", "GREGOR_LOG", "GREGOR_LOG_FORMAT", "GREGOR_PGO_FLAG"];
+
+/// Whether this is a `GREGOR_*` variable that has no effect.
+pub fn is_unused(variable: &str) -> bool {
+    variable.starts_with("GREGOR_") && !OWN_VARIABLES.contains(&variable)
+}
+
+/// The `KAFKA_*` variable that an unused `GREGOR_*` variable probably means.
+pub fn replacement(unused: &str) -> Option<String> {
+    let candidates = [format!("{PREFIX}{}", unused.strip_prefix("GREGOR_")?), format!("{PREFIX}{unused}")];
+    candidates.into_iter().find(|name| property(name).is_some_and(|key| keys::find(Scope::Broker, &key).is_some()))
 }
 
 /// The cluster's id where `CLUSTER_ID` gives none (the image's `configureDefaults`).
@@ -120,5 +142,18 @@ mod tests {
         assert_eq!(filter(Some("DEBUG"), None), "debug");
         assert_eq!(filter(Some("LOUD"), Some("kafka.controller=TRACE,my.app=INFO")), "warn,controller=trace");
         assert_eq!(filter(Some("INFO"), Some("kafka.log.LogCleaner=FATAL")), "info,storage=error");
+    }
+
+    #[test]
+    fn gregor_variable_is_unused_when_nothing_reads_it() {
+        for (name, unused, meant) in [
+            ("GREGOR_NODE_ID", true, Some("KAFKA_NODE_ID")),
+            ("GREGOR_HTTP_LISTENER", true, Some("KAFKA_GREGOR_HTTP_LISTENER")),
+            ("GREGOR_COLOUR", true, None),
+            ("GREGOR_LOG", false, None),
+            ("KAFKA_NODE_ID", false, None),
+        ] {
+            assert_eq!((is_unused(name), replacement(name).as_deref()), (unused, meant), "{name}");
+        }
     }
 }

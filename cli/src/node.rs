@@ -1,6 +1,7 @@
 //! A node from its properties: which roles it has, where it listens, and the running of it until it is asked to stop.
 
 mod process;
+mod validation;
 
 pub use process::NodeSignals;
 
@@ -12,7 +13,7 @@ use crate::{
 };
 use broker::{Broker, BrokerConfig, BrokerFailure, ListenerConfig};
 use controller::{Controller, ControllerConfig};
-use metadata::config::Properties;
+use metadata::config::{Properties, limits};
 use protocol::ids::{BrokerId, ClusterUuid, DirectoryId};
 use runtime::{disk::Disk, sync::shutdown, task, time};
 use sd_notify::NotifyState;
@@ -26,6 +27,7 @@ use std::{
     time::Duration,
 };
 use storage::{LogError, directory::MetaProperties};
+use validation::NodeSettings;
 
 /// A listener as `listeners` writes it: `NAME://host:port`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,6 +59,12 @@ impl Node {
     /// # Errors
     /// The key that is missing or wrong, and what to write instead.
     pub fn new(properties: Properties) -> Result<Self, Failure> {
+        let properties = Arc::new(properties);
+        Self::read(&properties).map_err(|failure| name_variables(&properties, failure))
+    }
+
+    fn read(properties: &Arc<Properties>) -> Result<Self, Failure> {
+        limits::check_static(properties)?;
         let get = |key: &str| properties.text(key).map(str::trim).filter(|value| !value.is_empty()).map(String::from);
         let id = properties.node_id().ok_or_else(|| wrong("node.id", "is missing: write node.id=1"))?;
         let roles =
@@ -95,6 +103,16 @@ impl Node {
         } else {
             None
         };
+        NodeSettings {
+            properties,
+            id,
+            roles: &roles,
+            listeners: &listeners,
+            advertised: &advertised,
+            controller_names: &controller_names,
+            voters: &voters,
+        }
+        .validate()?;
         let log_directories: Vec<PathBuf> = get("log.dirs")
             .or_else(|| get("log.dir"))
             .unwrap_or_else(|| "/tmp/kafka-logs".into())
@@ -116,7 +134,7 @@ impl Node {
             controller_bind,
             voters,
             rack,
-            properties: Arc::new(properties),
+            properties: Arc::clone(properties),
         })
     }
 
@@ -191,7 +209,8 @@ impl Node {
             signals.running.received().await;
             Ok(())
         };
-        self.run(Some(signals.starting), ready, over).await
+        let properties = Arc::clone(&self.properties);
+        self.run(Some(signals.starting), ready, over).await.map_err(|failure| name_variables(&properties, failure))
     }
 
     /// As [`Node::serve`], until this is over.
@@ -394,6 +413,10 @@ pub fn random_cluster_id() -> String {
     }
 }
 
+fn name_variables(properties: &Properties, failure: Failure) -> Failure {
+    Failure { what: properties.name_variables(&failure.what), code: failure.code }
+}
+
 fn wrong(key: &str, what: &str) -> Failure {
     Failure::new(format!("{key} {what}"))
 }
@@ -541,7 +564,10 @@ mod tests {
     #[test]
     fn a_named_inter_broker_listener_is_kept_from_clients() {
         let text = COMBINED.replace("PLAINTEXT://:9092,C", "PLAINTEXT://:9092,INTERNAL://:9091,C");
-        let text = format!("{text}\ninter.broker.listener.name=INTERNAL");
+        let text = format!(
+            "{text}\ninter.broker.listener.name=INTERNAL\nadvertised.listeners=PLAINTEXT://a:9092,INTERNAL://a:9091\n\
+             listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT"
+        );
         let (client, inter_broker) = node(&text).expect("valid").broker.expect("a broker");
         assert_eq!((client.name.as_str(), inter_broker.bind.as_str()), ("PLAINTEXT", "0.0.0.0:9091"));
     }
@@ -593,5 +619,70 @@ mod tests {
             let failure = node(text).expect_err(key);
             assert!(failure.contains(key), "{failure}");
         }
+    }
+
+    /// A valid node that advertises its listeners, with these space-separated settings over its own.
+    fn node_with(settings: &str) -> Result<Node, String> {
+        let base = COMBINED.replace("advertised.listeners=PLAINTEXT://host.example:9092\n", "");
+        node(&format!("{base}\n{}", settings.replace(' ', "\n")))
+    }
+
+    #[test]
+    fn node_refuses_settings_when_kafka_does() {
+        for (settings, expected) in [
+            ("advertised.listeners=PLAINTEXT://0.0.0.0:9092", "cannot use the nonroutable meta-address 0.0.0.0"),
+            ("advertised.listeners=PLAINTEXT://[::]:9092", "cannot use the nonroutable meta-address ::"),
+            ("advertised.listeners=PLAINTEXT://a:1,CONTROLLER://0.0.0.0:2", "write CONTROLLER://HOST:2"),
+            ("listeners=PLAINTEXT://0.0.0.0:1,CONTROLLER://:2", "set advertised.listeners to PLAINTEXT://HOST:1"),
+            ("advertised.listeners=PLAINTEXT://a:1,OTHER://a:2", "has OTHER, which is not in 'listeners'"),
+            ("advertised.listeners=PLAINTEXT://a:1,PLAINTEXT://b:1", "has PLAINTEXT twice"),
+            ("advertised.listeners=CONTROLLER://a:2", "lacks the inter-broker listener"),
+            ("listeners=PLAINTEXT://:1,CONTROLLER://:2,CONTROLLER://:3", "has CONTROLLER twice"),
+            ("listeners=PLAINTEXT://:1,CONTROLLER://:1", "has port 1 twice"),
+            ("listeners=A://:1,CONTROLLER://:2", "set inter.broker.listener.name"),
+            ("listeners=A://:1,CONTROLLER://:2 inter.broker.listener.name=A", "add A:PLAINTEXT"),
+            ("listener.security.protocol.map=PLAINTEXT:PLAINTEXT", "add CONTROLLER:PLAINTEXT"),
+            ("listener.security.protocol.map=PLAINTEXT:PLAIN", "has 'PLAINTEXT:PLAIN'"),
+            ("inter.broker.listener.name=PLAINTEXT security.inter.broker.protocol=PLAINTEXT", "are both set"),
+            ("controller.listener.names=CONTROLLER,OTHER", "has OTHER, which is not in 'listeners'"),
+            ("controller.quorum.voters=1@host", "has '1@host'"),
+            ("controller.quorum.voters=1@0.0.0.0:9093", "has '1@0.0.0.0:9093'"),
+            ("process.roles=controller", "has PLAINTEXT, which is for a broker"),
+            ("process.roles=broker", "has CONTROLLER, which is for a controller"),
+            ("process.roles=broker listeners=PLAINTEXT://:1 controller.quorum.voters=1@a:2", "use another id"),
+            (
+                "process.roles=controller listeners=CONTROLLER://:2 inter.broker.listener.name=CONTROLLER",
+                "name a broker's",
+            ),
+            ("broker.id=2", "broker.id is 2, and node.id is 1"),
+            ("log.segment.bytes=1024", "Value must be at least 1048576"),
+        ] {
+            let failure = node_with(settings).expect_err(settings);
+            assert!(failure.contains(expected) && !failure.contains('\n'), "{settings}: {failure}");
+        }
+        let unnamed = node("process.roles=broker\nnode.id=1\ncontroller.quorum.voters=2@a:2").expect_err("no names");
+        assert!(unnamed.starts_with("controller.listener.names is missing"), "{unnamed}");
+    }
+
+    #[test]
+    fn node_accepts_settings_when_kafka_does() {
+        for settings in [
+            "broker.id=1",
+            "listeners=PLAINTEXT://0.0.0.0:1,CONTROLLER://0.0.0.0:2 advertised.listeners=PLAINTEXT://a:1",
+            "listeners=PLAINTEXT://:0,CONTROLLER://:0",
+            "listeners=PLAINTEXT://127.0.0.1:1,CONTROLLER://[::1]:1",
+            "process.roles=controller listeners=CONTROLLER://0.0.0.0:2 inter.broker.listener.name=PLAINTEXT",
+            "process.roles=broker listeners=PLAINTEXT://:1 controller.quorum.voters=2@a:2",
+        ] {
+            assert_eq!(node_with(settings).err(), None, "{settings}");
+        }
+    }
+
+    #[test]
+    fn node_names_the_variable_when_a_refused_setting_is_from_the_environment() {
+        let mut properties = Properties::new();
+        properties.set_from_variable("log.retention.ms", "0", "KAFKA_LOG_RETENTION_MS").expect("a number");
+        let failure = Node::new(properties).expect_err("no retention").what;
+        assert!(failure.starts_with("KAFKA_LOG_RETENTION_MS in the environment: Invalid value 0"), "{failure}");
     }
 }

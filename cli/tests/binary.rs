@@ -179,6 +179,28 @@ fn a_setting_that_does_nothing_here_is_told_once() {
     assert!(!said.contains('\u{1b}'), "the log has color codes: {said:?}");
 }
 
+#[test]
+fn warnings_name_the_variable_when_a_setting_is_from_the_environment() {
+    // Without a controller listener the server exits right after its warnings.
+    let file = properties_file("variables", "");
+    let environment = [
+        ("KAFKA_KRAFT_MODE", "true"),
+        ("KAFKA_NUM_PARTITON", "3"),
+        ("KAFKA_BACKGROUND_THREADS", "4"),
+        ("GREGOR_LOG_DIRS", "/data"),
+    ];
+    let mut server = Command::new(env!("CARGO_BIN_EXE_gregor"));
+    server.args(["server", "--config", &file]).env_clear().envs(environment);
+    let logged = text(&server.output().expect("the binary runs").stderr);
+    assert!(logged.contains("KAFKA_BACKGROUND_THREADS"), "{logged}");
+    for warnings in [logged, text(&shown(&file, &[], &environment).stderr)] {
+        for name in ["KAFKA_KRAFT_MODE", "KAFKA_NUM_PARTITIONS", "GREGOR_LOG_DIRS", "KAFKA_LOG_DIRS"] {
+            assert!(warnings.contains(name), "{name}: {warnings}");
+        }
+        assert!(!warnings.contains("kraft.mode"), "{warnings}");
+    }
+}
+
 /// A folder of one test, gone with it.
 struct Folder(std::path::PathBuf);
 

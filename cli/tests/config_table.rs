@@ -14,6 +14,7 @@ const READERS: &[&str] = &["broker", "controller", "storage", "cli", "metadata"]
 const LISTS: &[&str] = &[
     "metadata/src/config/keys",
     "metadata/src/config/dynamic.rs",
+    "metadata/src/config/limits.rs",
     "metadata/src/config/topic.rs",
     // Clients' settings, some with the same names.
     "cli/src/kafka_tools",

@@ -9,6 +9,9 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 /// requests where that limit is small.
 const FRAME_HEADROOM_BYTES: usize = 2 << 20;
 
+/// The idle timeout where `connections.max.idle.ms` is negative, which means none: a year.
+const IDLE_UNLIMITED: Duration = Duration::from_secs(365 * 24 * 3600);
+
 /// Everything that a controller is told. [`ControllerConfig::new`] takes from the properties what stands there.
 #[derive(Clone, Debug)]
 pub struct ControllerConfig {
@@ -78,7 +81,8 @@ impl ControllerConfig {
             balance_interval,
             request_timeout: Duration::from_secs(10),
             frame_bytes_max: bytes("socket.request.max.bytes").saturating_add(FRAME_HEADROOM_BYTES),
-            idle_max: millis("connections.max.idle.ms"),
+            idle_max: u64::try_from(properties.long("connections.max.idle.ms"))
+                .map_or(IDLE_UNLIMITED, Duration::from_millis),
             quorum,
             properties,
         }
@@ -116,5 +120,11 @@ mod tests {
         assert_eq!(config.balance_interval, None);
         assert_eq!(config.quorum.election_timeout_min, Duration::from_secs(1));
         assert_eq!(config.quorum.election_timeout_max, Duration::from_secs(2));
+    }
+
+    #[test]
+    fn controller_keeps_idle_connections_when_the_timeout_is_negative() {
+        let properties = Properties::new().with("connections.max.idle.ms", "-1").unwrap();
+        assert_eq!(config(properties).idle_max, IDLE_UNLIMITED);
     }
 }

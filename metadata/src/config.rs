@@ -8,6 +8,7 @@ pub mod describe;
 pub mod dynamic;
 pub mod effective;
 pub mod keys;
+pub mod limits;
 mod properties;
 pub mod topic;
 pub mod values;

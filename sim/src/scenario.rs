@@ -71,8 +71,10 @@ pub struct Cluster {
     pub node_properties: BTreeMap<String, BTreeMap<String, String>>,
 }
 
-/// What the brokers of any scenario are told about groups: members wait neither for one another nor for the dead for long.
-pub const GROUP_PROPERTIES: [(&str, &str); 4] = [
+/// The group settings of every scenario's nodes: short delays and timeouts. Like the scenarios' small segments, they are below
+/// Kafka's limits.
+pub const GROUP_PROPERTIES: [(&str, &str); 5] = [
+    ("gregor.config.limits", "relaxed"),
     ("group.initial.rebalance.delay.ms", "500"),
     ("group.min.session.timeout.ms", "1000"),
     ("group.consumer.session.timeout.ms", "4000"),

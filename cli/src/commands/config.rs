@@ -1,6 +1,7 @@
 //! `gregor config`: the settings of topics and brokers, changed while they run, and those that a node would start with.
 
 use super::{Bootstrap, server};
+use crate::environment;
 use crate::output::{self, Failure, Format};
 use clap::Subcommand;
 use client::{
@@ -139,17 +140,26 @@ impl Config {
                     true => ask(options, async |admin| changed(admin, &properties).await)?,
                     false => BTreeMap::new(),
                 };
-                for typo in properties.unknown() {
-                    match typo.suggestion {
-                        Some(suggestion) => eprintln!("gregor: {}: did you mean {suggestion}?", typo.name),
-                        None => eprintln!("gregor: {}: nobody knows this setting", typo.name),
-                    }
-                }
+                warn_of_mistakes(&properties);
                 let rows = if ignored { without_effect(&properties) } else { rows(&properties, &changed, effective) };
                 output::print_rows(self.output, &["KEY", "VALUE", "ORIGIN"], &rows)?;
             }
         }
         Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Reports unknown keys, and `GREGOR_*` variables that have no effect.
+fn warn_of_mistakes(properties: &Properties) {
+    for (key, suggestion) in server::unknown_keys(properties) {
+        match suggestion {
+            Some(suggestion) => eprintln!("gregor: {key}: did you mean {suggestion}?"),
+            None => eprintln!("gregor: {key}: unknown configuration key"),
+        }
+    }
+    for variable in server::unused_variables() {
+        let advice = environment::replacement(&variable).map(|meant| format!("; did you mean {meant}?"));
+        eprintln!("gregor: {variable}: environment variable has no effect{}", advice.unwrap_or_default());
     }
 }
 

@@ -14,6 +14,9 @@ const DATA: &str = "gregor-data/dev";
 /// Runs the server until Ctrl-C.
 pub fn run() -> Result<ExitCode, Failure> {
     let since = runtime::time::now();
+    for variable in super::server::unused_variables() {
+        tracing::warn!(variable = variable.as_str(), "environment variable has no effect");
+    }
     let mut properties = Properties::new();
     set(&mut properties, 9092, 9093, DATA)?;
     let node = Node::new(properties)?;

@@ -8,7 +8,7 @@ use crate::{
     output::Failure,
     properties,
 };
-use metadata::config::{Origin, Properties, keys::Treatment};
+use metadata::config::{Origin, Properties, UnknownKey, keys::Treatment};
 use runtime::{
     disk::Disk,
     task::{self, block_on_real},
@@ -161,7 +161,11 @@ fn load_container(file: &Path) -> Result<Properties, Failure> {
     if let (None, Some(advertised)) = (listeners, text(&properties, "advertised.listeners"))
         && roles.as_deref() != Some("controller")
     {
-        properties.set("listeners", &environment::any_host(&advertised), Origin::Environment)?;
+        let listeners = environment::any_host(&advertised);
+        match properties.variable("advertised.listeners").map(str::to_owned) {
+            Some(variable) => properties.set_from_variable("listeners", &listeners, &variable)?,
+            None => properties.set("listeners", &listeners, Origin::Environment)?,
+        }
     }
     Ok(properties)
 }
@@ -181,18 +185,39 @@ pub fn override_by(properties: &mut Properties, pairs: &[String]) -> Result<(), 
 /// Says once of each setting that was given and does nothing, or something else than in Kafka, that it is so.
 fn announce(properties: &Properties) {
     for key in properties.without_effect() {
+        let name = properties.variable(key.name).unwrap_or(key.name);
         match key.treatment {
             Treatment::Honoured => {}
-            Treatment::Mapped => tracing::info!(key = key.name, "{}", key.documentation),
-            Treatment::Ignored => tracing::warn!(key = key.name, "a setting of Kafka's that has no effect here"),
+            Treatment::Mapped => tracing::info!(key = name, "{}", key.documentation),
+            Treatment::Ignored => tracing::warn!(key = name, "a setting of Kafka's that has no effect here"),
         }
     }
-    for key in properties.unknown() {
-        match key.suggestion {
-            Some(suggestion) => tracing::warn!(key = key.name, suggestion, "nobody knows this setting; a typo?"),
-            None => tracing::warn!(key = key.name, "nobody knows this setting"),
-        }
+    for (key, suggestion) in unknown_keys(properties) {
+        tracing::warn!(key = key.as_str(), suggestion = suggestion.as_deref(), "unknown configuration key");
     }
+    for variable in unused_variables() {
+        let suggestion = environment::replacement(&variable);
+        tracing::warn!(
+            variable = variable.as_str(),
+            suggestion = suggestion.as_deref(),
+            "environment variable has no effect"
+        );
+    }
+}
+
+/// The unknown keys as the user wrote them, each with the probable intention in the same form: a key, or a variable.
+pub fn unknown_keys(properties: &Properties) -> Vec<(String, Option<String>)> {
+    let as_written = |key: UnknownKey| match properties.variable(&key.name) {
+        Some(variable) => (variable.to_owned(), key.suggestion.map(environment::variable)),
+        None => (key.name, key.suggestion.map(str::to_owned)),
+    };
+    properties.unknown().into_iter().map(as_written).collect()
+}
+
+/// The `GREGOR_*` variables of this process that have no effect.
+pub fn unused_variables() -> Vec<String> {
+    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    names.filter(|name| environment::is_unused(name)).collect()
 }
 
 /// Reads a properties file, and above it what `KAFKA_*` variables say.
@@ -214,7 +239,7 @@ fn set_environment(properties: &mut Properties) -> Result<(), Failure> {
     for (variable, value) in std::env::vars_os() {
         let (Some(variable), Some(value)) = (variable.to_str(), value.to_str()) else { continue };
         if let Some(key) = environment::property(variable).filter(|key| !key.is_empty()) {
-            let set = properties.set(&key, value, Origin::Environment);
+            let set = properties.set_from_variable(&key, value, variable);
             set.map_err(|error| Failure::new(format!("{variable} in the environment: {error}")))?;
         }
     }

@@ -70,7 +70,7 @@ fn format(options: &Options) -> Result<(), Failure> {
     let cluster_id = options.get("--cluster-id").ok_or(OptionError::Missing("--cluster-id/-t"))?;
     if options.has("--standalone") && properties.get("controller.quorum.voters").is_some() {
         let what = "You cannot specify controller.quorum.voters and format the node with --standalone.";
-        return Err(Failure::new(what));
+        return Err(Failure::new(properties.name_variables(what)));
     }
     let node = Node::new(properties)?;
     let again = options.has("--ignore-formatted");

@@ -9,7 +9,7 @@ use super::partitions;
 use metadata::config::effective::{Layers, broker_value};
 use metadata::config::keys::{self, Kind, Scope};
 use metadata::config::values::parse_list;
-use metadata::config::{dynamic, topic};
+use metadata::config::{dynamic, limits, topic};
 use metadata::image::Image;
 use metadata::record::{ConfigResource, Record};
 use protocol::error_code::ErrorCode;
@@ -154,16 +154,20 @@ fn alter_one(draft: &mut Draft<'_>, asked: &Asked<'_>) -> Result<(), Refusal> {
             None => after.remove(name),
         };
     }
-    check_min_insync_replicas(&resource, asked, &before, &after)?;
     match &resource {
         ConfigResource::Topic(_) => {
-            topic::validate(&after).map_err(|error| (ErrorCode::InvalidConfig, error.to_string()))?;
+            topic::validate(&after)
+                .and_then(|()| limits::check_topic_change(draft.properties(), &before, &after))
+                .map_err(|error| (ErrorCode::InvalidConfig, error.to_string()))?;
         }
         // A broker's refusal is an INVALID_REQUEST in Kafka, too (KAFKA-13609).
         ConfigResource::Broker(_) => {
-            dynamic::validate(&after).map_err(|error| (ErrorCode::InvalidRequest, error.to_string()))?;
+            dynamic::validate(&after)
+                .and_then(|()| limits::check_broker_change(draft.properties(), &before, &after))
+                .map_err(|error| (ErrorCode::InvalidRequest, error.to_string()))?;
         }
     }
+    check_min_insync_replicas(&resource, asked, &before, &after)?;
     check_exists(draft.image(), &resource)?;
     record(draft, &resource, &before, &after);
     Ok(())

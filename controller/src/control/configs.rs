@@ -1,7 +1,7 @@
 //! Pure. The settings that a topic is created with: judged, recorded, and told back with all the others.
 
 use super::draft::Draft;
-use metadata::config::{describe, topic};
+use metadata::config::{Properties, describe, limits, topic};
 use metadata::record::{ConfigResource, Record};
 use protocol::error_code::ErrorCode;
 use protocol::messages::StrBytes;
@@ -14,7 +14,10 @@ pub(super) type Refusal = (ErrorCode, String);
 
 /// The settings of a new topic, or INVALID_CONFIG (40): a key without a value, an unknown key, a value that the key does
 /// not take (`ReplicationControlManager.computeConfigChanges`, `ControllerConfigurationValidator`).
-pub(super) fn read(given: &[CreatableTopicConfig]) -> Result<BTreeMap<String, String>, Refusal> {
+pub(super) fn read(
+    properties: &Properties,
+    given: &[CreatableTopicConfig],
+) -> Result<BTreeMap<String, String>, Refusal> {
     let without_value: Vec<&str> =
         given.iter().filter(|config| config.value.is_none()).map(|config| config.name.as_str()).collect();
     if !without_value.is_empty() {
@@ -23,7 +26,9 @@ pub(super) fn read(given: &[CreatableTopicConfig]) -> Result<BTreeMap<String, St
     }
     let pair = |config: &CreatableTopicConfig| Some((config.name.to_string(), config.value.as_ref()?.to_string()));
     let settings: BTreeMap<String, String> = given.iter().filter_map(pair).collect();
-    topic::validate(&settings).map_err(|error| (ErrorCode::InvalidConfig, error.to_string()))?;
+    topic::validate(&settings)
+        .and_then(|()| limits::check_topic_change(properties, &BTreeMap::new(), &settings))
+        .map_err(|error| (ErrorCode::InvalidConfig, error.to_string()))?;
     Ok(settings)
 }
 
@@ -45,4 +50,21 @@ pub(super) fn described(draft: &Draft<'_>, topic: &str) -> Vec<CreatableTopicCon
             .with_is_sensitive(setting.sensitive)
     };
     describe::topic(draft.image(), draft.properties(), topic).into_iter().map(config).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_topic_is_refused_when_segments_are_below_one_mebibyte() {
+        let code = |name: &'static str| {
+            let config = CreatableTopicConfig::default()
+                .with_name(StrBytes::from_static_str(name))
+                .with_value(Some(StrBytes::from_static_str("1024")));
+            read(&Properties::new(), &[config]).err().map(|(code, _)| code)
+        };
+        assert_eq!(code("segment.bytes"), Some(ErrorCode::InvalidConfig));
+        assert_eq!(code("internal.segment.bytes"), None);
+    }
 }

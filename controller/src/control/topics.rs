@@ -128,7 +128,7 @@ fn create_one(
 ) -> Result<CreatableTopicResult, Refusal> {
     let name = topic.name.as_str();
     check_name(draft.image(), index, name)?;
-    let settings = configs::read(&topic.configs)?;
+    let settings = configs::read(draft.properties(), &topic.configs)?;
     let assignments = if topic.assignments.is_empty() {
         place(draft, topic, placement_seed)?
     } else {

@@ -15,7 +15,7 @@ pub enum Origin {
     DevelopmentMode,
     /// `server.properties`.
     File,
-    /// `KAFKA_*` and `GREGOR_*` variables.
+    /// `KAFKA_*` variables.
     Environment,
     /// The command line.
     CommandLine,
@@ -39,6 +39,8 @@ pub struct Property {
     pub value: String,
     /// Where it comes from.
     pub origin: Origin,
+    /// The environment variable that set it, as the user wrote it.
+    pub variable: Option<String>,
 }
 
 /// A key that nobody knows: taken, because it may belong to a plug-in, and worth a warning.
@@ -79,14 +81,27 @@ impl Properties {
     /// # Errors
     /// A value that the key does not take; a key that Kafka 4 no longer has.
     pub fn set(&mut self, name: &str, value: &str, origin: Origin) -> Result<(), ConfigError> {
+        self.insert(name, Property { value: value.trim().to_owned(), origin, variable: None })
+    }
+
+    /// As [`Properties::set`] from the environment, and records the variable's name for messages.
+    ///
+    /// # Errors
+    /// As [`Properties::set`].
+    pub fn set_from_variable(&mut self, name: &str, value: &str, variable: &str) -> Result<(), ConfigError> {
+        let variable = Some(variable.to_owned());
+        self.insert(name, Property { value: value.trim().to_owned(), origin: Origin::Environment, variable })
+    }
+
+    fn insert(&mut self, name: &str, property: Property) -> Result<(), ConfigError> {
         if let Some((_, advice)) = REMOVED.iter().find(|(removed, _)| name.starts_with(removed)) {
             return Err(ConfigError::Removed { key: name.to_owned(), advice });
         }
         if let Some(key) = keys::find(Scope::Broker, name) {
-            key.check(value)?;
+            key.check(&property.value)?;
         }
-        if self.values.get(name).is_none_or(|before| before.origin <= origin) {
-            self.values.insert(name.to_owned(), Property { value: value.trim().to_owned(), origin });
+        if self.values.get(name).is_none_or(|before| before.origin <= property.origin) {
+            self.values.insert(name.to_owned(), property);
         }
         Ok(())
     }
@@ -103,6 +118,32 @@ impl Properties {
     /// What was set, default aside.
     pub fn get(&self, name: &str) -> Option<&Property> {
         self.values.get(name)
+    }
+
+    /// The environment variable whose value this key has, if any.
+    pub fn variable(&self, name: &str) -> Option<&str> {
+        self.values.get(name)?.variable.as_deref()
+    }
+
+    /// Prefixes an error message with the environment variables that set the keys which it mentions.
+    pub fn name_variables(&self, message: &str) -> String {
+        let words = message.split(|symbol: char| !symbol.is_alphanumeric() && symbol != '.');
+        let known = words.filter_map(|word| keys::find(Scope::Broker, word.trim_end_matches('.')));
+        let mut variables: Vec<&str> = Vec::new();
+        for variable in known.filter_map(|key| self.variable(key.name)) {
+            if !variables.contains(&variable) {
+                variables.push(variable);
+            }
+        }
+        if variables.is_empty() {
+            return message.to_owned();
+        }
+        format!("{} in the environment: {message}", variables.join(", "))
+    }
+
+    /// Whether this node applies [`super::limits`] to new values: `gregor.config.limits`.
+    pub fn has_kafka_limits(&self) -> bool {
+        self.text("gregor.config.limits") == Some("kafka")
     }
 
     /// Every key that was set, in order.

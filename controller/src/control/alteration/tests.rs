@@ -209,6 +209,24 @@ fn changes_that_cannot_be_are_refused() {
 }
 
 #[test]
+fn alteration_returns_kafkas_error_code_when_a_value_violates_a_limit() {
+    let mut cluster = story();
+    for (resource_type, name, key, value, code) in [
+        (TOPIC, "orders", "segment.bytes", "1048575", "INVALID_CONFIG"),
+        (TOPIC, "orders", "cleanup.policy", "delete,,compact", "INVALID_CONFIG"),
+        (BROKER, "", "log.segment.bytes", "1048575", "INVALID_REQUEST"),
+        (BROKER, "", "max.connections.per.ip", "0", "INVALID_REQUEST"),
+        (BROKER, "1", "log.retention.ms", "0", "INVALID_REQUEST"),
+        (BROKER, "1", "log.cleaner.threads", "0", "INVALID_REQUEST"),
+        (BROKER, "1", "log.cleaner.dedupe.buffer.size", "1000", "INVALID_REQUEST"),
+        (BROKER, "1", "min.insync.replicas", "0", "INVALID_REQUEST"),
+    ] {
+        let result = change(&mut cluster, vec![resource(resource_type, name, &[(key, SET, Some(value))])]);
+        assert!(result.contains(code) && result.contains(key), "{key}={value}: {result}");
+    }
+}
+
+#[test]
 fn fewer_replicas_that_are_enough_leave_nobody_eligible() {
     let mut story = story();
     story.isr("orders", &[1]);

@@ -2,7 +2,8 @@
 //!
 //! Names, kinds and defaults are those of Apache Kafka 4.1.0's own `ConfigDef`; `broker.heartbeat.interval.ms` and
 //! `broker.session.timeout.ms` are shorter. Bounds are Kafka's (`ServerConfigs`, `SocketServerConfigs`, `LogConfig`,
-//! `ReplicationConfigs`, `GroupCoordinatorConfig`, `TransactionLogConfig`), or what the sentence says.
+//! `ReplicationConfigs`, `GroupCoordinatorConfig`, `TransactionLogConfig`), or what the sentence says. Kafka's further limits on new
+//! values are in `config::limits`.
 
 use super::{COMPRESSION, Check::*, Key, Kind::*, TIMESTAMP, Treatment, keys};
 
@@ -54,6 +55,8 @@ keys! { KEYS
     public mapped "early.start.listeners", Text, None, Any,
         "Has no effect: every listener is open as soon as it can answer.";
     public honoured "fetch.max.bytes", Int, Some("57671680"), AtLeast(1024), "How much one fetch returns at most.";
+    internal honoured "gregor.config.limits", Text, Some("kafka"), OneOf(&["kafka", "relaxed"]),
+        "With relaxed, the node accepts smaller segments and shorter timeouts than Kafka does; for tests. A key of gregor's own.";
     internal honoured "gregor.http.listener", Text, Some("127.0.0.1:9644"), Any,
         "Where metrics and health are served over HTTP, as host:port; empty for none. A key of gregor's own.";
     internal honoured "gregor.log.format", Text, Some("text"), OneOf(&["text", "json"]),
@@ -64,10 +67,18 @@ keys! { KEYS
         "Which assignors members of consumer groups (KIP-848) may choose; the first is used where they choose none.";
     public honoured "group.consumer.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1),
         "How often a member of a consumer group (KIP-848) is told to report.";
+    public mapped "group.consumer.max.heartbeat.interval.ms", Int, Some("15000"), AtLeast(1),
+        "The highest group.consumer.heartbeat.interval.ms with which a server starts.";
+    public mapped "group.consumer.max.session.timeout.ms", Int, Some("60000"), AtLeast(1),
+        "The highest group.consumer.session.timeout.ms with which a server starts.";
     public honoured "group.consumer.max.size", Int, Some("2147483647"), AtLeast(1),
         "How many members a consumer group (KIP-848) may have.";
     public honoured "group.consumer.migration.policy", Text, Some("bidirectional"), OneOfAnyCase(&["bidirectional", "upgrade", "downgrade", "disabled"]),
         "Which way a group with members may go over from one group protocol to the other (KIP-848): upgrade is from classic to consumer.";
+    public mapped "group.consumer.min.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1),
+        "The lowest group.consumer.heartbeat.interval.ms with which a server starts.";
+    public mapped "group.consumer.min.session.timeout.ms", Int, Some("45000"), AtLeast(1),
+        "The lowest group.consumer.session.timeout.ms with which a server starts.";
     internal honoured "group.consumer.regex.refresh.interval.ms", Int, Some("600000"), AtLeast(10000),
         "How often the regular expressions of consumer groups (KIP-848) are resolved again.";
     public honoured "group.consumer.session.timeout.ms", Int, Some("45000"), AtLeast(1),
@@ -144,7 +155,7 @@ keys! { KEYS
         "Has no effect: segments roll when they are due.";
     public honoured "log.roll.ms", Long, None, AtLeast(1), "How old a segment may grow before the next begins.";
     public honoured "log.segment.bytes", Int, Some("1073741824"), AtLeast(14),
-        "How large one file of a log may grow. Kafka refuses less than 1 MiB.";
+        "How large one file of a log may grow; at least 1 MiB.";
     public honoured "log.segment.delete.delay.ms", Long, Some("60000"), AtLeast(0),
         "How long a removed file stays on the disk.";
     public honoured "log.stray.retention.ms", Long, Some("2592000000"), AtLeast(-1),

@@ -62,7 +62,7 @@ keys! { KEYS
         "How large a partition may grow before its oldest segments go; -1 is without limit.";
     public honoured "retention.ms", Long, Some("604800000"), AtLeast(-1), "How long records are kept; -1 is for ever.";
     public honoured "segment.bytes", Int, Some("1073741824"), AtLeast(14),
-        "How large one file of the log may grow. Kafka refuses less than 1 MiB.";
+        "How large one file of the log may grow; at least 1 MiB.";
     public honoured "segment.index.bytes", Int, Some("10485760"), AtLeast(4), "How large an index may grow.";
     public mapped "segment.jitter.ms", Long, Some("0"), AtLeast(0),
         "Has no effect: segments roll when they are due.";

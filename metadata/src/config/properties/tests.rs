@@ -56,3 +56,20 @@ fn the_node_id_has_an_older_name() {
     assert_eq!(old.node_id(), Some(BrokerId(4)));
     assert_eq!(old.with("node.id", "5").expect("a good value").node_id(), Some(BrokerId(5)));
 }
+
+#[test]
+fn message_names_the_variable_when_its_value_takes_effect() {
+    let mut properties = Properties::new();
+    properties.set_from_variable("log.dirs", "/a", "KAFKA_Log_Dirs").expect("a good value");
+    properties.set_from_variable("node.id", "1", "KAFKA_NODE_ID").expect("a good value");
+    properties.set("node.id", "2", Origin::CommandLine).expect("a good value");
+    let named = properties.name_variables("node.id and 'log.dirs': change log.dirs.");
+    assert_eq!(named, "KAFKA_Log_Dirs in the environment: node.id and 'log.dirs': change log.dirs.");
+    assert_eq!(properties.name_variables("log.dir is wrong"), "log.dir is wrong");
+}
+
+#[test]
+fn set_accepts_a_value_when_spaces_follow_it() {
+    let properties = Properties::new().with("compression.type", "gzip ").expect("Kafka trims values");
+    assert_eq!(properties.text("compression.type"), Some("gzip"));
+}

@@ -107,3 +107,11 @@ fn settings_that_a_topic_cannot_have_are_refused() {
     ");
     assert_eq!(validate(&settings(&[("retention.ms", "1"), ("remote.storage.enable", "false")])), Ok(()));
 }
+
+#[test]
+fn stored_segment_size_takes_effect_when_it_is_below_kafkas_minimum() {
+    let resource = ConfigResource::Topic("orders".into());
+    let record = Record::Config { resource, name: "segment.bytes".into(), value: Some("1024".into()) };
+    let image = Story::default().record(record).0;
+    assert_eq!(TopicConfig::resolve(&image, &Properties::new(), "orders").segment_bytes, 1024);
+}

@@ -1,0 +1,193 @@
+//! Pure. Limits that Kafka puts on new settings, beyond what gregor needs to run.
+//!
+//! [`keys::Key::check`] decides whether a value is usable, and so whether a stored value takes effect. The limits here apply only
+//! where a value enters: when a server starts, and when a request sets it. A value that is already in the metadata log keeps its
+//! effect. `gregor.config.limits=relaxed` turns them off, for tests that need small segments and short timeouts.
+
+use super::keys::{self, Scope};
+use super::values::{ConfigError, parse_list, parse_long};
+use super::{Origin, Properties};
+use std::collections::BTreeMap;
+
+/// The smallest segment (KIP-1030), and the size that a cleaner thread's buffer must exceed.
+const MIB: i64 = 1 << 20;
+
+/// Lower bounds (`LogConfig`, `CleanerConfig`). Kafka starts with a smaller `offsets.topic.segment.bytes`, and then cannot create
+/// `__consumer_offsets`.
+const MINIMUMS: &[(&str, i64)] = &[
+    ("log.cleaner.threads", 1),
+    ("log.segment.bytes", MIB),
+    ("offsets.topic.segment.bytes", MIB),
+    ("segment.bytes", MIB),
+];
+
+/// Lists that must not have an empty entry, and whether the list itself may be empty (`ConfigDef.ValidList`, KIP-1161).
+const LISTS: &[(&str, bool)] = &[
+    ("advertised.listeners", true),
+    ("cleanup.policy", true),
+    ("controller.listener.names", false),
+    ("group.consumer.assignors", false),
+    ("group.coordinator.rebalance.protocols", false),
+    ("listeners", false),
+    ("log.cleanup.policy", true),
+    ("log.dir", false),
+    ("log.dirs", false),
+    ("process.roles", false),
+];
+
+/// Pairs of broker keys of which the first must not exceed the second (`KafkaConfig.validateValues`, `GroupCoordinatorConfig`,
+/// `LogConfig.validateBrokerLogConfigValues`).
+const AT_MOST: &[(&str, &str)] = &[
+    ("replica.fetch.wait.max.ms", "replica.socket.timeout.ms"),
+    ("replica.fetch.wait.max.ms", "replica.lag.time.max.ms"),
+    ("log.cleaner.min.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms"),
+    ("group.consumer.min.heartbeat.interval.ms", "group.consumer.heartbeat.interval.ms"),
+    ("group.consumer.heartbeat.interval.ms", "group.consumer.max.heartbeat.interval.ms"),
+    ("group.consumer.min.session.timeout.ms", "group.consumer.session.timeout.ms"),
+    ("group.consumer.session.timeout.ms", "group.consumer.max.session.timeout.ms"),
+];
+
+/// Checks the static settings of a server, apart from its listeners and roles (`KafkaConfig.validateValues`).
+///
+/// # Errors
+/// The first limit that is violated.
+pub fn check_static(properties: &Properties) -> Result<(), ConfigError> {
+    if !properties.has_kafka_limits() {
+        return Ok(());
+    }
+    broker_violations(properties).into_iter().next().map_or(Ok(()), Err)
+}
+
+/// Checks a change of the dynamic settings of a broker or of all brokers, on the controller whose static settings are `controller`
+/// (`DynamicBrokerConfig.validate`). The controller does not know the brokers' static settings: defaults stand in for them.
+///
+/// # Errors
+/// The first violation that `after` has and `before` does not.
+pub fn check_broker_change(
+    controller: &Properties,
+    before: &BTreeMap<String, String>,
+    after: &BTreeMap<String, String>,
+) -> Result<(), ConfigError> {
+    if !controller.has_kafka_limits() {
+        return Ok(());
+    }
+    let violations = |settings: &BTreeMap<String, String>| {
+        let mut properties = Properties::new();
+        for (name, value) in settings {
+            // An unusable value has no effect, and `dynamic::validate` reports it.
+            let _ = properties.set(name, value, Origin::File);
+        }
+        broker_violations(&properties)
+    };
+    let existing = violations(before);
+    violations(after).into_iter().find(|violation| !existing.contains(violation)).map_or(Ok(()), Err)
+}
+
+/// Checks a change of a topic's settings, on the controller whose static settings are `controller` (`LogConfig.validate`). `before`
+/// is empty for a new topic.
+///
+/// # Errors
+/// The first new or changed value that violates a limit.
+pub fn check_topic_change(
+    controller: &Properties,
+    before: &BTreeMap<String, String>,
+    after: &BTreeMap<String, String>,
+) -> Result<(), ConfigError> {
+    if !controller.has_kafka_limits() {
+        return Ok(());
+    }
+    let mut changed = after.iter().filter(|(name, value)| before.get(*name) != Some(*value));
+    changed.find_map(|(name, value)| value_violation(name, value)).map_or(Ok(()), Err)
+}
+
+fn broker_violations(properties: &Properties) -> Vec<ConfigError> {
+    let known = properties.iter().filter(|(name, _)| keys::find(Scope::Broker, name).is_some());
+    let mut violations: Vec<ConfigError> =
+        known.filter_map(|(name, property)| value_violation(name, &property.value)).collect();
+    violations.extend(retention_violation(properties));
+    let conflicts = order_conflicts(properties).into_iter().chain(other_conflicts(properties));
+    violations.extend(conflicts.map(ConfigError::Conflict));
+    violations
+}
+
+fn invalid(name: &str, value: &str, reason: &str) -> ConfigError {
+    ConfigError::Invalid { key: name.to_owned(), value: value.to_owned(), reason: reason.to_owned() }
+}
+
+fn value_violation(name: &str, value: &str) -> Option<ConfigError> {
+    if let Some((_, minimum)) = MINIMUMS.iter().find(|(key, _)| *key == name) {
+        let is_below = parse_long(value)? < *minimum;
+        return is_below.then(|| invalid(name, value, &format!("Value must be at least {minimum}")));
+    }
+    let (_, may_be_empty) = LISTS.iter().find(|(key, _)| *key == name)?;
+    if value.trim().is_empty() {
+        return (!*may_be_empty).then(|| invalid(name, "''", "The list must not be empty: write at least one entry"));
+    }
+    if value.split(',').any(|entry| entry.trim().is_empty()) {
+        return Some(invalid(name, value, "An entry is empty: remove the extra comma"));
+    }
+    let lacks_classic =
+        name == "group.coordinator.rebalance.protocols" && !parse_list(value).any(|entry| entry == "classic");
+    lacks_classic.then(|| invalid(name, value, "Disabling the classic protocol is not supported: add classic"))
+}
+
+/// A topic may have a retention time of 0, and a broker may not. Only the unit that takes effect counts.
+fn retention_violation(properties: &Properties) -> Option<ConfigError> {
+    let units = ["log.retention.ms", "log.retention.minutes", "log.retention.hours"];
+    let (name, time) = units.into_iter().find_map(|name| Some((name, properties.optional_long(name)?)))?;
+    (time == 0).then(|| invalid(name, "0", "Value must be at least 1, or -1 for unlimited"))
+}
+
+fn order_conflicts(properties: &Properties) -> Vec<String> {
+    let mut conflicts = Vec::new();
+    for (lower, upper) in AT_MOST {
+        let (low, high) = (properties.long(lower), properties.long(upper));
+        if low > high {
+            conflicts.push(format!(
+                "{lower} ({low}) must not be more than {upper} ({high}): lower the first or raise the second"
+            ));
+        }
+    }
+    let (lower, upper) = ("group.consumer.heartbeat.interval.ms", "group.consumer.session.timeout.ms");
+    let (low, high) = (properties.long(lower), properties.long(upper));
+    if low >= high {
+        conflicts
+            .push(format!("{lower} ({low}) must be less than {upper} ({high}): lower the first or raise the second"));
+    }
+    conflicts
+}
+
+fn other_conflicts(properties: &Properties) -> Vec<String> {
+    let mut conflicts = Vec::new();
+    let (buffer, threads) =
+        (properties.long("log.cleaner.dedupe.buffer.size"), properties.long("log.cleaner.threads").max(1));
+    if buffer / threads <= MIB {
+        let minimum = (MIB + 1) * threads;
+        conflicts.push(format!(
+            "log.cleaner.dedupe.buffer.size ({buffer}) must be more than 1 MiB for each of log.cleaner.threads ({threads}): \
+             write at least {minimum}"
+        ));
+    }
+    let (queued, request) = (properties.long("queued.max.request.bytes"), properties.long("socket.request.max.bytes"));
+    if queued > 0 && queued < request {
+        conflicts.push(format!(
+            "queued.max.request.bytes ({queued}) must not be less than socket.request.max.bytes: write at least {request}, or -1"
+        ));
+    }
+    if properties.long("max.connections.per.ip") == 0 && properties.list("max.connections.per.ip.overrides").is_empty()
+    {
+        conflicts.push("max.connections.per.ip (0) would refuse every client: write at least 1".to_owned());
+    }
+    let (idle, delay) =
+        (properties.long("connections.max.idle.ms"), properties.long("connection.failed.authentication.delay.ms"));
+    if idle >= 0 && idle <= delay {
+        conflicts.push(format!(
+            "connections.max.idle.ms ({idle}) must be more than connection.failed.authentication.delay.ms: \
+             write more than {delay}, or -1"
+        ));
+    }
+    conflicts
+}
+
+#[cfg(test)]
+mod tests;
