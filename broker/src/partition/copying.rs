@@ -204,8 +204,10 @@ impl Partition {
             Cut::RestartAt(offset) => Some(offset),
             Cut::Nowhere => None,
         };
+        // An empty log has its high watermark at its start, and moves below it if the leader's log starts inside a batch.
+        let has_records = replica.log.size() > 0;
         let may_be_acknowledged =
-            |from: &Offset| *from < replica.state.high_watermark() || self.may_be_last_copy(&replica);
+            |from: &Offset| has_records && (*from < replica.state.high_watermark() || self.may_be_last_copy(&replica));
         if let Some(from) = taken_from.filter(may_be_acknowledged)
             && self.preserve(&mut replica, from)
         {
@@ -230,7 +232,7 @@ impl Partition {
             }
             Cut::To(_) | Cut::Nowhere => replica.state.on_truncated(start, truncated_to),
         }
-        if truncated_to < high_watermark {
+        if has_records && truncated_to < high_watermark {
             tracing::warn!(partition = %self.id, %truncated_to, %high_watermark, "cut below the high watermark");
         }
         observe::emit(|| ReplicaEvent::Diverged { partition: self.id, leader_epoch: asked.leader_epoch, truncated_to });

@@ -56,6 +56,20 @@ fn follower_truncates_a_tail_that_nobody_was_promised_at_once() {
 }
 
 #[test]
+fn follower_sets_nothing_aside_when_its_empty_log_restarts_at_a_lower_offset() {
+    run(|| async {
+        let bench = follower().await;
+        // The leader's log starts at 15, inside a batch that starts at 10.
+        for start in [Offset(15), Offset(10)] {
+            let asked = bench.partition.follower_position(LeaderEpoch(1)).unwrap();
+            bench.partition.truncate(&asked, |_| Cut::RestartAt(start)).unwrap();
+            a_while().await;
+            assert_eq!((bench.partition.standing().log_end_offset, strays(&bench)), (start, 0));
+        }
+    });
+}
+
+#[test]
 fn after_an_unclean_election_every_record_may_have_been_acknowledged() {
     run(|| async {
         let bench = follower().await;
