@@ -398,6 +398,10 @@ impl Raft {
     /// `INVALID_REQUEST` when the message cannot be read, `BROKER_NOT_AVAILABLE` when Raft has stopped or this controller may not
     /// take part yet, `INCONSISTENT_CLUSTER_ID` for entries of another history.
     pub async fn handle(&self, kind: RaftKind, body: Bytes) -> Result<Bytes, ErrorCode> {
+        self.voter.unless_stopped(self.dispatch(kind, body)).await.unwrap_or(Err(ErrorCode::BrokerNotAvailable))
+    }
+
+    async fn dispatch(&self, kind: RaftKind, body: Bytes) -> Result<Bytes, ErrorCode> {
         let Some((kind, body)) = self.reassemble(kind, body)? else { return Ok(Bytes::new()) };
         let diverged = |_| ErrorCode::InconsistentClusterId;
         match kind {
@@ -479,6 +483,7 @@ impl Raft {
 
     /// Stops taking part, with everything written on the device.
     pub async fn stop(&self) {
+        self.voter.stop.request();
         if self.raft.shutdown().await.is_err() {
             tracing::warn!("Raft had stopped by itself");
         }

@@ -109,6 +109,22 @@ fn node_serves_when_its_log_pipe_is_full_or_closed() {
 }
 
 #[test]
+fn nodes_log_no_raft_errors_when_they_shut_down_gracefully() {
+    for count in [1, 3] {
+        let nodes = Nodes::start("quiet-shutdown", count);
+        // The active controller stops at least once, while its successor sends it entries.
+        if count > 1 {
+            assert!(nodes.cluster(&["restart", "--rolling"]).status.success());
+        }
+        assert!(nodes.cluster(&["stop"]).status.success());
+        for id in 1..=count {
+            let log = std::fs::read_to_string(nodes.folder.join(format!("node-{id}/server.log"))).expect("a log");
+            assert!(!log.contains("ERROR") && !log.contains("Raft has stopped"), "node {id} of {count}: {log}");
+        }
+    }
+}
+
+#[test]
 fn node_uses_its_hard_file_limit_and_refuses_connections_below_it() {
     let nodes = Nodes::start("descriptors", 1);
     let _node = restart_after(&nodes, "ulimit -Sn 64 && ulimit -Hn 256");

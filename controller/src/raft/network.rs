@@ -274,6 +274,8 @@ enum CallError {
     Codec(#[from] postcard::Error),
     #[error("controller {0} is not in controller.quorum.voters")]
     Unknown(BrokerId),
+    #[error("this controller is shutting down")]
+    Stopped,
 }
 
 impl From<CallError> for RPCError<Types> {
@@ -288,7 +290,8 @@ impl From<CallError> for RPCError<Types> {
             | CallError::Client(_)
             | CallError::Refused(_)
             | CallError::Codec(_)
-            | CallError::Unknown(_) => Unreachable::new(&error).into(),
+            | CallError::Unknown(_)
+            | CallError::Stopped => Unreachable::new(&error).into(),
         }
     }
 }
@@ -331,7 +334,9 @@ impl RaftNetworkV2<Types> for Peer {
         // Entries are answered after the peer's sync, which may take longer than a heartbeat's interval.
         let within =
             if request.entries.is_empty() { option.hard_ttl() } else { option.hard_ttl().max(self.options.patience) };
-        Ok(self.call(RaftKind::AppendEntries, &request, within).await?)
+        let link = self.link.as_ref().ok_or(CallError::Unknown(self.target))?;
+        let response = link.voter.unless_stopped(self.call(RaftKind::AppendEntries, &request, within)).await;
+        Ok(response.unwrap_or(Err(CallError::Stopped))?)
     }
 
     async fn vote(

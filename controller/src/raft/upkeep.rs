@@ -26,12 +26,14 @@ const LATE_VOTER_WAIT: Duration = Duration::from_secs(1);
 type UpkeepError = Box<dyn Error + Send + Sync>;
 
 impl Raft {
-    /// Runs until this controller fails, and stops Raft then; [`Self::failure`] says why.
+    /// Runs until Raft is stopped, or until this controller fails: then it stops Raft, and [`Self::failure`] says why.
     pub async fn run_upkeep(&self) {
         let mut failure = self.voter.failure.subscribe();
+        let stop = self.voter.stop.listener();
         let work = futures_util::future::try_join3(self.join(), self.snapshot_by_size(), self.compare_histories());
         runtime::select! {
             _ = failure.wait_for(Option::is_some) => {}
+            () = stop.requested() => return,
             Err(error) = work => {
                 let why = self.failure().unwrap_or_else(|| error.to_string());
                 self.voter.failure.send_replace(Some(why));

@@ -17,7 +17,7 @@ use metadata::{
 use protocol::ids::BrokerId;
 use runtime::{
     disk::Disk,
-    sync::{Lock, watch},
+    sync::{Lock, ShutdownTrigger, shutdown, watch},
 };
 use std::{collections::BTreeMap, io};
 
@@ -111,6 +111,8 @@ pub struct LocalVoter {
     pub participation: watch::Sender<Participation>,
     /// Why it must stop, if it must.
     pub failure: watch::Sender<Option<String>>,
+    /// Requested just before openraft shuts down.
+    pub stop: ShutdownTrigger,
 }
 
 impl LocalVoter {
@@ -155,7 +157,17 @@ impl LocalVoter {
             mismatches: Lock::new(RANK, BTreeMap::new()),
             participation: watch::channel(if is_voting { Participation::Voting } else { Participation::Discovering }).0,
             failure: watch::channel(None).0,
+            stop: shutdown().0,
         })
+    }
+
+    /// Runs `work`, and drops it when Raft stops: openraft logs an error for each message that reaches it after its shutdown.
+    pub async fn unless_stopped<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let stop = self.stop.listener();
+        runtime::select! {
+            () = stop.requested() => None,
+            output = work => Some(output),
+        }
     }
 
     /// Records that the voters changed, if they did. Called once the log is replayed, and before any peer gets this controller's
