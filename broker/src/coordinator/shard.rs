@@ -226,9 +226,9 @@ impl Shard {
         self.changed.notify_one();
     }
 
-    /// The cluster's topics, as they are now.
-    pub fn topics(&self) -> ClusterTopics {
-        ClusterTopics::new(self.partitions.context().image.get())
+    /// The cluster's topics, as they are when a decision first looks at them.
+    pub fn topics(&self) -> ClusterTopics<'_> {
+        ClusterTopics::new(&self.partitions.context().image)
     }
 
     /// Topics are new, have other partitions, or are gone; what was committed of those that are gone goes too.

@@ -1,5 +1,6 @@
 //! The cluster's topics, as consumer groups ask about them.
 
+use crate::partition::context::CurrentImage;
 use groups::{
     consumer::{InvalidRegex, Topic, Topics},
     ids::TopicName,
@@ -7,32 +8,43 @@ use groups::{
 use metadata::image::Image;
 use protocol::ids::{MetadataOffset, TopicId};
 use regex::RegexBuilder;
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+};
 
 /// How large a compiled expression may be, in bytes: what is hostile is refused, and matching takes time linear in the name
 /// (Kafka uses RE2/J for the same reason, KIP-848).
 const REGEX_BYTES_MAX: usize = 1 << 20;
 
-/// See the module.
-pub struct ClusterTopics {
-    image: Arc<Image>,
+/// The topics of the image that is current at the first lookup, which happens under the shard's lock.
+///
+/// An image from before the lock could be older than a change that the shard has already marked its groups for. A heartbeat
+/// would then clear the mark without seeing the change, and its group would never get the new partitions.
+pub struct ClusterTopics<'a> {
+    current: &'a CurrentImage,
+    pinned: OnceLock<Arc<Image>>,
 }
 
-impl ClusterTopics {
-    /// By this image.
-    pub(super) fn new(image: Arc<Image>) -> Self {
-        Self { image }
+impl<'a> ClusterTopics<'a> {
+    /// For one decision.
+    pub(super) fn new(current: &'a CurrentImage) -> Self {
+        Self { current, pinned: OnceLock::new() }
+    }
+
+    fn image(&self) -> &Image {
+        self.pinned.get_or_init(|| self.current.get())
     }
 }
 
-impl Topics for ClusterTopics {
+impl Topics for ClusterTopics<'_> {
     fn topic(&self, name: &TopicName) -> Option<Topic> {
-        let topic = self.image.topic_by_name(name)?;
+        let topic = self.image().topic_by_name(name)?;
         Some(Topic { id: topic.id, partitions: topic.partition_count() })
     }
 
     fn name(&self, id: TopicId) -> Option<TopicName> {
-        self.image.topic(id).map(|topic| TopicName::from(&*topic.name))
+        self.image().topic(id).map(|topic| TopicName::from(&*topic.name))
     }
 
     /// The whole name must match.
@@ -41,17 +53,17 @@ impl Topics for ClusterTopics {
         // By itself first: one that closes what it did not open would get out of the brackets.
         let whole = compiled(regex).and_then(|_| compiled(&format!("^(?:{regex})$")));
         let whole = whole.map_err(|error| InvalidRegex { reason: error.to_string() })?;
-        let names = self.image.topics().map(|topic| &*topic.name);
+        let names = self.image().topics().map(|topic| &*topic.name);
         Ok(names.filter(|name| whole.is_match(name)).map(TopicName::from).collect())
     }
 
     fn version(&self) -> MetadataOffset {
-        self.image.offset()
+        self.image().offset()
     }
 
     /// Not known: any change may have been one.
     fn last_created_at(&self) -> MetadataOffset {
-        self.image.offset()
+        self.image().offset()
     }
 }
 
@@ -61,18 +73,33 @@ mod tests {
     use metadata::{delta, record::Record};
     use uuid::Uuid;
 
-    fn topics() -> ClusterTopics {
+    fn image(names: &[&str]) -> Arc<Image> {
         let mut image = Image::default();
-        for (number, name) in ["orders", "orders-dead", "bills"].into_iter().enumerate() {
+        for (number, name) in names.iter().copied().enumerate() {
             let topic_id = TopicId(Uuid::from_u128(number as u128 + 1));
             delta::apply(&mut image, MetadataOffset(number as i64), &Record::Topic { name: name.into(), topic_id });
         }
-        ClusterTopics::new(Arc::new(image))
+        Arc::new(image)
+    }
+
+    fn matching(regex: &str) -> Option<usize> {
+        let current = CurrentImage::default();
+        current.set(image(&["orders", "orders-dead", "bills"]));
+        ClusterTopics::new(&current).matching(regex).map(|names| names.len()).ok()
+    }
+
+    #[test]
+    fn decision_sees_a_topic_when_it_is_created_while_the_request_waits_for_the_shard() {
+        let current = CurrentImage::default();
+        let topics = ClusterTopics::new(&current);
+        current.set(image(&["orders"]));
+        assert!(topics.topic(&"orders".into()).is_some());
+        current.set(image(&["orders", "bills"]));
+        assert!(topics.topic(&"bills".into()).is_none(), "one decision uses one image");
     }
 
     #[test]
     fn an_expression_matches_whole_names() {
-        let matching = |regex: &str| topics().matching(regex).map(|names| names.len()).ok();
         assert_eq!(matching("orders"), Some(1));
         assert_eq!(matching("orders.*"), Some(2));
         assert_eq!(matching("o|bills"), Some(1));
@@ -82,7 +109,7 @@ mod tests {
     #[test]
     fn what_is_no_expression_or_too_large_a_one_is_refused() {
         for hostile in ["(", "a)|(.*", "(?:a{1000}){1000}", "[[:alpha:", r"\p{L}{5000}{5000}"] {
-            assert!(topics().matching(hostile).is_err(), "{hostile}");
+            assert!(matching(hostile).is_none(), "{hostile}");
         }
     }
 }

@@ -49,7 +49,8 @@ static NONE: BTreeSet<crate::ids::TopicName> = BTreeSet::new();
 fn is_refresh_due(draft: &Draft<'_>, around: &Surroundings<'_>) -> bool {
     let resolved = draft.regexes().values();
     let Some(oldest) = resolved.clone().map(|resolved| resolved.resolved_at).min() else { return false };
-    let elapsed = Duration::from_millis(u64::try_from(around.wall.0.saturating_sub(oldest.0)).unwrap_or(0));
+    // In either direction: after the wall clock steps back, new topics must not wait until it has caught up.
+    let elapsed = Duration::from_millis(around.wall.0.abs_diff(oldest.0));
     let version = resolved.map(|resolved| resolved.version).min().unwrap_or(0);
     let topics_are_new = version < around.topics.last_created_at().0;
     elapsed > REFRESH_INTERVAL_MIN && (topics_are_new || elapsed > around.config.regex_refresh_interval)

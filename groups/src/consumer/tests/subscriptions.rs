@@ -147,6 +147,15 @@ fn a_regex_sees_a_new_topic_no_sooner_than_after_ten_seconds() {
 }
 
 #[test]
+fn regex_matches_a_new_topic_when_the_wall_clock_has_stepped_back() {
+    let mut fixture = Story::new(&[("aa", 1)]);
+    fixture.says(&join_regex("m", "a*"));
+    fixture.change("ab", 1);
+    fixture.now -= 300_000;
+    assert_eq!(fixture.says(&request("m", 1)), "m @2 [aa-0 ab-0]");
+}
+
+#[test]
 fn a_regex_is_resolved_again_after_long_enough() {
     let mut story = Story::new(&[("aa", 1), ("ab", 1)]);
     story.says(&join_regex("m", "a*"));
