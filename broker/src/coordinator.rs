@@ -6,6 +6,7 @@
 
 mod loading;
 mod shard;
+mod timeouts;
 mod topics;
 mod transactions;
 
@@ -26,6 +27,7 @@ use metadata::{
     config::Properties,
     delta::Changes,
     image::{Image, TopicImage},
+    record::ConfigResource,
 };
 use protocol::{
     error_code::ErrorCode,
@@ -37,6 +39,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
+use timeouts::TimeoutLimits;
 
 /// The rank of the list of shards: a shard's own lock is never taken under it.
 const RANK: u8 = 3;
@@ -50,6 +53,7 @@ pub struct CoordinatorConfig {
     pub consumer_groups: bool,
     /// How much is read at a time when they are loaded, in bytes: `offsets.load.buffer.size`.
     pub load_bytes: usize,
+    timeout_limits: TimeoutLimits,
 }
 
 impl CoordinatorConfig {
@@ -80,6 +84,7 @@ impl CoordinatorConfig {
             groups,
             consumer_groups,
             load_bytes: usize::try_from(properties.int("offsets.load.buffer.size")).unwrap_or(1),
+            timeout_limits: TimeoutLimits::new(properties),
         }
     }
 }
@@ -121,13 +126,21 @@ impl Coordinator {
         &self.config
     }
 
-    /// Takes the next image: which partitions of the topic this broker leads, and which topics are gone.
+    /// Takes the next image: which partitions of the topic this broker leads, which topics are gone, and which groups have
+    /// other settings.
     pub fn apply(&self, image: &Image, changes: &Changes) {
         let topic = image.topic_by_name(OFFSETS_TOPIC);
         let is_ours = |of: &TopicPartition| topic.is_some_and(|topic| topic.id == of.topic_id);
         let was_ours = |topic: &TopicImage| &*topic.name == OFFSETS_TOPIC;
         if changes.partitions.iter().any(is_ours) || changes.topics_removed.values().any(was_ours) {
             self.place(topic);
+        }
+        for resource in &changes.configs {
+            if let ConfigResource::Group(group) = resource
+                && let Ok(shard) = self.of_group(image, group)
+            {
+                shard.on_group_configured(image, group);
+            }
         }
         let name = |topic: &TopicImage| TopicName::from(&*topic.name);
         let gone: BTreeSet<TopicName> = changes.topics_removed.values().map(name).collect();

@@ -507,6 +507,7 @@ impl Reconfigured {
                     reconfigured.all_topics |= broker_id.is_none_or(|broker_id| broker_id == local);
                 }
                 ConfigResource::Topic(topic) => drop(reconfigured.topics.insert(topic.clone())),
+                ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => {}
             }
         }
         reconfigured

@@ -248,7 +248,7 @@ fn called_by_the_name_of_a_script_it_is_that_tool() {
     let id = text(&run("kafka-storage.sh", &["random-uuid"]).stdout).trim().to_string();
     let format = ["format", "--standalone", "-t", &id, "-c", &config];
     let formatted = run("kafka-storage.sh", &format);
-    let expected = format!("Formatting metadata directory {data} with metadata.version 4.2-IV1.\n");
+    let expected = format!("Formatting metadata directory {data} with metadata.version 4.3-IV0.\n");
     assert_eq!(text(&formatted.stdout), expected, "{}", text(&formatted.stderr));
     let again = run("kafka-storage.sh", &format);
     assert!(text(&again.stderr).contains("is already formatted. Use --ignore-formatted"), "{}", text(&again.stderr));

@@ -256,6 +256,7 @@ fn kafkas_scripts_work_on_a_cluster_whose_controllers_are_apart() {
     let expected = "Dynamic configs for topic orders are:\n  cleanup.policy=compact,delete sensitive=false \
                     synonyms={DYNAMIC_TOPIC_CONFIG:cleanup.policy=compact,delete, DEFAULT_CONFIG:log.cleanup.policy=delete}\n";
     assert_eq!(run("kafka-configs.sh", "--describe --entity-type topics --entity-name orders", "").0, expected);
+    assert_configs_of_other_entities(&|arguments| run("kafka-configs.sh", arguments, ""));
     let rolled = nodes.cluster(&["restart", "--rolling"]);
     let said = String::from_utf8_lossy(&rolled.stdout);
     assert!(rolled.status.success() && said.starts_with("node 101 is running"), "{said}");
@@ -335,5 +336,22 @@ fn attack(address: SocketAddr, seed: u64) {
         if sent.is_ok() && !ended && case % 20 != 0 {
             stream = Some(open);
         }
+    }
+}
+
+/// `kafka-configs` alters and lists groups and client metrics subscriptions, and finds no quotas.
+fn assert_configs_of_other_entities(configs: &dyn Fn(&str) -> (String, bool)) {
+    for (entity_type, setting, source) in [
+        ("groups", "consumer.session.timeout.ms=50000", "DYNAMIC_GROUP_CONFIG"),
+        ("client-metrics", "interval.ms=1000", "DYNAMIC_CLIENT_METRICS_CONFIG"),
+    ] {
+        assert!(configs(&format!("--alter --entity-type {entity_type} --entity-name tuned --add-config {setting}")).1);
+        let describe = format!("--describe --entity-type {entity_type}");
+        // The broker may apply the change after it has responded.
+        let is_described = (0..50).any(|_| configs(&describe).0.contains(&format!("{source}:{setting}")));
+        assert!(is_described, "{:?}", configs(&describe));
+    }
+    for entity in ["--entity-type users", "--user alice", "--entity-type clients"] {
+        assert_eq!(configs(&format!("--describe {entity}")), (String::new(), true));
     }
 }

@@ -3,12 +3,15 @@
 //! Each call goes to any broker, which passes it on to the controller where it must, or to the one that the question is for; it
 //! is asked again, or elsewhere, until the timeout while nobody can answer. It holds no state of its own. Driven by `cli` and `sim`'s workloads.
 
+mod config_resources;
 mod coordinators;
 mod deletion;
 mod description;
 mod features;
 mod groups;
 mod moving;
+mod quotas;
+mod scram;
 mod unread;
 
 pub use description::{
@@ -20,6 +23,8 @@ pub use groups::{
     PartitionOutcomes,
 };
 pub use moving::ElectionType;
+pub use quotas::{ClientQuota, QuotaMatch};
+pub use scram::ScramCredential;
 
 use crate::cluster::{Cluster, Lane};
 use crate::connection::Connection;

@@ -80,6 +80,15 @@ impl Default for ConsumerGroupConfig {
     }
 }
 
+/// The timeouts that one group sets for itself; `None` leaves the broker's value (`GroupConfig`, KIP-848).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct GroupTimeouts {
+    /// `consumer.session.timeout.ms`
+    pub session_timeout: Option<Duration>,
+    /// `consumer.heartbeat.interval.ms`
+    pub heartbeat_interval: Option<Duration>,
+}
+
 /// What a decision depends on besides the group and the request.
 #[derive(Clone, Copy)]
 pub struct Surroundings<'a> {

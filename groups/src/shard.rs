@@ -81,6 +81,8 @@ impl Default for Config {
 /// See the module.
 pub struct GroupShard {
     config: Config,
+    /// Replaces `config.consumer` for the groups that have timeouts of their own.
+    overrides: BTreeMap<GroupId, ConsumerGroupConfig>,
     groups: BTreeMap<GroupId, Group>,
     offsets: Offsets,
     /// What the log says of classic groups, while it is read.
@@ -101,6 +103,7 @@ impl GroupShard {
     pub fn new(config: Config) -> Self {
         Self {
             config,
+            overrides: BTreeMap::new(),
             groups: BTreeMap::new(),
             offsets: Offsets::default(),
             loading: BTreeMap::new(),
@@ -155,9 +158,9 @@ impl GroupShard {
 
     /// Restarts the timers of all members of consumer groups, after a time in which the coordinator took no heartbeats.
     pub fn restart_consumer_sessions(&mut self, now: MonotonicMillis) {
-        for group in self.groups.values_mut() {
+        for (id, group) in &mut self.groups {
             if let Group::Consumer(group) = group {
-                group.on_loaded(now, &self.config.consumer);
+                group.on_loaded(now, self.overrides.get(id).unwrap_or(&self.config.consumer));
             }
         }
         let all: Vec<GroupId> = self.groups.keys().cloned().collect();

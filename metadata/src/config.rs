@@ -4,9 +4,11 @@
 //! image. Strongest first, a topic's setting is its own, the broker's own dynamic one, the dynamic one of all brokers,
 //! the static one, the default ([`effective`]).
 
+pub mod client_metrics;
 pub mod describe;
 pub mod dynamic;
 pub mod effective;
+pub mod group;
 pub mod keys;
 pub mod limits;
 mod properties;

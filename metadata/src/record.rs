@@ -125,6 +125,20 @@ pub enum ConfigResource {
     Topic(String),
     /// A broker, or with `None` every broker of the cluster.
     Broker(Option<BrokerId>),
+    /// A group, by its id (KIP-848). The group need not exist, and its settings outlive it.
+    Group(String),
+    /// A client metrics subscription, by name (KIP-714).
+    ClientMetrics(String),
+}
+
+impl ConfigResource {
+    /// The level of `metadata.version` that a node must support to read the resource's settings.
+    pub fn metadata_version(&self) -> i16 {
+        match self {
+            Self::Topic(_) | Self::Broker(_) => 27,
+            Self::Group(_) | Self::ClientMetrics(_) => 30,
+        }
+    }
 }
 
 impl fmt::Display for ConfigResource {
@@ -133,6 +147,8 @@ impl fmt::Display for ConfigResource {
             Self::Topic(name) => write!(f, "topic {name}"),
             Self::Broker(Some(broker_id)) => write!(f, "broker {broker_id}"),
             Self::Broker(None) => f.write_str("all brokers"),
+            Self::Group(name) => write!(f, "group {name}"),
+            Self::ClientMetrics(name) => write!(f, "client metrics subscription {name}"),
         }
     }
 }
@@ -210,6 +226,7 @@ macro_rules! records {
             pub fn metadata_version(&self) -> i16 {
                 match self {
                     Self::FeatureLevel { name, level } if name == METADATA_VERSION => *level,
+                    Self::Config { resource, .. } if resource.metadata_version() > 27 => resource.metadata_version(),
                     $(Self::$name $({ $($field: _,)* })? => $level,)*
                 }
             }
@@ -359,7 +376,7 @@ records! {
         /// The replicas that leave once the reassignment is complete.
         removing_replicas: Option<Vec<BrokerId>>,
     }
-    /// A dynamic setting was given or taken back.
+    /// A dynamic setting was given or taken back. Some resources need a later level ([`ConfigResource::metadata_version`]).
     9 / 0 since 27 Config {
         /// What it belongs to.
         resource: ConfigResource,

@@ -1,5 +1,6 @@
 //! Bytes on the wire: frames captured from unmodified clients and from Apache Kafka 4.3.1, and frames that Kafka's own Java
 //! classes wrote (`kafka-java`, one for each version), are decoded through the guard and encoded back to the same bytes.
+//! Those in `by-hand` follow Kafka's message definitions, for versions that no captured client sent.
 //!
 //! A file is `golden/WHO/KEY-vVERSION-N.req.bin` or `.resp.bin`: one frame without its length.
 #![allow(clippy::disallowed_methods, reason = "reads fixtures from the disk, outside any simulation")]

@@ -8,6 +8,7 @@
 use super::{
     CoordinatorConfig, Decide,
     loading::{self, NotLoaded},
+    partition_for,
     topics::ClusterTopics,
 };
 use crate::event::ReplicaEvent;
@@ -25,6 +26,7 @@ use groups::{
     record::Record,
     shard::{Answer, Clock, GroupShard},
 };
+use metadata::{image::Image, record::ConfigResource};
 use protocol::{
     compression::Compression,
     error_code::ErrorCode,
@@ -173,6 +175,7 @@ impl Shard {
             end,
             recorded: Arc::new(groups.recorded()),
         });
+        self.configure_groups(&mut groups);
         let effects = groups.loaded(self.clock());
         let tombstones = groups.remove_deleted_topics(&BTreeSet::new(), &self.topics());
         if !tombstones.is_empty() {
@@ -187,6 +190,28 @@ impl Shard {
         }
         *state = State::Active(active);
         true
+    }
+
+    /// Gives the groups of this partition their own timeouts. The caller holds the state's lock, so a later image reaches them
+    /// through [`Self::on_group_configured`].
+    fn configure_groups(&self, groups: &mut GroupShard) {
+        let image = self.partitions.context().image.get();
+        let partitions = image.topic(self.of.topic_id).map_or(0, |topic| topic.partition_count());
+        for (resource, _) in image.configs.iter() {
+            if let ConfigResource::Group(group) = resource
+                && partition_for(&image, group, partitions) == self.of.partition
+            {
+                groups.configure_group(group.as_str().into(), self.config.timeout_limits.timeouts(&image, group));
+            }
+        }
+    }
+
+    /// Applies the changed settings of one of its groups. A shard that is loading reads them when it is done.
+    pub fn on_group_configured(&self, image: &Image, group: &str) {
+        let mut state = self.state.lock();
+        if let State::Active(active) = &mut *state {
+            active.groups.configure_group(group.into(), self.config.timeout_limits.timeouts(image, group));
+        }
     }
 
     /// Sleeps until something is due, and does it, as long as the shard serves.

@@ -1,4 +1,5 @@
-//! DescribeConfigs (32): every setting of a topic or of this broker, with its source and what it would be otherwise.
+//! DescribeConfigs (32): every setting of a topic, this broker, a group or a client metrics subscription, with its source
+//! and what it would be otherwise.
 
 use super::{
     Services,
@@ -25,6 +26,8 @@ use std::sync::Arc;
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const BROKER_LOGGER: i8 = 8;
+const CLIENT_METRICS: i8 = 16;
+const GROUP: i8 = 32;
 
 /// Answers at once (`ConfigHelper.handleDescribeConfigsRequest`). A broker is described by itself only: asked for another
 /// one, or for a kind of resource that has no settings here, it answers `INVALID_REQUEST`.
@@ -76,6 +79,12 @@ fn settings(
         BROKER_LOGGER if name.is_empty() => Err((ErrorCode::InvalidRequest, "Broker id must not be empty".to_owned())),
         // What is logged is set at the start: no logger can be altered, so none is told.
         BROKER_LOGGER => is_this_broker(services.config.node_id, name, "").map(|()| Vec::new()),
+        CLIENT_METRICS if name.is_empty() => {
+            Err((ErrorCode::InvalidRequest, "Client metrics subscription name must not be empty".to_owned()))
+        }
+        CLIENT_METRICS => Ok(describe::client_metrics(image, name)),
+        GROUP if name.is_empty() => Err((ErrorCode::InvalidRequest, "Group name must not be empty".to_owned())),
+        GROUP => Ok(describe::group(image, properties, name)),
         other => Err((ErrorCode::InvalidRequest, format!("Unsupported resource type: {other}"))),
     }
 }

@@ -5,6 +5,7 @@ use super::{
     context::{Outcome, RequestContext},
     view::{View, text},
 };
+use metadata::record;
 use protocol::{
     error_code::ErrorCode,
     messages::{
@@ -26,8 +27,8 @@ fn known_types(version: i16) -> &'static [i8] {
 }
 
 /// Answers at once (`KafkaApis.handleListConfigResources`): topics, brokers and their loggers, whether they have settings
-/// of their own or not. No client metrics and no group has any here. A kind that the version does not know is
-/// `UNSUPPORTED_VERSION`.
+/// of their own or not. Groups and client metrics subscriptions are listed if they have any. A kind that the version does
+/// not know is `UNSUPPORTED_VERSION`.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
@@ -49,6 +50,16 @@ fn answer(view: View<'_>, version: i16, asked: &[i8]) -> ListConfigResourcesResp
     let resource =
         |kind: i8, name: &str| ConfigResource::default().with_resource_type(kind).with_resource_name(text(name));
     let mut resources = Vec::new();
+    for (configured, _) in view.image.configs.iter() {
+        let (kind, name) = match configured {
+            record::ConfigResource::Group(name) => (GROUP, name),
+            record::ConfigResource::ClientMetrics(name) => (CLIENT_METRICS, name),
+            record::ConfigResource::Topic(_) | record::ConfigResource::Broker(_) => continue,
+        };
+        if wanted(kind) {
+            resources.push(resource(kind, name.as_str()));
+        }
+    }
     for kind in [BROKER_LOGGER, BROKER] {
         if wanted(kind) {
             resources.extend(view.brokers().map(|(id, ..)| resource(kind, &id.to_string())));
@@ -67,7 +78,12 @@ mod tests {
     use protocol::ids::BrokerId;
 
     fn listed(version: i16, asked: &[i8]) -> String {
-        let cluster = Cluster::of(2).topic(1, "orders", 1).fenced(2);
+        let set = |resource| record::Record::Config { resource, name: "key".into(), value: Some("value".into()) };
+        let cluster = Cluster::of(2)
+            .topic(1, "orders", 1)
+            .fenced(2)
+            .with(set(record::ConfigResource::Group("g".into())))
+            .with(set(record::ConfigResource::ClientMetrics("m".into())));
         let view = View { image: cluster.image(), listener: LISTENER, node_id: BrokerId(1) };
         let response = answer(view, version, asked);
         let named =
@@ -78,13 +94,13 @@ mod tests {
 
     #[test]
     fn what_is_asked_for_is_listed_and_everything_if_nothing_is() {
-        assert_eq!(listed(1, &[]), "NONE 8:1 8:2 4:1 4:2 2:orders");
-        assert_eq!(listed(1, &[TOPIC, CLIENT_METRICS, GROUP]), "NONE 2:orders");
+        assert_eq!(listed(1, &[]), "NONE 32:g 16:m 8:1 8:2 4:1 4:2 2:orders");
+        assert_eq!(listed(1, &[TOPIC, GROUP]), "NONE 32:g 2:orders");
         assert_eq!(listed(1, &[TOPIC, 7]), "UNSUPPORTED_VERSION ");
     }
 
     #[test]
-    fn before_version_1_there_are_only_client_metrics_and_here_there_are_none() {
-        assert_eq!(listed(0, &[]), "NONE ");
+    fn version_0_lists_only_client_metrics_subscriptions() {
+        assert_eq!(listed(0, &[]), "NONE 16:m");
     }
 }

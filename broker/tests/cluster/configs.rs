@@ -5,14 +5,17 @@ use client::Connection;
 use protocol::{
     error_code::ErrorCode,
     messages::{
-        AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, StrBytes, alter_configs_request,
+        AlterConfigsRequest, ConsumerGroupHeartbeatRequest, DescribeConfigsRequest, GroupId,
+        IncrementalAlterConfigsRequest, StrBytes, alter_configs_request,
         describe_configs_request::DescribeConfigsResource,
         incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+        topic_name,
     },
 };
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+const GROUP: i8 = 32;
 
 fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
@@ -125,5 +128,36 @@ fn another_brokers_settings_are_refused_and_the_older_way_is_served() {
         })
         .await;
         assert_eq!(told(&connection, TOPIC, "orders", "retention.ms").await, Some(("7000".to_owned(), 1)));
+    });
+}
+
+/// The heartbeat interval that a member of group `g` gets when it joins.
+async fn heartbeat_interval_ms(coordinator: &Connection) -> i32 {
+    let request = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(GroupId(text("g")))
+        .with_member_id(text("member"))
+        .with_rebalance_timeout_ms(5_000)
+        .with_subscribed_topic_names(Some(vec![topic_name("orders")]))
+        .with_topic_partitions(Some(Vec::new()));
+    coordinator.call_at(1, &request).await.unwrap().heartbeat_interval_ms
+}
+
+#[test]
+fn coordinator_applies_the_heartbeat_interval_of_a_group_when_it_loads_and_when_it_changes() {
+    run(4, || async {
+        let settings = [("offsets.topic.num.partitions", "2"), ("offsets.topic.replication.factor", "1")];
+        let cluster = Cluster::start_with(1, &settings);
+        cluster.whole().await;
+        let (connection, key) = (Cluster::connect(1).await, "consumer.heartbeat.interval.ms");
+        // Before `__consumer_offsets` exists, so the coordinator finds the setting when it loads.
+        assert_eq!(set(&connection, GROUP, "g", key, Some("7000")).await, ErrorCode::None);
+        let (_, coordinator) = crate::groups::coordinator(1, "g", None).await;
+        assert_eq!(heartbeat_interval_ms(&coordinator).await, 7_000);
+        assert_eq!(told(&connection, GROUP, "g", key).await, Some(("7000".to_owned(), 8)));
+
+        for (value, expected) in [(Some("9000"), 9_000), (None, 5_000)] {
+            assert_eq!(set(&connection, GROUP, "g", key, value).await, ErrorCode::None);
+            eventually("the new interval", async || heartbeat_interval_ms(&coordinator).await == expected).await;
+        }
     });
 }

@@ -17,3 +17,4 @@ mod neighbours;
 mod quorum;
 mod restarts;
 mod support;
+mod unsupported_features;

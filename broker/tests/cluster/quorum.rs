@@ -321,7 +321,7 @@ fn older_nodes_end_with_a_message_in_a_cluster_of_a_newer_metadata_version() {
         machines.settings.push(("gregor.metadata.version.max", "27"));
         machines.restart(&[1, 103]);
         for id in [1, 103] {
-            machines.fails_with(id, "needs metadata.version 29, and this node supports 27-27").await;
+            machines.fails_with(id, "needs metadata.version 30, and this node supports 27-27").await;
         }
     });
 }

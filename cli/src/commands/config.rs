@@ -178,6 +178,8 @@ fn name(resource: &ConfigResource) -> String {
         ConfigResource::Topic(topic) => format!("topic {topic}"),
         ConfigResource::Broker(Some(broker)) => format!("broker {broker}"),
         ConfigResource::Broker(None) => "all brokers".to_owned(),
+        ConfigResource::Group(group) => format!("group {group}"),
+        ConfigResource::ClientMetrics(name) => format!("client metrics subscription {name}"),
     }
 }
 

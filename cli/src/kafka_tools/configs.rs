@@ -1,4 +1,6 @@
-//! `kafka-configs` (`kafka.admin.ConfigCommand`), for topics and brokers.
+//! `kafka-configs` (`kafka.admin.ConfigCommand`). Quotas and SCRAM credentials are only described.
+
+mod quotas;
 
 use super::{
     BOOTSTRAP, COMMAND_CONFIG, ClientSettings, Tool, ZOOKEEPER, action, goes_with,
@@ -8,15 +10,19 @@ use super::{
 use crate::{output::Failure, properties};
 use client::{
     ClientError,
-    admin::{Admin, ConfigChange, ConfigChanges, ConfigEntry, ConfigResource},
+    admin::{Admin, ConfigChange, ConfigChanges, ConfigEntry, ConfigResource, QuotaMatch},
 };
 use protocol::{error_code::ErrorCode, ids::BrokerId};
 use runtime::task::block_on_real;
-use std::{collections::BTreeMap, path::Path, process::ExitCode};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+    process::ExitCode,
+};
 
 pub const TOOL: Tool = Tool {
     name: "kafka-configs",
-    about: "This tool helps to manipulate and describe the settings of a topic or a broker.",
+    about: "This tool helps to manipulate and describe the settings of a topic, a broker, a group or a client metrics subscription.",
     options: OPTIONS,
     instead: &[
         ZOOKEEPER,
@@ -25,14 +31,6 @@ pub const TOOL: Tool = Tool {
             "--broker-logger",
             "write the log filter of `gregor server --log FILTER`: loggers do not change while it runs",
         ),
-        ("--user", "write --topic or --broker: users and quotas are not served"),
-        ("--user-defaults", "write --topic or --broker: users and quotas are not served"),
-        ("--client", "write --topic or --broker: quotas are not served"),
-        ("--client-defaults", "write --topic or --broker: quotas are not served"),
-        ("--client-metrics", "write --topic or --broker: clients' metrics are not served"),
-        ("--ip", "write --topic or --broker: quotas are not served"),
-        ("--ip-defaults", "write --topic or --broker: quotas are not served"),
-        ("--group", "write --topic or --broker: groups are not served"),
     ],
     log: Some("error"),
     run,
@@ -43,12 +41,20 @@ const OPTIONS: &[Spec] = &[
     COMMAND_CONFIG,
     Spec::flag(&["--describe"], "List the settings of the entity."),
     Spec::flag(&["--alter"], "Alter the settings of the entity."),
-    Spec::value(&["--entity-type"], "TYPE", "topics or brokers."),
-    Spec::value(&["--entity-name"], "NAME", "The topic's name, or the broker's id."),
-    Spec::flag(&["--entity-default"], "The settings of all brokers that have none of their own."),
+    Spec::value(&["--entity-type"], "TYPE", "topics, brokers, groups, client-metrics, users, clients or ips."),
+    Spec::value(&["--entity-name"], "NAME", "The entity's name, or the broker's id."),
+    Spec::flag(&["--entity-default"], "The defaults of all brokers, users, clients or IP addresses."),
     Spec::value(&["--topic"], "NAME", "As --entity-type topics --entity-name NAME."),
     Spec::value(&["--broker"], "ID", "As --entity-type brokers --entity-name ID."),
     Spec::flag(&["--broker-defaults"], "As --entity-type brokers --entity-default."),
+    Spec::value(&["--group"], "ID", "As --entity-type groups --entity-name ID."),
+    Spec::value(&["--client-metrics"], "NAME", "As --entity-type client-metrics --entity-name NAME."),
+    Spec::value(&["--user"], "NAME", "As --entity-type users --entity-name NAME."),
+    Spec::flag(&["--user-defaults"], "As --entity-type users --entity-default."),
+    Spec::value(&["--client"], "ID", "As --entity-type clients --entity-name ID."),
+    Spec::flag(&["--client-defaults"], "As --entity-type clients --entity-default."),
+    Spec::value(&["--ip"], "ADDRESS", "As --entity-type ips --entity-name ADDRESS."),
+    Spec::flag(&["--ip-defaults"], "As --entity-type ips --entity-default."),
     Spec::flag(&["--all"], "Those that have their default, too."),
     Spec::value(&["--add-config"], "K=V,..", "What to set; square brackets around a value that has commas: k=[v1,v2]."),
     Spec::value(&["--add-config-file"], "FILE", "A properties file of what to set."),
@@ -62,6 +68,54 @@ const RULES: &[(&str, &[&str])] = &[
     ("--delete-config", &["--alter"]),
 ];
 
+/// The options that stand for an entity type and a name.
+const NAME_OPTIONS: &[(&str, &str)] = &[
+    ("--topic", "topics"),
+    ("--broker", "brokers"),
+    ("--group", "groups"),
+    ("--client-metrics", "client-metrics"),
+    ("--user", "users"),
+    ("--client", "clients"),
+    ("--ip", "ips"),
+];
+
+/// The options that stand for an entity type and `--entity-default`.
+const DEFAULT_OPTIONS: &[(&str, &str)] = &[
+    ("--broker-defaults", "brokers"),
+    ("--user-defaults", "users"),
+    ("--client-defaults", "clients"),
+    ("--ip-defaults", "ips"),
+];
+
+/// The entity type that the options name, and which entities of that type.
+fn selection(options: &Options) -> Result<(&str, QuotaMatch), Failure> {
+    let short = NAME_OPTIONS.iter().chain(DEFAULT_OPTIONS).map(|(option, _)| *option);
+    let selectors: Vec<&str> =
+        ["--entity-name", "--entity-default"].into_iter().chain(short).filter(|option| options.has(option)).collect();
+    if selectors.len() > 1 {
+        return Err(Failure::new(format!("{} cannot be specified together", selectors.join(" and "))));
+    }
+    let mut given = Vec::new();
+    if let Some(entity_type) = options.get("--entity-type") {
+        let selected = match options.get("--entity-name") {
+            _ if options.has("--entity-default") => QuotaMatch::Default,
+            Some(name) => QuotaMatch::Exact(name.to_owned()),
+            None => QuotaMatch::Any,
+        };
+        given.push((entity_type, selected));
+    }
+    for &(option, entity_type) in NAME_OPTIONS {
+        given.extend(options.get(option).map(|name| (entity_type, QuotaMatch::Exact(name.to_owned()))));
+    }
+    for &(option, entity_type) in DEFAULT_OPTIONS {
+        given.extend(options.has(option).then_some((entity_type, QuotaMatch::Default)));
+    }
+    if given.len() > 1 {
+        return Err(Failure::new("--entity-type and an option that implies a type cannot be specified together"));
+    }
+    given.pop().ok_or_else(|| Failure::new("At least one entity type must be specified"))
+}
+
 /// Whose settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Entity {
@@ -70,6 +124,12 @@ enum Entity {
     Brokers,
     Broker(BrokerId),
     BrokerDefaults,
+    Groups,
+    Group(String),
+    Subscriptions,
+    Subscription(String),
+    /// Users, clients or IP addresses, by the entity type on the wire.
+    Quotas(&'static str, QuotaMatch),
 }
 
 impl Entity {
@@ -79,24 +139,27 @@ impl Entity {
                 |_| Failure::new(format!("The entity name for brokers must be a valid integer broker id, found: {id}"));
             id.parse().map(BrokerId).map_err(wrong)
         };
-        let selectors = ["--entity-name", "--entity-default", "--topic", "--broker", "--broker-defaults"];
-        let given: Vec<&str> = selectors.into_iter().filter(|selector| options.has(selector)).collect();
-        if given.len() > 1 {
-            return Err(Failure::new(format!("{} cannot be specified together", given.join(" and "))));
-        }
-        let name = options.get("--entity-name");
-        match (options.get("--entity-type"), options.get("--topic"), options.get("--broker")) {
-            (None, Some(topic), None) => Ok(Self::Topic(topic.to_owned())),
-            (None, None, Some(id)) => Ok(Self::Broker(broker(id)?)),
-            (None, None, None) if options.has("--broker-defaults") => Ok(Self::BrokerDefaults),
-            (None, None, None) => Err(Failure::new("At least one entity type must be specified")),
-            (Some("topics"), None, None) => Ok(name.map_or(Self::Topics, |name| Self::Topic(name.to_owned()))),
-            (Some("brokers"), None, None) if options.has("--entity-default") => Ok(Self::BrokerDefaults),
-            (Some("brokers"), None, None) => name.map_or(Ok(Self::Brokers), |name| broker(name).map(Self::Broker)),
-            (Some(other), None, None) => Err(Failure::new(format!(
-                "Invalid entity type {other}, the entity type must be one of topics, brokers: no others are served"
+        let (entity_type, selected) = selection(options)?;
+        match (entity_type, selected) {
+            ("topics", QuotaMatch::Exact(name)) => Ok(Self::Topic(name)),
+            ("topics", QuotaMatch::Any) => Ok(Self::Topics),
+            ("brokers", QuotaMatch::Exact(id)) => Ok(Self::Broker(broker(&id)?)),
+            ("brokers", QuotaMatch::Default) => Ok(Self::BrokerDefaults),
+            ("brokers", QuotaMatch::Any) => Ok(Self::Brokers),
+            ("groups", QuotaMatch::Exact(name)) => Ok(Self::Group(name)),
+            ("groups", QuotaMatch::Any) => Ok(Self::Groups),
+            ("client-metrics", QuotaMatch::Exact(name)) => Ok(Self::Subscription(name)),
+            ("client-metrics", QuotaMatch::Any) => Ok(Self::Subscriptions),
+            ("topics" | "groups" | "client-metrics", QuotaMatch::Default) => {
+                Err(Failure::new(format!("--entity-default must not be specified with {entity_type}")))
+            }
+            ("users", selected) => Ok(Self::Quotas("user", selected)),
+            ("clients", selected) => Ok(Self::Quotas("client-id", selected)),
+            ("ips", selected) => Ok(Self::Quotas("ip", selected)),
+            (other, _) => Err(Failure::new(format!(
+                "Invalid entity type {other}, the entity type must be one of topics, brokers, groups, client-metrics, users, \
+                 clients, ips"
             ))),
-            _ => Err(Failure::new("--entity-type, --topic and --broker cannot be specified together")),
         }
     }
 
@@ -108,6 +171,23 @@ impl Entity {
             Self::Brokers => "brokers".to_owned(),
             Self::Broker(id) => format!("broker {id}"),
             Self::BrokerDefaults => "brokers in the cluster".to_owned(),
+            Self::Groups => "groups".to_owned(),
+            Self::Group(name) => format!("group {name}"),
+            Self::Subscriptions => "client-metrics".to_owned(),
+            Self::Subscription(name) => format!("client-metric {name}"),
+            Self::Quotas(entity_type, _) => format!("{entity_type} quotas"),
+        }
+    }
+
+    /// The one resource that it names, with the source of that resource's dynamic settings (`ConfigEntry.ConfigSource`).
+    fn resource(&self) -> Option<(ConfigResource, i8)> {
+        match self {
+            Self::Topic(name) => Some((ConfigResource::Topic(name.clone()), 1)),
+            Self::Broker(id) => Some((ConfigResource::Broker(Some(*id)), 2)),
+            Self::BrokerDefaults => Some((ConfigResource::Broker(None), 3)),
+            Self::Subscription(name) => Some((ConfigResource::ClientMetrics(name.clone()), 7)),
+            Self::Group(name) => Some((ConfigResource::Group(name.clone()), 8)),
+            Self::Topics | Self::Brokers | Self::Groups | Self::Subscriptions | Self::Quotas(..) => None,
         }
     }
 }
@@ -186,16 +266,14 @@ fn added(text: &str) -> Result<BTreeMap<String, String>, Failure> {
 }
 
 async fn alter(admin: &Admin, entity: Entity, changes: ConfigChanges) -> Result<(), Failure> {
-    let resource = match &entity {
-        Entity::Topic(name) => ConfigResource::Topic(name.clone()),
-        Entity::Broker(id) => ConfigResource::Broker(Some(*id)),
-        Entity::BrokerDefaults => ConfigResource::Broker(None),
-        Entity::Topics | Entity::Brokers => {
-            return Err(Failure::new(format!(
-                "--entity-name or --entity-default must be specified with --alter of {}",
-                entity.words()
-            )));
-        }
+    if matches!(entity, Entity::Quotas(..)) {
+        return Err(Failure::new("quotas and SCRAM credentials cannot be altered: they are not served"));
+    }
+    let Some((resource, _)) = entity.resource() else {
+        return Err(Failure::new(format!(
+            "--entity-name or --entity-default must be specified with --alter of {}",
+            entity.words()
+        )));
     };
     let outcomes = admin.alter_configs(&BTreeMap::from([(resource, changes)]), false).await;
     for outcome in outcomes.map_err(|error| failed(&error))?.into_values() {
@@ -207,7 +285,7 @@ async fn alter(admin: &Admin, entity: Entity, changes: ConfigChanges) -> Result<
 }
 
 async fn describe(admin: &Admin, entity: Entity, all: bool) -> Result<(), Failure> {
-    let entities = match entity {
+    let entities: Vec<Entity> = match entity {
         Entity::Topics => {
             let listed = admin.list_topics().await.map_err(|error| failed(&error))?;
             listed.into_iter().map(|topic| Entity::Topic(topic.name)).collect()
@@ -217,7 +295,15 @@ async fn describe(admin: &Admin, entity: Entity, all: bool) -> Result<(), Failur
             let brokers = cluster.brokers.into_iter().map(|broker| Entity::Broker(broker.broker_id));
             brokers.chain([Entity::BrokerDefaults]).collect()
         }
-        one => vec![one],
+        Entity::Groups => group_ids(admin).await?.into_iter().map(Entity::Group).collect(),
+        Entity::Subscriptions => subscription_names(admin).await?.into_iter().map(Entity::Subscription).collect(),
+        Entity::Quotas(entity_type, selected) => return quotas::describe(admin, entity_type, &selected).await,
+        one => {
+            if !all && is_reported_missing(admin, &one).await? {
+                return Ok(());
+            }
+            vec![one]
+        }
     };
     for entity in entities {
         describe_one(admin, &entity, all).await?;
@@ -225,13 +311,45 @@ async fn describe(admin: &Admin, entity: Entity, all: bool) -> Result<(), Failur
     Ok(())
 }
 
+/// The groups that exist or have settings.
+async fn group_ids(admin: &Admin) -> Result<BTreeSet<String>, Failure> {
+    let listed = admin.list_groups(&BTreeSet::new(), &BTreeSet::new()).await.map_err(|error| failed(&error))?;
+    let mut ids: BTreeSet<String> = listed.into_iter().map(|group| group.group_id).collect();
+    for resource in admin.list_config_resources().await.map_err(|error| failed(&error))? {
+        if let ConfigResource::Group(id) = resource {
+            ids.insert(id);
+        }
+    }
+    Ok(ids)
+}
+
+async fn subscription_names(admin: &Admin) -> Result<BTreeSet<String>, Failure> {
+    let mut names = BTreeSet::new();
+    for resource in admin.list_config_resources().await.map_err(|error| failed(&error))? {
+        if let ConfigResource::ClientMetrics(name) = resource {
+            names.insert(name);
+        }
+    }
+    Ok(names)
+}
+
+/// Prints Kafka's notice if the entity is a group or a subscription that does not exist; brokers describe any such name.
+async fn is_reported_missing(admin: &Admin, entity: &Entity) -> Result<bool, Failure> {
+    let (kind, name, known) = match entity {
+        Entity::Group(name) => ("group", name, group_ids(admin).await?),
+        Entity::Subscription(name) => ("client-metric", name, subscription_names(admin).await?),
+        _ => return Ok(false),
+    };
+    let is_missing = !known.contains(name);
+    if is_missing {
+        println!("The {kind} '{name}' doesn't exist and doesn't have dynamic config.");
+    }
+    Ok(is_missing)
+}
+
 async fn describe_one(admin: &Admin, entity: &Entity, all: bool) -> Result<(), Failure> {
     // What is described without --all is what was changed while the cluster ran.
-    let (resource, source) = match entity {
-        Entity::Topic(name) => (ConfigResource::Topic(name.clone()), 1),
-        Entity::Broker(id) => (ConfigResource::Broker(Some(*id)), 2),
-        Entity::BrokerDefaults | Entity::Topics | Entity::Brokers => (ConfigResource::Broker(None), 3),
-    };
+    let (resource, source) = entity.resource().expect("`describe` passes single resources");
     let mut described = admin.describe_configs(&[resource]).await.map_err(|error| failed(&error))?;
     let entries = match described.pop().map(|description| description.entries) {
         Some(Ok(entries)) => entries,
@@ -272,6 +390,8 @@ fn source_name(code: i8) -> &'static str {
         3 => "DYNAMIC_DEFAULT_BROKER_CONFIG",
         4 => "STATIC_BROKER_CONFIG",
         5 => "DEFAULT_CONFIG",
+        7 => "DYNAMIC_CLIENT_METRICS_CONFIG",
+        8 => "DYNAMIC_GROUP_CONFIG",
         _ => "UNKNOWN",
     }
 }
@@ -293,7 +413,11 @@ mod tests {
         assert_eq!(entity("--entity-type brokers --entity-default"), entity("--broker-defaults"));
         assert_eq!(entity("--entity-type brokers --entity-name 2"), entity("--broker 2"));
         assert_eq!(entity("--entity-type brokers"), Ok(Entity::Brokers));
-        assert!(entity("--entity-type users").expect_err("not served").contains("users"));
+        assert_eq!(entity("--entity-type groups --entity-name g"), Ok(Entity::Group("g".to_owned())));
+        assert_eq!(entity("--client-metrics m"), Ok(Entity::Subscription("m".to_owned())));
+        assert_eq!(entity("--entity-type users"), Ok(Entity::Quotas("user", QuotaMatch::Any)));
+        assert_eq!(entity("--client-defaults"), Ok(Entity::Quotas("client-id", QuotaMatch::Default)));
+        assert!(entity("--entity-type broker-loggers").expect_err("not served").contains("broker-loggers"));
         assert_eq!(entity("--all"), Err("At least one entity type must be specified".to_owned()));
     }
 

@@ -14,8 +14,8 @@ use runtime::{disk::Disk, task::block_on_real};
 use std::{path::Path, process::ExitCode};
 use storage::directory::MetaProperties;
 
-/// What a new cluster's `metadata.version` is called (`MetadataVersion.IBP_4_2_IV0`).
-const METADATA_VERSION_NAME: &str = "4.2-IV1";
+/// What a new cluster's `metadata.version` is called (`MetadataVersion.IBP_4_3_IV0`).
+const METADATA_VERSION_NAME: &str = "4.3-IV0";
 
 pub const TOOL: Tool = Tool {
     name: "kafka-storage",
@@ -26,10 +26,10 @@ pub const TOOL: Tool = Tool {
         ("-I", "write controller.quorum.voters into the file: quorums do not change at run time"),
         ("--no-initial-controllers", "write controller.quorum.voters into the file: quorums do not change at run time"),
         ("-N", "write controller.quorum.voters into the file: quorums do not change at run time"),
-        ("--release-version", "leave it out: a new cluster is at metadata.version 4.2-IV1"),
-        ("-r", "leave it out: a new cluster is at metadata.version 4.2-IV1"),
-        ("--feature", "leave it out: a new cluster has metadata.version 4.2-IV1 and no other feature"),
-        ("-f", "leave it out: a new cluster has metadata.version 4.2-IV1 and no other feature"),
+        ("--release-version", "leave it out: a new cluster is at metadata.version 4.3-IV0"),
+        ("-r", "leave it out: a new cluster is at metadata.version 4.3-IV0"),
+        ("--feature", "leave it out: a new cluster has metadata.version 4.3-IV0 and no other feature"),
+        ("-f", "leave it out: a new cluster has metadata.version 4.3-IV0 and no other feature"),
         ("--add-scram", "leave it out: users are not served"),
         ("-S", "leave it out: users are not served"),
     ],

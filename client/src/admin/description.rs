@@ -245,17 +245,23 @@ pub enum ConfigResource {
     Topic(String),
     /// A broker, or with nothing the defaults of all brokers.
     Broker(Option<BrokerId>),
+    /// A group, by its id (KIP-848).
+    Group(String),
+    /// A client metrics subscription, by name (KIP-714).
+    ClientMetrics(String),
 }
 
 /// Resource types on the wire (`ConfigResource.Type`).
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+pub(super) const CLIENT_METRICS: i8 = 16;
+pub(super) const GROUP: i8 = 32;
 
 impl ConfigResource {
     /// The broker to ask about it, if it has to be a certain one.
     pub(super) fn broker(&self) -> Option<BrokerId> {
         match self {
-            Self::Topic(_) => None,
+            Self::Topic(_) | Self::Group(_) | Self::ClientMetrics(_) => None,
             Self::Broker(broker) => *broker,
         }
     }
@@ -264,6 +270,8 @@ impl ConfigResource {
     fn named(&self) -> (i8, String) {
         match self {
             Self::Topic(name) => (TOPIC, name.clone()),
+            Self::Group(name) => (GROUP, name.clone()),
+            Self::ClientMetrics(name) => (CLIENT_METRICS, name.clone()),
             Self::Broker(broker) => (BROKER, broker.map(|broker| broker.to_string()).unwrap_or_default()),
         }
     }
@@ -294,6 +302,8 @@ impl ConfigResource {
     pub(super) fn from_wire(resource_type: i8, name: &str) -> Option<Self> {
         match resource_type {
             TOPIC => Some(Self::Topic(name.to_owned())),
+            GROUP => Some(Self::Group(name.to_owned())),
+            CLIENT_METRICS => Some(Self::ClientMetrics(name.to_owned())),
             BROKER if name.is_empty() => Some(Self::Broker(None)),
             BROKER => Some(Self::Broker(Some(BrokerId(name.parse().ok()?)))),
             _ => None,
@@ -405,6 +415,8 @@ mod tests {
     fn a_resource_survives_the_wire() {
         let resources = [
             ConfigResource::Topic("orders".to_owned()),
+            ConfigResource::Group("g".to_owned()),
+            ConfigResource::ClientMetrics("m".to_owned()),
             ConfigResource::Broker(None),
             ConfigResource::Broker(Some(BrokerId(3))),
         ];

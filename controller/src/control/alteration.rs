@@ -1,4 +1,4 @@
-//! Pure. Settings of topics and brokers are changed: one by one, or all at once.
+//! Pure. Settings of topics, brokers, groups and client metrics subscriptions are changed: one by one, or all at once.
 //!
 //! As `ConfigurationControlManager`, `ControllerConfigurationValidator` and, for what Kafka leaves to the broker that was
 //! asked, `ConfigAdminManager`. Each resource of a request succeeds or fails alone, and as a whole.
@@ -9,7 +9,7 @@ use super::partitions;
 use metadata::config::effective::{Layers, broker_value};
 use metadata::config::keys::{self, Kind, Scope};
 use metadata::config::values::parse_list;
-use metadata::config::{dynamic, limits, topic};
+use metadata::config::{client_metrics, dynamic, group, limits, topic};
 use metadata::image::Image;
 use metadata::record::{ConfigResource, Record};
 use protocol::error_code::ErrorCode;
@@ -25,6 +25,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Kinds of resources on the wire (`ConfigResource.Type`).
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+const CLIENT_METRICS: i8 = 16;
+const GROUP: i8 = 32;
 /// The longest value that a setting may have, in bytes (`ConfigurationControlManager`).
 const VALUE_BYTES_MAX: usize = i16::MAX as usize;
 /// The setting that says which replicas are eligible.
@@ -59,7 +61,7 @@ enum Fault {
 /// Replaces all settings of resources by those that are given (`legacyAlterConfigs`).
 ///
 /// A resource's refusal is one of INVALID_REQUEST (42), INVALID_TOPIC_EXCEPTION (17), INVALID_CONFIG (40),
-/// UNKNOWN_TOPIC_OR_PARTITION (3), BROKER_ID_NOT_REGISTERED (102).
+/// UNKNOWN_TOPIC_OR_PARTITION (3), BROKER_ID_NOT_REGISTERED (102), UNSUPPORTED_VERSION (35).
 pub(super) fn replace(draft: &mut Draft<'_>, request: &AlterConfigsRequest) -> AlterConfigsResponse {
     let asked: Vec<Asked<'_>> = request.resources.iter().map(asked_to_replace).collect();
     let response = |asked: &Asked<'_>, code: ErrorCode, message: Option<StrBytes>| {
@@ -145,6 +147,7 @@ fn alter_all<T>(
 fn alter_one(draft: &mut Draft<'_>, asked: &Asked<'_>) -> Result<(), Refusal> {
     let changes = sound_changes(asked)?;
     let resource = read_resource(asked)?;
+    check_metadata_version(draft.image(), &resource)?;
     let before: BTreeMap<String, String> =
         draft.image().configs.of(&resource).map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let mut after = if asked.replaces { BTreeMap::new() } else { before.clone() };
@@ -165,6 +168,13 @@ fn alter_one(draft: &mut Draft<'_>, asked: &Asked<'_>) -> Result<(), Refusal> {
             dynamic::validate(&after)
                 .and_then(|()| limits::check_broker_change(draft.properties(), &before, &after))
                 .map_err(|error| (ErrorCode::InvalidRequest, error.to_string()))?;
+        }
+        ConfigResource::Group(_) => {
+            group::validate(&after, draft.properties())
+                .map_err(|error| (ErrorCode::InvalidConfig, error.to_string()))?;
+        }
+        ConfigResource::ClientMetrics(_) => {
+            client_metrics::validate(&after).map_err(|error| (error.error_code(), error.to_string()))?;
         }
     }
     check_min_insync_replicas(&resource, asked, &before, &after)?;
@@ -211,8 +221,25 @@ fn read_resource(asked: &Asked<'_>) -> Result<ConfigResource, Refusal> {
             Ok(id) => Ok(ConfigResource::Broker(Some(BrokerId(id)))),
             Err(_) => invalid("Unable to parse broker name as a base 10 number."),
         },
+        (CLIENT_METRICS, "") => invalid("Subscription name can't be empty"),
+        (CLIENT_METRICS, name) => Ok(ConfigResource::ClientMetrics(name.to_owned())),
+        (GROUP, "") => invalid("Default group resources are not allowed."),
+        (GROUP, name) => Ok(ConfigResource::Group(name.to_owned())),
         (other, _) => invalid(&format!("Unknown resource type {other}")),
     }
+}
+
+/// Rejects a resource whose records a node of the finalized `metadata.version` cannot read.
+fn check_metadata_version(image: &Image, resource: &ConfigResource) -> Result<(), Refusal> {
+    let (needed, finalized) = (resource.metadata_version(), image.features.metadata_version());
+    if needed <= finalized {
+        return Ok(());
+    }
+    let why = format!(
+        "Configs of this resource type need metadata.version {needed}, and the cluster is at {finalized}: run \
+         `gregor cluster upgrade`."
+    );
+    Err((ErrorCode::UnsupportedVersion, why))
 }
 
 /// The value that a setting is to have, or none. What is appended is not there twice, and what is subtracted need not be
@@ -232,6 +259,8 @@ fn changed(
     let scope = match resource {
         ConfigResource::Topic(_) => Scope::Topic,
         ConfigResource::Broker(_) => Scope::Broker,
+        ConfigResource::Group(_) => Scope::Group,
+        ConfigResource::ClientMetrics(_) => Scope::ClientMetrics,
     };
     let Some(key) = keys::find(scope, name).filter(|key| key.kind == Kind::List) else {
         let why = format!("Can't {operation} to key {name} because its type is not LIST.");
@@ -298,7 +327,10 @@ fn check_min_insync_replicas(
     match resource {
         ConfigResource::Broker(Some(_)) if named => refuse("Broker-level min.insync.replicas cannot be altered"),
         ConfigResource::Broker(None) if removed => refuse("Cluster-level min.insync.replicas cannot be removed"),
-        ConfigResource::Broker(_) | ConfigResource::Topic(_) => Ok(()),
+        ConfigResource::Broker(_)
+        | ConfigResource::Topic(_)
+        | ConfigResource::Group(_)
+        | ConfigResource::ClientMetrics(_) => Ok(()),
     }
 }
 
@@ -310,7 +342,10 @@ fn check_exists(image: &Image, resource: &ConfigResource) -> Result<(), Refusal>
         ConfigResource::Broker(Some(id)) if image.broker(*id).is_none() => {
             Err((ErrorCode::BrokerIdNotRegistered, format!("No broker with id {id} found.")))
         }
-        ConfigResource::Topic(_) | ConfigResource::Broker(_) => Ok(()),
+        ConfigResource::Topic(_)
+        | ConfigResource::Broker(_)
+        | ConfigResource::Group(_)
+        | ConfigResource::ClientMetrics(_) => Ok(()),
     }
 }
 

@@ -199,10 +199,10 @@ mod tests {
             })
             .collect();
         insta::assert_snapshot!(all.join("\n"), @"
-        Invalid update version 30 for feature metadata.version. The controller only supports versions 27-29
-        Invalid update version 28 for feature metadata.version. Refusing to perform the requested downgrade because it might delete metadata information.
+        Invalid update version 31 for feature metadata.version. The controller only supports versions 27-30
+        Invalid update version 29 for feature metadata.version. Refusing to perform the requested downgrade because it might delete metadata information.
         Invalid update version -1 for feature metadata.version. A feature version cannot be less than 0.
-        Invalid update version 29 for feature metadata.version. The controller does not support the given upgrade type.
+        Invalid update version 30 for feature metadata.version. The controller does not support the given upgrade type.
         Invalid update version 1 for feature group.version. The controller does not support this feature.
         ");
         assert!(story.records.is_empty());

@@ -439,6 +439,7 @@ fn change_each_under(
     let image = draft.image().clone();
     let topics: Vec<_> = match resource {
         ConfigResource::Topic(name) => image.topic_by_name(name).into_iter().collect(),
+        ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => Vec::new(),
         ConfigResource::Broker(_) => image.topics().collect(),
     };
     for topic in topics {

@@ -3,7 +3,10 @@
 use super::{Answer, Clock, Group, GroupShard};
 use crate::{
     classic::State,
-    consumer::{self, ConsumerGroup, Described, HeartbeatError, HeartbeatRequest, Surroundings, Topics},
+    consumer::{
+        self, ConsumerGroup, ConsumerGroupConfig, Described, GroupTimeouts, HeartbeatError, HeartbeatRequest,
+        Surroundings, Topics,
+    },
     effects::Effects,
     ids::{GroupId, MemberEpoch},
     record::Record,
@@ -12,6 +15,22 @@ use std::collections::BTreeSet;
 use uuid::Uuid;
 
 impl GroupShard {
+    /// Replaces the timeouts of a group, which need not exist. They apply to each member from its next heartbeat on
+    /// (`GroupConfigManager.updateGroupConfig`).
+    pub fn configure_group(&mut self, group: GroupId, timeouts: GroupTimeouts) {
+        if timeouts == GroupTimeouts::default() {
+            self.overrides.remove(&group);
+            return;
+        }
+        let defaults = &self.config.consumer;
+        let config = ConsumerGroupConfig {
+            session_timeout: timeouts.session_timeout.unwrap_or(defaults.session_timeout),
+            heartbeat_interval: timeouts.heartbeat_interval.unwrap_or(defaults.heartbeat_interval),
+            ..defaults.clone()
+        };
+        self.overrides.insert(group, config);
+    }
+
     /// ConsumerGroupHeartbeat. `random` is what the id of a member is made of that brings none. For a member that joins, a
     /// classic group of that name is given up if nobody is in it, and else becomes a consumer group if it may
     /// (`GroupMetadataManager.getOrMaybeCreateConsumerGroup`).
@@ -38,7 +57,8 @@ impl GroupShard {
             }
             Some(Group::Classic(_)) | None => &new,
         };
-        let surroundings = Surroundings { topics, config: &self.config.consumer, wall: clock.wall, random };
+        let config = self.overrides.get(group).unwrap_or(&self.config.consumer);
+        let surroundings = Surroundings { topics, config, wall: clock.wall, random };
         let decided = match there.heartbeat(request, &surroundings) {
             Ok(decided) => decided,
             Err(error) => return (Err(error), effects),
@@ -64,10 +84,11 @@ impl GroupShard {
         let Some((group, heard)) = self.heard.take() else { return };
         let is_upgraded = std::mem::take(&mut self.upgraded);
         if let Some(Group::Consumer(there)) = self.groups.get_mut(&group) {
+            let config = self.overrides.get(&group).unwrap_or(&self.config.consumer);
             if is_upgraded {
-                there.on_loaded(clock.now, &self.config.consumer);
+                there.on_loaded(clock.now, config);
             }
-            there.on_heard(&heard, clock.now, &self.config.consumer);
+            there.on_heard(&heard, clock.now, config);
         }
         self.note_due(&group);
     }

@@ -3,7 +3,7 @@ mod migrations;
 use super::*;
 use crate::{
     classic::State,
-    consumer::{HeartbeatRequest, InvalidRegex, Topic},
+    consumer::{GroupTimeouts, HeartbeatRequest, InvalidRegex, Topic},
     ids::MemberEpoch,
 };
 use protocol::ids::{MetadataOffset, Offset, PartitionIndex, TopicId};
@@ -214,6 +214,22 @@ fn a_consumer_group_is_joined_listed_missed_and_deleted() {
     assert_eq!(told, Ok(()));
     effects.records.iter().for_each(|record| shard.apply(record));
     assert!(shard.list().is_empty() && shard.due.is_empty());
+}
+
+#[test]
+fn member_expires_by_the_session_timeout_of_its_group_when_the_group_sets_one() {
+    let timeouts =
+        GroupTimeouts { session_timeout: Some(std::time::Duration::from_secs(10)), heartbeat_interval: None };
+    for restarts_sessions in [false, true] {
+        let mut shard = shard();
+        shard.configure_group("g".into(), timeouts);
+        assert_eq!(heard(&mut shard, &beat("m", 0), 0).0, Ok(1));
+        if restarts_sessions {
+            shard.restart_consumer_sessions(MonotonicMillis(0));
+        }
+        assert!(shard.expire(clock(9_999), &Orders).records.is_empty());
+        assert!(!shard.expire(clock(10_000), &Orders).records.is_empty());
+    }
 }
 
 #[test]

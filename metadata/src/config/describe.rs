@@ -4,7 +4,7 @@ use super::Properties;
 use super::dynamic::is_dynamic;
 use super::effective::{Candidate, ConfigSource, Layers, broker_candidates, broker_synonyms, topic_candidates};
 use super::keys::{self, Key, Kind, Scope};
-use crate::image::Image;
+use crate::{image::Image, record::ConfigResource};
 use protocol::ids::BrokerId;
 
 /// One setting.
@@ -69,6 +69,39 @@ pub fn broker(image: &Image, properties: &Properties, broker: Option<BrokerId>) 
     }
     described.sort_by_key(|described| described.name);
     described
+}
+
+/// The settings of a group, whether or not it exists: its own value, then the values of the broker key with the prefix
+/// `group.`, or the default where there is no such key (`ConfigHelper.createGroupConfigEntry`).
+pub fn group(image: &Image, properties: &Properties, name: &str) -> Vec<Described> {
+    let layers = Layers::of_broker(image, properties, properties.node_id());
+    let resource = ConfigResource::Group(name.to_owned());
+    let describe_key = |key: &'static Key| {
+        let own = candidate(key, image.configs.get(&resource, key.name), ConfigSource::DynamicGroup);
+        let mut candidates: Vec<Candidate> = own.into_iter().collect();
+        match keys::find(Scope::Broker, &format!("group.{}", key.name)) {
+            Some(broker_key) => candidates.extend(broker_candidates(&layers, broker_key)),
+            None => candidates.extend(candidate(key, key.default, ConfigSource::Default)),
+        }
+        describe(key, candidates.first().cloned(), candidates, false)
+    };
+    keys::all(Scope::Group).map(describe_key).collect()
+}
+
+/// The settings of a client metrics subscription, whether or not it exists. A default is not listed as a synonym
+/// (`ConfigHelper.createClientMetricsConfigEntry`).
+pub fn client_metrics(image: &Image, name: &str) -> Vec<Described> {
+    let resource = ConfigResource::ClientMetrics(name.to_owned());
+    let describe_key = |key: &'static Key| {
+        let own = candidate(key, image.configs.get(&resource, key.name), ConfigSource::DynamicClientMetrics);
+        let holds = own.clone().or_else(|| candidate(key, key.default, ConfigSource::Default));
+        describe(key, holds, own.into_iter().collect(), false)
+    };
+    keys::all(Scope::ClientMetrics).map(describe_key).collect()
+}
+
+fn candidate(key: &'static Key, value: Option<&str>, source: ConfigSource) -> Option<Candidate> {
+    value.map(|value| Candidate { name: key.name, value: value.to_owned(), given: value.to_owned(), source })
 }
 
 /// What is said of a key that Kafka knows and that has no sentence of its own.

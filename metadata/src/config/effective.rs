@@ -11,6 +11,10 @@ use protocol::ids::BrokerId;
 pub enum ConfigSource {
     /// The topic's own dynamic setting.
     DynamicTopic,
+    /// The group's own dynamic setting.
+    DynamicGroup,
+    /// The dynamic setting of a client metrics subscription.
+    DynamicClientMetrics,
     /// The broker's own dynamic setting.
     DynamicBroker,
     /// The dynamic setting of all brokers.
@@ -30,6 +34,8 @@ impl ConfigSource {
             Self::DynamicDefaultBroker => 3,
             Self::StaticBroker => 4,
             Self::Default => 5,
+            Self::DynamicClientMetrics => 7,
+            Self::DynamicGroup => 8,
         }
     }
 }
@@ -75,7 +81,7 @@ impl<'a> Layers<'a> {
     /// What one source says of a broker key.
     fn broker_setting(&self, source: ConfigSource, key: &Key) -> Option<&'a str> {
         match source {
-            ConfigSource::DynamicTopic => None,
+            ConfigSource::DynamicTopic | ConfigSource::DynamicGroup | ConfigSource::DynamicClientMetrics => None,
             ConfigSource::DynamicBroker => self.dynamic(&ConfigResource::Broker(Some(self.broker?)), key.name),
             ConfigSource::DynamicDefaultBroker => self.dynamic(&ConfigResource::Broker(None), key.name),
             ConfigSource::StaticBroker => self.properties.get(key.name).map(|property| property.value.as_str()),

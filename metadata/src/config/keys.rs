@@ -3,11 +3,13 @@
 //! The tables hold data only; [`Key::check`] judges a value, [`find`] and [`did_you_mean`] look names up.
 
 mod broker;
+mod client_metrics;
 mod group;
 mod ignored;
 mod quota;
 mod topic;
 
+pub(super) use group::LIMITS as GROUP_LIMITS;
 pub use topic::{Conversion, Synonym, alternatives, stands_in_for, synonyms};
 
 use std::fmt;
@@ -21,6 +23,8 @@ pub enum Scope {
     Topic,
     /// A consumer group (KIP-848).
     Group,
+    /// A client metrics subscription (KIP-714).
+    ClientMetrics,
 }
 
 impl fmt::Display for Scope {
@@ -29,6 +33,7 @@ impl fmt::Display for Scope {
             Self::Broker => "broker",
             Self::Topic => "topic",
             Self::Group => "group",
+            Self::ClientMetrics => "client metrics",
         })
     }
 }
@@ -194,6 +199,7 @@ fn tables(scope: Scope) -> [&'static [Key]; 3] {
         Scope::Broker => [broker::KEYS, ignored::KEYS, quota::KEYS],
         Scope::Topic => [topic::KEYS, &[], &[]],
         Scope::Group => [group::KEYS, &[], &[]],
+        Scope::ClientMetrics => [client_metrics::KEYS, &[], &[]],
     }
 }
 

@@ -7,8 +7,8 @@ use imbl::OrdMap;
 /// The feature that says how far the metadata's own format has come (KIP-778).
 pub const METADATA_VERSION: &str = "metadata.version";
 /// The levels of [`METADATA_VERSION`] that a node of this build can run at, broker or controller. The numbers are Kafka's, so that
-/// its tools can name them (27 is 4.1-IV1, 29 is 4.2-IV1); which records each level adds is in [`crate::record`].
-pub const METADATA_VERSION_RANGE: FeatureRange = FeatureRange { min: 27, max: 29 };
+/// its tools can name them (27 is 4.1-IV1, 30 is 4.3-IV0); which records each level adds is in [`crate::record`].
+pub const METADATA_VERSION_RANGE: FeatureRange = FeatureRange { min: 27, max: 30 };
 /// Clusters that were created at this level or a later one map groups to coordinators as Kafka does.
 const KAFKA_GROUP_HASH_SINCE: i16 = 29;
 

@@ -3,7 +3,8 @@
 //! The layout is `version: u16` in network order, then postcard. Maps are written in the order of their keys, so equal
 //! images give equal bytes on every node, whatever records they came from. What is being moved comes after the rest, as
 //! version 1, and after that, as version 2, the last unclean elections. Version 3 adds the controllers' terms, which exist from
-//! `metadata.version` 28 on, and version 4 whether an upgraded cluster keeps its group hash.
+//! `metadata.version` 28 on, and version 4 whether an upgraded cluster keeps its group hash. Version 5 has the same
+//! layout, and may hold settings of groups and client metrics subscriptions, which exist from `metadata.version` 30 on.
 //! What is not needed is not written, so that older nodes read it.
 
 use super::{BrokerImage, Image, PartitionImage, ProducerIdsImage, TopicImage, history::Terms};
@@ -14,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The newest version.
-const VERSION: u16 = 4;
+const VERSION: u16 = 5;
 
 /// Why bytes are not an image.
 #[derive(Debug, thiserror::Error)]
@@ -94,7 +95,12 @@ impl Image {
             .collect();
         let unclean: Vec<(TopicPartition, LeaderEpoch)> =
             self.partitions().filter_map(|(of, state)| Some((of, state.unclean_epoch?))).collect();
+        let needs_version_5 = self
+            .configs
+            .iter()
+            .any(|(resource, _)| matches!(resource, ConfigResource::Group(_) | ConfigResource::ClientMetrics(_)));
         let version: u16 = match (moves.is_empty(), unclean.is_empty()) {
+            _ if needs_version_5 => 5,
             _ if self.features.keeps_legacy_group_hash => 4,
             _ if !self.terms.is_empty() => 3,
             (true, true) => 0,

@@ -204,7 +204,7 @@ fn an_unclean_election_is_remembered_by_its_leader_epoch() {
 #[test]
 fn an_unknown_snapshot_version_is_an_error_that_names_it() {
     let error = Image::decode(&[0, 9]).expect_err("no such version");
-    insta::assert_snapshot!(error, @"metadata snapshot of unknown version 9, the newest known is 4");
+    insta::assert_snapshot!(error, @"metadata snapshot of unknown version 9, the newest known is 5");
 }
 
 proptest! {
@@ -218,5 +218,19 @@ proptest! {
     fn a_cut_snapshot_is_refused(cut in any::<prop::sample::Index>()) {
         let bytes = whole().encode();
         prop_assert!(Image::decode(&bytes[..cut.index(bytes.len())]).is_err());
+    }
+}
+
+#[test]
+fn snapshot_has_version_5_only_with_settings_that_older_nodes_cannot_read() {
+    let resources =
+        [ConfigResource::Broker(None), ConfigResource::Group("g".into()), ConfigResource::ClientMetrics("m".into())];
+    for (resource, expected) in resources.into_iter().zip([(27, 0), (30, 5), (30, 5)]) {
+        let record = Record::Config { resource, name: "key".into(), value: Some("value".into()) };
+        let level = record.metadata_version();
+        let image = Story::default().record(record).0;
+        let bytes = image.encode();
+        assert_eq!((level, bytes[1]), expected);
+        assert_eq!(Image::decode(&bytes).expect("its own bytes").configs, image.configs);
     }
 }

@@ -106,8 +106,12 @@ fn partition_change() -> impl Strategy<Value = Record> {
 }
 
 fn config() -> impl Strategy<Value = Record> {
-    let resource =
-        prop_oneof![".{0,9}".prop_map(ConfigResource::Topic), option::of(broker_id()).prop_map(ConfigResource::Broker)];
+    let resource = prop_oneof![
+        ".{0,9}".prop_map(ConfigResource::Topic),
+        option::of(broker_id()).prop_map(ConfigResource::Broker),
+        ".{0,9}".prop_map(ConfigResource::Group),
+        ".{0,9}".prop_map(ConfigResource::ClientMetrics)
+    ];
     (resource, ".{0,9}", option::of(".{0,9}")).prop_map(|(resource, name, value)| Record::Config {
         resource,
         name,

@@ -43,6 +43,9 @@ fn what_a_client_is_told_is_what_kafka_4_3_advertises_or_less() {
         (21, 0, 2),
         (22, 0, 5),
         (23, 2, 4),
+        (29, 1, 3),
+        (30, 1, 3),
+        (31, 1, 3),
         (32, 1, 4),
         (33, 0, 2),
         (34, 1, 2),
@@ -54,11 +57,14 @@ fn what_a_client_is_told_is_what_kafka_4_3_advertises_or_less() {
         (45, 0, 1),
         (46, 0, 0),
         (47, 0, 0),
+        (48, 0, 1),
+        (50, 0, 0),
         (55, 0, 2),
         (57, 0, 2),
         (60, 0, 2),
         (61, 0, 0),
         (64, 0, 0),
+        (66, 0, 2),
         (68, 0, 1),
         (69, 0, 1),
         (74, 0, 1),
@@ -133,12 +139,18 @@ fn the_codec_covers_every_version_that_is_served() {
     covers::<OffsetDeleteRequest>();
     covers::<ConsumerGroupHeartbeatRequest>();
     covers::<ConsumerGroupDescribeRequest>();
+    covers::<DescribeAclsRequest>();
+    covers::<CreateAclsRequest>();
+    covers::<DeleteAclsRequest>();
+    covers::<DescribeClientQuotasRequest>();
+    covers::<DescribeUserScramCredentialsRequest>();
+    covers::<ListTransactionsRequest>();
     covers::<RaftRequest>();
     covers::<MetadataFetchRequest>();
     covers::<BrokerProbeRequest>();
     covers::<ProducerSnapshotRequest>();
     covers::<ReplicaLogInfoRequest>();
-    assert_eq!(API_TABLE.len(), 49, "a row was added: add its request here");
+    assert_eq!(API_TABLE.len(), 55, "a row was added: add its request here");
 }
 
 #[test]

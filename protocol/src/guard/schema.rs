@@ -11,6 +11,8 @@ mod logs;
 mod partitions;
 mod quorum;
 mod records;
+mod security;
+mod transactions;
 
 pub use admin::*;
 pub use cluster::*;
@@ -21,6 +23,8 @@ pub use logs::*;
 pub use partitions::*;
 pub use quorum::*;
 pub use records::*;
+pub use security::*;
+pub use transactions::*;
 
 /// A version that no message reaches.
 pub const NEVER: i16 = i16::MAX;

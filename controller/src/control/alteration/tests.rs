@@ -268,3 +268,42 @@ fn a_partition_that_anybody_may_lead_gets_a_leader() {
     story.report_log_end(2, "orders", (0, 10));
     assert_eq!(story.partition("orders").leader, Some(BrokerId(2)));
 }
+
+#[test]
+fn controller_stores_settings_of_groups_and_subscriptions_when_they_are_valid() {
+    let mut fixture = Story::with_brokers(&[], 1);
+    let session = |name, value| resource(GROUP, name, &[("consumer.session.timeout.ms", SET, Some(value))]);
+    let resources = vec![
+        session("g", "50000"),
+        session("short", "1000"),
+        session("", "50000"),
+        resource(GROUP, "typo", &[("colour", SET, Some("red"))]),
+        resource(CLIENT_METRICS, "m", &[("metrics", APPEND, Some("a.,b."))]),
+        resource(CLIENT_METRICS, "typo", &[("colour", SET, Some("red"))]),
+        resource(CLIENT_METRICS, "", &[]),
+    ];
+    insta::assert_snapshot!(change(&mut fixture, resources), @r#"
+    "g" NONE
+    "short" INVALID_CONFIG consumer.session.timeout.ms must be greater than or equal to group.consumer.min.session.timeout.ms
+    "" INVALID_REQUEST Default group resources are not allowed.
+    "typo" INVALID_CONFIG Unknown group config name: colour
+    "m" NONE
+    "typo" INVALID_REQUEST Unknown client metrics configuration: colour
+    "" INVALID_REQUEST Subscription name can't be empty
+    "#);
+    assert_eq!(fixture.records.len(), 2);
+    assert_eq!(settings(&fixture, &ConfigResource::Group("g".into())), "consumer.session.timeout.ms=50000");
+    assert_eq!(settings(&fixture, &ConfigResource::ClientMetrics("m".into())), "metrics=a.,b.");
+}
+
+#[test]
+fn controller_rejects_settings_of_groups_and_subscriptions_below_metadata_version_30() {
+    let mut fixture = Story::with_brokers(&[("gregor.metadata.version.max", "29")], 1);
+    let resources = vec![
+        resource(GROUP, "g", &[("consumer.session.timeout.ms", SET, Some("50000"))]),
+        resource(CLIENT_METRICS, "m", &[("metrics", SET, Some("*"))]),
+    ];
+    let outcomes = change(&mut fixture, resources);
+    assert_eq!(outcomes.matches("UNSUPPORTED_VERSION").count(), 2, "{outcomes}");
+    assert!(fixture.records.is_empty());
+}

@@ -72,3 +72,38 @@ fn every_setting_says_what_it_is() {
     assert!(told.len() > 300 && told.iter().all(|setting| setting.documentation.is_some()));
     assert!(told.iter().all(|setting| !setting.name.ends_with("throttled.rate")), "told only where it was given");
 }
+
+/// One setting: its value, then each synonym with the number of its source.
+fn with_synonyms(settings: &[Described], name: &str) -> String {
+    let setting = settings.iter().find(|setting| setting.name == name).expect("a known key");
+    let synonym = |synonym: &DescribedSynonym| {
+        format!(" {}:{}={}", synonym.source.code(), synonym.name, synonym.value.as_deref().unwrap_or("null"))
+    };
+    let synonyms: String = setting.synonyms.iter().map(synonym).collect();
+    format!("{}:{}{synonyms}", setting.source.code(), setting.value.as_deref().unwrap_or("null"))
+}
+
+#[test]
+fn group_setting_falls_back_to_the_broker_key_when_it_is_not_set() {
+    let image =
+        Story::default().record(set(ConfigResource::Group("g".into()), "consumer.session.timeout.ms", "50000")).0;
+    let properties = Properties::new().with("group.consumer.heartbeat.interval.ms", "6000").expect("a good value");
+    let settings = group(&image, &properties, "g");
+    assert_eq!(
+        with_synonyms(&settings, "consumer.session.timeout.ms"),
+        "8:50000 8:consumer.session.timeout.ms=50000 5:group.consumer.session.timeout.ms=45000"
+    );
+    assert_eq!(
+        with_synonyms(&settings, "consumer.heartbeat.interval.ms"),
+        "4:6000 4:group.consumer.heartbeat.interval.ms=6000 5:group.consumer.heartbeat.interval.ms=5000"
+    );
+    assert_eq!(with_synonyms(&settings, "share.auto.offset.reset"), "5:latest 5:share.auto.offset.reset=latest");
+}
+
+#[test]
+fn client_metrics_setting_has_a_synonym_only_when_it_is_set() {
+    let image = Story::default().record(set(ConfigResource::ClientMetrics("m".into()), "metrics", "*")).0;
+    let settings = client_metrics(&image, "m");
+    assert_eq!(with_synonyms(&settings, "metrics"), "7:* 7:metrics=*");
+    assert_eq!(with_synonyms(&settings, "interval.ms"), "5:300000");
+}

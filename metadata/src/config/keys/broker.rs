@@ -67,18 +67,18 @@ keys! { KEYS
         "Which assignors members of consumer groups (KIP-848) may choose; the first is used where they choose none.";
     public honoured "group.consumer.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1),
         "How often a member of a consumer group (KIP-848) is told to report.";
-    public mapped "group.consumer.max.heartbeat.interval.ms", Int, Some("15000"), AtLeast(1),
-        "The highest group.consumer.heartbeat.interval.ms with which a server starts.";
-    public mapped "group.consumer.max.session.timeout.ms", Int, Some("60000"), AtLeast(1),
-        "The highest group.consumer.session.timeout.ms with which a server starts.";
+    public honoured "group.consumer.max.heartbeat.interval.ms", Int, Some("15000"), AtLeast(1),
+        "The highest consumer.heartbeat.interval.ms that a group, or the server for all groups, may set.";
+    public honoured "group.consumer.max.session.timeout.ms", Int, Some("60000"), AtLeast(1),
+        "The highest consumer.session.timeout.ms that a group, or the server for all groups, may set.";
     public honoured "group.consumer.max.size", Int, Some("2147483647"), AtLeast(1),
         "How many members a consumer group (KIP-848) may have.";
     public honoured "group.consumer.migration.policy", Text, Some("bidirectional"), OneOfAnyCase(&["bidirectional", "upgrade", "downgrade", "disabled"]),
         "Which way a group with members may go over from one group protocol to the other (KIP-848): upgrade is from classic to consumer.";
-    public mapped "group.consumer.min.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1),
-        "The lowest group.consumer.heartbeat.interval.ms with which a server starts.";
-    public mapped "group.consumer.min.session.timeout.ms", Int, Some("45000"), AtLeast(1),
-        "The lowest group.consumer.session.timeout.ms with which a server starts.";
+    public honoured "group.consumer.min.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1),
+        "The lowest consumer.heartbeat.interval.ms that a group, or the server for all groups, may set.";
+    public honoured "group.consumer.min.session.timeout.ms", Int, Some("45000"), AtLeast(1),
+        "The lowest consumer.session.timeout.ms that a group, or the server for all groups, may set.";
     internal honoured "group.consumer.regex.refresh.interval.ms", Int, Some("600000"), AtLeast(10000),
         "How often the regular expressions of consumer groups (KIP-848) are resolved again.";
     public honoured "group.consumer.session.timeout.ms", Int, Some("45000"), AtLeast(1),

@@ -45,7 +45,7 @@ fn the_table_is_kafkas() {
     let count = |scope| all(scope).count();
     // Beside the 336 keys of Kafka's ConfigDef stand three that are dynamic only, and five of gregor's own; and in both tables one of
     // KIP-966 that Kafka has not yet.
-    assert_eq!((count(Scope::Broker), count(Scope::Topic), count(Scope::Group)), (336 + 3 + 5 + 1, 34 + 1, 10));
+    assert_eq!((count(Scope::Broker), count(Scope::Topic), count(Scope::Group)), (336 + 3 + 5 + 1, 34 + 1, 17));
 }
 
 #[test]

@@ -1,0 +1,71 @@
+//! Pure. Reads the timeouts that a consumer group sets for itself from the metadata (KIP-848).
+
+use groups::consumer::GroupTimeouts;
+use metadata::{
+    config::{Properties, values::parse_long},
+    image::Image,
+    record::ConfigResource,
+};
+use std::time::Duration;
+
+/// The lowest and highest timeouts that this broker allows a group, in milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TimeoutLimits {
+    session_timeout_ms: (u64, u64),
+    heartbeat_interval_ms: (u64, u64),
+}
+
+impl TimeoutLimits {
+    /// Reads them from the broker's static settings.
+    pub(super) fn new(properties: &Properties) -> Self {
+        Self {
+            session_timeout_ms: (
+                properties.unsigned("group.consumer.min.session.timeout.ms"),
+                properties.unsigned("group.consumer.max.session.timeout.ms"),
+            ),
+            heartbeat_interval_ms: (
+                properties.unsigned("group.consumer.min.heartbeat.interval.ms"),
+                properties.unsigned("group.consumer.max.heartbeat.interval.ms"),
+            ),
+        }
+    }
+
+    /// The group's own timeouts, capped to the limits: the controller may have validated them against others
+    /// (`GroupConfig.evaluate`).
+    pub(super) fn timeouts(self, image: &Image, group: &str) -> GroupTimeouts {
+        let resource = ConfigResource::Group(group.to_owned());
+        let capped = |key: &str, (min, max): (u64, u64)| {
+            let millis = u64::try_from(parse_long(image.configs.get(&resource, key)?)?).ok()?;
+            // Not `clamp`, which panics if an operator sets the minimum above the maximum.
+            Some(Duration::from_millis(if millis < min { min } else { millis.min(max) }))
+        };
+        GroupTimeouts {
+            session_timeout: capped("consumer.session.timeout.ms", self.session_timeout_ms),
+            heartbeat_interval: capped("consumer.heartbeat.interval.ms", self.heartbeat_interval_ms),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metadata::{delta, record::Record};
+
+    #[test]
+    fn timeout_is_capped_when_it_is_outside_the_limits_of_this_broker() {
+        let mut image = Image::default();
+        for (name, value) in [("consumer.session.timeout.ms", "90000"), ("consumer.heartbeat.interval.ms", "10")] {
+            let (resource, offset) = (ConfigResource::Group("g".into()), image.offset());
+            delta::apply(
+                &mut image,
+                offset,
+                &Record::Config { resource, name: name.into(), value: Some(value.into()) },
+            );
+        }
+        let limits = TimeoutLimits::new(&Properties::new());
+        let timeouts = limits.timeouts(&image, "g");
+        assert_eq!(timeouts.session_timeout, Some(Duration::from_secs(60)));
+        assert_eq!(timeouts.heartbeat_interval, Some(Duration::from_secs(5)));
+        assert_eq!(limits.timeouts(&image, "other"), GroupTimeouts::default());
+    }
+}

@@ -1,0 +1,30 @@
+//! DeleteAcls (31): there is no authorizer.
+
+use super::{
+    Services, acls,
+    context::{Answer, Outcome, RequestContext},
+    view::text,
+};
+use protocol::{
+    error_code::ErrorCode,
+    messages::{DeleteAclsRequest, DeleteAclsResponse, delete_acls_response::DeleteAclsFilterResult},
+};
+use std::sync::Arc;
+
+/// Returns `SECURITY_DISABLED` for each filter (`AclApis.handleDeleteAcls`).
+pub(super) fn handle(_services: &Arc<Services>, context: &RequestContext, request: DeleteAclsRequest) -> Outcome {
+    let mut codes = request
+        .filters
+        .iter()
+        .map(|acl| [acl.resource_type_filter, acl.pattern_type_filter, acl.operation, acl.permission_type]);
+    if codes.any(acls::has_unknown_element) {
+        return Outcome::Done(Answer::Close(acls::UNKNOWN_ELEMENT));
+    }
+    let result = DeleteAclsFilterResult::default()
+        .with_error_code(ErrorCode::SecurityDisabled.code())
+        .with_error_message(Some(text(acls::NO_AUTHORIZER)));
+    let response = DeleteAclsResponse::default()
+        .with_throttle_time_ms(context.throttle_time_ms())
+        .with_filter_results(vec![result; request.filters.len()]);
+    context.done(&response)
+}

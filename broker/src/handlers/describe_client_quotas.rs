@@ -1,0 +1,104 @@
+//! DescribeClientQuotas (48): there are no client quotas, so a valid filter matches nothing (KIP-546).
+
+use super::{
+    Services,
+    context::{Outcome, RequestContext},
+    view::text,
+};
+use protocol::{
+    error_code::ErrorCode,
+    messages::{
+        DescribeClientQuotasRequest, DescribeClientQuotasResponse, describe_client_quotas_request::ComponentData,
+    },
+};
+use std::{collections::BTreeSet, sync::Arc};
+
+/// `DescribeClientQuotasRequest.MATCH_TYPE_*`
+const EXACT: i8 = 0;
+const DEFAULT: i8 = 1;
+const SPECIFIED: i8 = 2;
+
+/// How much of an unsupported entity type an error message repeats, in characters: the message must fit a string.
+const QUOTED_MAX: usize = 1_000;
+
+/// Returns no entries, or why the filter is invalid (`KafkaApis.handleDescribeClientQuotasRequest`).
+pub(super) fn handle(
+    _services: &Arc<Services>,
+    context: &RequestContext,
+    request: DescribeClientQuotasRequest,
+) -> Outcome {
+    let response = DescribeClientQuotasResponse::default().with_throttle_time_ms(context.throttle_time_ms());
+    context.done(&match validate(&request.components) {
+        Ok(()) => response.with_entries(Some(Vec::new())),
+        Err((error, message)) => {
+            response.with_error_code(error.code()).with_error_message(Some(text(&message))).with_entries(None)
+        }
+    })
+}
+
+/// `ClientQuotasImage.describe`
+fn validate(components: &[ComponentData]) -> Result<(), (ErrorCode, String)> {
+    let invalid = |message: &str| Err((ErrorCode::InvalidRequest, message.to_owned()));
+    let mut seen = BTreeSet::new();
+    for component in components {
+        let entity_type = component.entity_type.as_str();
+        if entity_type.is_empty() {
+            return invalid("Invalid empty entity type.");
+        }
+        if !["user", "client-id", "ip"].contains(&entity_type) {
+            return Err((ErrorCode::UnsupportedVersion, format!("Unsupported entity type {entity_type:.QUOTED_MAX$}")));
+        }
+        if !seen.insert(entity_type) {
+            return invalid(&format!("Entity type {entity_type} cannot appear more than once in the filter."));
+        }
+        match (component.match_type, component._match.is_some()) {
+            (EXACT, true) | (DEFAULT | SPECIFIED, false) => {}
+            (EXACT, false) => return invalid("Request specified MATCH_TYPE_EXACT, but set match string to null."),
+            (DEFAULT, true) => {
+                return invalid("Request specified MATCH_TYPE_DEFAULT, but also specified a match string.");
+            }
+            (SPECIFIED, true) => {
+                return invalid("Request specified MATCH_TYPE_SPECIFIED, but also specified a match string.");
+            }
+            (other, _) => return invalid(&format!("Unknown match type {other}")),
+        }
+    }
+    if seen.contains("ip") && seen.len() > 1 {
+        return invalid(
+            "Invalid entity filter component combination. IP filter component should not be used with user or clientId \
+             filter component.",
+        );
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn error(filter: &[(&str, i8, Option<&str>)]) -> Option<ErrorCode> {
+        let component = |(entity_type, match_type, name): &(&str, i8, Option<&str>)| {
+            ComponentData::default()
+                .with_entity_type(text(entity_type))
+                .with_match_type(*match_type)
+                .with_match(name.map(text))
+        };
+        validate(&filter.iter().map(component).collect::<Vec<_>>()).err().map(|(error, _)| error)
+    }
+
+    #[test]
+    fn filter_is_rejected_when_kafka_rejects_it() {
+        assert_eq!(error(&[]), None);
+        assert_eq!(error(&[("user", EXACT, Some("alice")), ("client-id", DEFAULT, None)]), None);
+        assert_eq!(error(&[("ip", SPECIFIED, None)]), None);
+        assert_eq!(error(&[("group", SPECIFIED, None)]), Some(ErrorCode::UnsupportedVersion));
+        let invalid = Some(ErrorCode::InvalidRequest);
+        assert_eq!(error(&[("", SPECIFIED, None)]), invalid);
+        assert_eq!(error(&[("user", EXACT, None)]), invalid);
+        assert_eq!(error(&[("user", DEFAULT, Some("alice"))]), invalid);
+        assert_eq!(error(&[("user", SPECIFIED, Some("alice"))]), invalid);
+        assert_eq!(error(&[("user", 3, None)]), invalid);
+        assert_eq!(error(&[("user", DEFAULT, None), ("user", SPECIFIED, None)]), invalid);
+        assert_eq!(error(&[("user", DEFAULT, None), ("ip", SPECIFIED, None)]), invalid);
+    }
+}

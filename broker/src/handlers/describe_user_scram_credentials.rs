@@ -1,0 +1,47 @@
+//! DescribeUserScramCredentials (50): no user has SCRAM credentials (KIP-554).
+
+use super::{
+    Services,
+    context::{Outcome, RequestContext},
+    view::text,
+};
+use protocol::{
+    error_code::ErrorCode,
+    messages::{
+        DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
+        describe_user_scram_credentials_response::DescribeUserScramCredentialsResult,
+    },
+};
+use std::{collections::BTreeMap, sync::Arc};
+
+/// How much of a name an error message repeats, in characters: the message must fit a string.
+const QUOTED_MAX: usize = 1_000;
+
+/// Returns one result for each named user: `RESOURCE_NOT_FOUND`, or `DUPLICATE_RESOURCE` if the request repeats the name. A
+/// request without names gets an empty list (`ScramImage.describe`).
+pub(super) fn handle(
+    _services: &Arc<Services>,
+    context: &RequestContext,
+    request: DescribeUserScramCredentialsRequest,
+) -> Outcome {
+    let mut times: BTreeMap<&str, usize> = BTreeMap::new();
+    for user in request.users.iter().flatten() {
+        *times.entry(user.name.as_str()).or_default() += 1;
+    }
+    let response = DescribeUserScramCredentialsResponse::default()
+        .with_throttle_time_ms(context.throttle_time_ms())
+        .with_results(times.into_iter().map(|(user, times)| result(user, times)).collect());
+    context.done(&response)
+}
+
+fn result(user: &str, times: usize) -> DescribeUserScramCredentialsResult {
+    let (error, why) = if times > 1 {
+        (ErrorCode::DuplicateResource, "Cannot describe SCRAM credentials for the same user twice in a single request")
+    } else {
+        (ErrorCode::ResourceNotFound, "Attempt to describe a user credential that does not exist")
+    };
+    DescribeUserScramCredentialsResult::default()
+        .with_user(text(user))
+        .with_error_code(error.code())
+        .with_error_message(Some(text(&format!("{why}: {user:.QUOTED_MAX$}"))))
+}

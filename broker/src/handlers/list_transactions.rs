@@ -1,0 +1,41 @@
+//! ListTransactions (66): there are no transactions (KIP-664).
+
+use super::{
+    Services,
+    context::{Outcome, RequestContext},
+};
+use protocol::{
+    error_code::ErrorCode,
+    messages::{ListTransactionsRequest, ListTransactionsResponse},
+};
+use regex::RegexBuilder;
+use std::sync::Arc;
+
+/// The names of `TransactionState`.
+const STATES: &[&str] = &[
+    "Empty",
+    "Ongoing",
+    "PrepareCommit",
+    "PrepareAbort",
+    "CompleteCommit",
+    "CompleteAbort",
+    "Dead",
+    "PrepareEpochFence",
+];
+
+/// How large a compiled pattern may be, in bytes.
+const REGEX_BYTES_MAX: usize = 1 << 20;
+
+/// Returns an empty list and the state filters that name no state, or `INVALID_REGULAR_EXPRESSION` for an invalid pattern
+/// (`TransactionStateManager.listTransactionStates`, KIP-1152).
+pub(super) fn handle(_services: &Arc<Services>, context: &RequestContext, request: ListTransactionsRequest) -> Outcome {
+    let response = ListTransactionsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
+    if let Some(pattern) = &request.transactional_id_pattern
+        && RegexBuilder::new(pattern.as_str()).size_limit(REGEX_BYTES_MAX).build().is_err()
+    {
+        return context.done(&response.with_error_code(ErrorCode::InvalidRegularExpression.code()));
+    }
+    let mut unknown = super::distinct(request.state_filters, Clone::clone);
+    unknown.retain(|state| !STATES.contains(&state.as_str()));
+    context.done(&response.with_unknown_state_filters(unknown))
+}

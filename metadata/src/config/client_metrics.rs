@@ -1,0 +1,98 @@
+//! Pure. Validates the settings of a client metrics subscription (KIP-714).
+
+use super::keys::{self, Scope};
+use super::values::{ConfigError, parse_list, parse_long};
+use protocol::error_code::ErrorCode;
+use regex_syntax::ast::{ErrorKind, parse::Parser};
+use std::collections::BTreeMap;
+
+/// The properties of a client that `match` may name.
+const SELECTORS: &[&str] = &[
+    "client_instance_id",
+    "client_id",
+    "client_software_name",
+    "client_software_version",
+    "client_source_address",
+    "client_source_port",
+];
+
+/// Why the settings of a subscription are rejected, in Kafka's words.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SubscriptionError {
+    /// A subscription has no such key.
+    #[error("Unknown client metrics configuration: {0}")]
+    UnknownKey(String),
+    /// A value does not have the type of its key.
+    #[error(transparent)]
+    Value(#[from] ConfigError),
+    /// `interval.ms` is out of range.
+    #[error("Invalid value {0} for interval.ms, interval must be between 100 and 3600000 (1 hour)")]
+    Interval(i64),
+    /// An element of `match` is not `selector=regex`.
+    #[error("Illegal client matching pattern: {0}")]
+    Pattern(String),
+}
+
+impl SubscriptionError {
+    /// The code of the exception that Kafka throws for it.
+    pub fn error_code(&self) -> ErrorCode {
+        match self {
+            Self::UnknownKey(_) | Self::Interval(_) => ErrorCode::InvalidRequest,
+            Self::Value(_) | Self::Pattern(_) => ErrorCode::InvalidConfig,
+        }
+    }
+}
+
+/// Validates all settings that a subscription is to have (`ClientMetricsConfigs.validate`).
+///
+/// # Errors
+/// See [`SubscriptionError`].
+pub fn validate(settings: &BTreeMap<String, String>) -> Result<(), SubscriptionError> {
+    for (name, value) in settings {
+        let key = keys::find(Scope::ClientMetrics, name).ok_or_else(|| SubscriptionError::UnknownKey(name.clone()))?;
+        key.check(value)?;
+    }
+    if let Some(interval_ms) = settings.get("interval.ms").and_then(|value| parse_long(value))
+        && !(100..=3_600_000).contains(&interval_ms)
+    {
+        return Err(SubscriptionError::Interval(interval_ms));
+    }
+    let mut patterns = parse_list(settings.get("match").map_or("", String::as_str));
+    match patterns.find(|pattern| !is_pattern(pattern)) {
+        Some(pattern) => Err(SubscriptionError::Pattern(pattern.to_owned())),
+        None => Ok(()),
+    }
+}
+
+/// Parses the regular expression without compiling it, which takes linear time. Java also has look-around and backreferences.
+fn is_pattern(pattern: &str) -> bool {
+    let Some((selector, regex)) = pattern.split_once('=') else { return false };
+    let parses = match Parser::new().parse(regex.trim()) {
+        Ok(_) => true,
+        Err(error) => matches!(error.kind(), ErrorKind::UnsupportedLookAround | ErrorKind::UnsupportedBackreference),
+    };
+    SELECTORS.contains(&selector.trim()) && !regex.is_empty() && parses
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn validation_returns_the_error_code_of_kafka_for_each_invalid_setting() {
+        for (name, value, expected) in [
+            ("metrics", "*", None),
+            ("interval.ms", "100", None),
+            ("match", "client_id=app-.*, client_software_name=(?!java).*", None),
+            ("interval.ms", "99", Some(ErrorCode::InvalidRequest)),
+            ("colour", "red", Some(ErrorCode::InvalidRequest)),
+            ("interval.ms", "soon", Some(ErrorCode::InvalidConfig)),
+            ("match", "client_id", Some(ErrorCode::InvalidConfig)),
+            ("match", "colour=red", Some(ErrorCode::InvalidConfig)),
+            ("match", "client_id=(", Some(ErrorCode::InvalidConfig)),
+        ] {
+            let settings = BTreeMap::from([(name.to_owned(), value.to_owned())]);
+            assert_eq!(validate(&settings).err().map(|error| error.error_code()), expected, "{name}={value}");
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Pure. Validates the dynamic settings of a group (KIP-848).
+
+use super::Properties;
+use super::keys::{GROUP_LIMITS, Scope};
+use super::values::{ConfigError, known, parse_long};
+use std::collections::BTreeMap;
+
+const AUTO_OFFSET_RESET: &str = "share.auto.offset.reset";
+
+/// Validates all settings that a group is to have, against the limits in a node's static settings (`GroupConfig.validate`).
+///
+/// # Errors
+/// An unknown key, an invalid value, a value outside the node's limits, or a session timeout that is not above the
+/// heartbeat interval. All are `INVALID_CONFIG`.
+pub fn validate(settings: &BTreeMap<String, String>, properties: &Properties) -> Result<(), ConfigError> {
+    settings.iter().try_for_each(|(name, value)| known(Scope::Group, name)?.check(value))?;
+    if let Some(value) = settings.get(AUTO_OFFSET_RESET) {
+        check_auto_offset_reset(value)?;
+    }
+    let own = |name: &str| settings.get(name).and_then(|value| parse_long(value));
+    for &(name, min, max) in GROUP_LIMITS {
+        let Some(value) = own(name) else { continue };
+        if let Some(min) = min
+            && value < properties.long(min)
+        {
+            return Err(ConfigError::Conflict(format!("{name} must be greater than or equal to {min}")));
+        }
+        if value > properties.long(max) {
+            return Err(ConfigError::Conflict(format!("{name} must be less than or equal to {max}")));
+        }
+    }
+    let effective = |name: &str| own(name).unwrap_or_else(|| properties.long(&format!("group.{name}")));
+    for protocol in ["consumer", "share", "streams"] {
+        let (session, heartbeat) =
+            (format!("{protocol}.session.timeout.ms"), format!("{protocol}.heartbeat.interval.ms"));
+        let is_set = settings.contains_key(&session) || settings.contains_key(&heartbeat);
+        if is_set && effective(&session) <= effective(&heartbeat) {
+            return Err(ConfigError::Conflict(format!("{session} must be greater than {heartbeat}")));
+        }
+    }
+    Ok(())
+}
+
+/// `ShareGroupAutoOffsetResetStrategy.Validator`
+fn check_auto_offset_reset(value: &str) -> Result<(), ConfigError> {
+    let strategy = value.trim();
+    if matches!(strategy, "earliest" | "latest") || strategy.strip_prefix("by_duration:").is_some_and(is_duration) {
+        return Ok(());
+    }
+    let reason = format!(
+        "Invalid value `{value}` for configuration {AUTO_OFFSET_RESET}. The value must be either 'earliest', 'latest' or of \
+         the format 'by_duration:<PnDTnHnMn.nS>'."
+    );
+    Err(ConfigError::Invalid { key: AUTO_OFFSET_RESET.to_owned(), value: value.to_owned(), reason })
+}
+
+/// Whether the text is an unsigned ISO 8601 duration of the form `PnDTnHnMn.nS` (`java.time.Duration.parse`).
+fn is_duration(text: &str) -> bool {
+    let text = text.to_ascii_uppercase();
+    let Some(rest) = text.strip_prefix('P').filter(|rest| !rest.is_empty() && !rest.ends_with('T')) else {
+        return false;
+    };
+    let (days, time) = rest.split_once('T').unwrap_or((rest, ""));
+    has_only_units(days, &['D']) && has_only_units(time, &['H', 'M', 'S'])
+}
+
+/// Whether the text consists of numbers with these units, in this order. Only seconds may have a fraction.
+fn has_only_units(mut text: &str, units: &[char]) -> bool {
+    let is_digits = |digits: &str| digits.bytes().all(|byte| byte.is_ascii_digit());
+    for &unit in units {
+        let Some((number, rest)) = text.split_once(unit) else { continue };
+        let (whole, fraction) = number.split_once('.').filter(|_| unit == 'S').unwrap_or((number, ""));
+        if whole.is_empty() || !is_digits(whole) || !is_digits(fraction) {
+            return false;
+        }
+        text = rest;
+    }
+    text.is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::keys;
+
+    fn error(properties: &Properties, name: &str, value: &str) -> String {
+        let settings = BTreeMap::from([(name.to_owned(), value.to_owned())]);
+        validate(&settings, properties).err().map(|error| error.to_string()).unwrap_or_default()
+    }
+
+    #[test]
+    fn validation_accepts_the_default_of_every_key() {
+        for key in keys::all(Scope::Group) {
+            assert_eq!(error(&Properties::new(), key.name, key.default.expect("a default")), "");
+        }
+    }
+
+    #[test]
+    fn validation_rejects_a_timeout_outside_the_limits_of_the_node() {
+        let (name, defaults) = ("consumer.session.timeout.ms", Properties::new());
+        assert_eq!(
+            error(&defaults, name, "44999"),
+            "consumer.session.timeout.ms must be greater than or equal to group.consumer.min.session.timeout.ms"
+        );
+        assert_eq!(
+            error(&defaults, name, "60001"),
+            "consumer.session.timeout.ms must be less than or equal to group.consumer.max.session.timeout.ms"
+        );
+        let lower = defaults.with("group.consumer.min.session.timeout.ms", "1000").expect("a good value");
+        assert_eq!(error(&lower, name, "5001"), "");
+        assert_eq!(
+            error(&lower, name, "5000"),
+            "consumer.session.timeout.ms must be greater than consumer.heartbeat.interval.ms"
+        );
+    }
+
+    #[test]
+    fn auto_offset_reset_accepts_a_duration_when_it_is_iso_8601() {
+        let is_valid = |duration: &str| check_auto_offset_reset(&format!("by_duration:{duration}")).is_ok();
+        for valid in ["P1D", "PT1H", "p2dt3h4m5.5s", "PT0S"] {
+            assert!(is_valid(valid), "{valid}");
+        }
+        for invalid in ["", "P", "PT", "P1DT", "1H", "P1H", "PT1M1H", "PT1.5H", "-PT1H", "PTS"] {
+            assert!(!is_valid(invalid), "{invalid}");
+        }
+    }
+}
