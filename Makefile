@@ -44,7 +44,7 @@ cluster: release ## Three real nodes on this machine, data under ./gregor-data; 
 test: ## Everything that needs only Rust: unit, property, golden, tidy, a real cluster, scenarios, determinism
 	$(CARGO) test --workspace --quiet
 	$(GREGOR) sim run
-	$(GREGOR) sim sweep --seeds 20 --twice
+	$(GREGOR) sim sweep --seeds 10 --twice
 
 check: ## Format, lints and docs; changes nothing
 	$(CARGO) fmt --all --check

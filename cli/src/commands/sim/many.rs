@@ -316,25 +316,38 @@ async fn differs(done: &Done, how: &How) -> Result<(), Failure> {
 fn pins(jobs: &[Job], how: &How) -> Result<usize, Failure> {
     let mut seeds: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
     jobs.iter().for_each(|job| seeds.entry(&job.source).or_default().push(job.seed));
-    let mut stale = 0;
-    for (source, seeds) in seeds {
+    // The seeds that each pin has not tried yet. A round runs the next one of every pin that is not caught, so all cores have work.
+    let mut open = BTreeMap::new();
+    for (source, seeds) in &seeds {
         for pin in driver::kept(source).map_err(Failure::usage)?.pins {
-            let job = |seed: &u64| Job { source: source.into(), seed: *seed, mutant: Some(pin.clone()) };
-            let jobs: Vec<Job> = seeds.iter().map(job).collect();
-            let plan = Plan { stop_at_failure: true, ..Plan::new(jobs, parallel(how.jobs)) };
-            let all = block_on_real(driver::execute(plan, |_, _| {}))?;
-            match all.iter().find_map(|done| Some((done.job.seed, done.outcome.failure.as_ref()?))) {
-                Some((seed, failure)) => {
-                    say(how, format!("pin {pin} of {source}: caught by {} with seed {seed:x}", failure.claim));
-                }
-                None => {
-                    stale += 1;
-                    say(how, format!("STALE {source}: none of its seeds catches {pin}"));
-                }
+            open.insert((source.to_string(), pin), seeds.iter());
+        }
+    }
+    loop {
+        let mut round = Vec::new();
+        for ((source, pin), seeds) in &mut open {
+            round.extend(seeds.next().map(|seed| Job {
+                source: source.clone(),
+                seed: *seed,
+                mutant: Some(pin.clone()),
+            }));
+        }
+        if round.is_empty() {
+            break;
+        }
+        let mut all = block_on_real(driver::execute(Plan::new(round, parallel(how.jobs)), |_, _| {}))?;
+        all.sort_by(|one, other| one.job.cmp(&other.job));
+        for done in all {
+            if let (Job { source, seed, mutant: Some(pin) }, Some(failure)) = (done.job, done.outcome.failure) {
+                say(how, format!("pin {pin} of {source}: caught by {} with seed {seed:x}", failure.claim));
+                open.remove(&(source, pin));
             }
         }
     }
-    Ok(stale)
+    for (source, pin) in open.keys() {
+        say(how, format!("STALE {source}: none of its seeds catches {pin}"));
+    }
+    Ok(open.len())
 }
 
 /// Says a line beside the result: where that is JSON, on standard error.
