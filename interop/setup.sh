@@ -33,13 +33,18 @@ set_up_node() {
     (cd "$GREGOR_INTEROP/node" && npm ci --silent --no-audit --no-fund) && fresh_now node "$here"/node/package-lock.json
 }
 
+# java_class CLASS ARGUMENT..: runs a program of java/.
+java_class() {
+  timeout 300 java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dlog4j2.level=ERROR \
+    -cp "$GREGOR_INTEROP/java:$GREGOR_INTEROP/kafka/*" "$@"
+}
+
 # client NAME COMMAND ..: see python/client.py. A client that hangs is a failure, too.
 client() {
   local limited=(timeout 300)
   case $1 in
   confluent | kafka-python | aiokafka) "${limited[@]}" "$python" "$here/python/client.py" "$@" ;;
-  java) "${limited[@]}" java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dlog4j2.level=ERROR \
-    -cp "$GREGOR_INTEROP/java:$GREGOR_INTEROP/kafka/*" Client "$@" ;;
+  java) java_class Client "$@" ;;
   kafkajs) NODE_PATH=$GREGOR_INTEROP/node/node_modules "${limited[@]}" node "$here/node/client.js" "$@" ;;
   *) "${limited[@]}" "$GREGOR_INTEROP/go/client" "$@" ;;
   esac

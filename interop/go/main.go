@@ -93,6 +93,13 @@ func main() {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
+	case "new-topics":
+		writeToNewTopics(boot, number(args[1]))
+	case "resume":
+		if err := resumeProducing(boot, args[1], args[2], name != "franz-go-without-topic-ids"); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
 	case "admin":
 		for _, one := range made.admin("admin-" + name) {
 			attempt(name+": "+one.name, one.run)

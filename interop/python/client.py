@@ -7,6 +7,7 @@
     client.py CLIENT member BOOTSTRAP TOPIC GROUP PROTOCOL
                                                         reads in a group, a line `PARTITION OFFSET VALUE` each, commits what it
                                                         has printed, and leaves at SIGTERM; see groupcheck.py
+    client.py confluent resume BOOTSTRAP TOPIC FILE     writes, waits until the file exists, and writes again; see ../first_contact.sh
 """
 
 import importlib
@@ -42,6 +43,8 @@ def main():
         leave = threading.Event()
         signal.signal(signal.SIGTERM, lambda *_: leave.set())
         module.member(*rest, leave, lambda partition, offset, value: print(partition, offset, value.decode()))
+    elif command == "resume":
+        module.resume(*rest)
     elif command == "admin":
         for name, action in module.admin_checks(rest[0], f"admin-{client}"):
             attempt(f"{client}: {name}", action)

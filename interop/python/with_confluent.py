@@ -1,5 +1,6 @@
 """confluent-kafka (librdkafka): see client.py."""
 
+import os
 import sys
 import time
 
@@ -25,6 +26,33 @@ def write(boot, topic, codec, count):
     left = producer.flush(60)
     if left or failed:
         raise AssertionError(f"{left} are not delivered, {len(failed)} failed: {failed[:1]}")
+
+
+def resume(boot, topic, signal):
+    producer = confluent_kafka.Producer({"bootstrap.servers": boot, "enable.idempotence": True, "delivery.timeout.ms": 15000})
+
+    def send(value):
+        reports = []
+        try:
+            producer.produce(topic, value, on_delivery=lambda error, _: reports.append(error))
+            producer.flush(20)
+        except (confluent_kafka.KafkaException, SystemError) as error:  # How the binding raises a fatal error.
+            return error.__cause__ or error
+        return reports[0] if reports else "no delivery report"
+
+    for number in range(5):
+        if error := send(f"before-{number}"):
+            sys.exit(str(error))
+    print("paused", flush=True)
+    while not os.path.exists(signal):
+        time.sleep(0.05)
+    failures = 0
+    for number in range(10):
+        error = send(f"after-{number}")
+        print(f"failed after-{number}: {error}" if error else f"acknowledged after-{number}", flush=True)
+        failures += bool(error)
+        if failures == 2:
+            break
 
 
 def read(boot, topic, count):
