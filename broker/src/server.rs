@@ -184,6 +184,7 @@ async fn accept(shared: Arc<Shared>, bound: BoundListener, stop: Shutdown) {
                     plane: bound.plane,
                     principal: Principal::anonymous(),
                     peer,
+                    no_wait_before_ms: 0.into(),
                 };
                 task::spawn(serve(place, stream, info, budget.clone()));
             }

@@ -10,7 +10,14 @@ use protocol::{
     messages::{Encodable, HeaderVersion},
 };
 use runtime::{net::Slice, time::Instant};
-use std::{fmt, future::Future, net::SocketAddr, pin::Pin, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    future::Future,
+    net::SocketAddr,
+    pin::Pin,
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
 
 /// Who asks, as Kafka names it: `User:alice`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +39,8 @@ pub struct ConnectionInfo {
     pub principal: Principal,
     /// From where.
     pub peer: SocketAddr,
+    /// Before this monotonic time its requests do not wait for new partitions.
+    pub no_wait_before_ms: AtomicU64,
 }
 
 /// One request: what its header and its connection say.

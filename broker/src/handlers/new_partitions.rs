@@ -10,13 +10,18 @@ use super::{
 };
 use metadata::image::Image;
 use protocol::ids::{LeaderEpoch, PartitionIndex, TopicPartition};
-use runtime::time::{self, Instant};
-use std::{sync::Arc, time::Duration};
+use runtime::time;
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
-/// How long a request waits for the metadata to have a partition. A deleted topic costs each request this much.
+/// How long a request waits for the metadata to have a partition. A request for a deleted topic waits this long in vain.
 const METADATA_WAIT_MAX: Duration = Duration::from_millis(250);
 /// How long a request waits in all. Its other partitions, and the requests behind it, wait too.
 const WAIT_MAX: Duration = Duration::from_secs(1);
+/// After a wait in vain, the connection's requests do not wait for this long. The waits of pipelined requests would add up.
+const BACKOFF: Duration = Duration::from_secs(5);
 
 /// A request that names partitions for their leader.
 pub(super) trait ForLeaders: Send + Sync + 'static {
@@ -45,16 +50,27 @@ pub(super) fn when_ready<R: ForLeaders>(
         return handle(services, context, request);
     }
     let now = time::now();
-    let deadline: Instant = context.deadline_within(request.timeout_ms()).min(now + WAIT_MAX);
+    if now.as_millis() < context.connection.no_wait_before_ms.load(Ordering::Relaxed) {
+        return handle(services, context, request);
+    }
+    let deadline = context.deadline_within(request.timeout_ms()).min(now + WAIT_MAX);
     let (services, context) = (services.clone(), context.clone());
     Outcome::Running(Box::pin(async move {
-        services.metadata.wait_until(deadline.min(now + METADATA_WAIT_MAX), |image| is_known(&request, image)).await;
+        let metadata_deadline = deadline.min(now + METADATA_WAIT_MAX);
+        let was_found = services.metadata.wait_until(metadata_deadline, |image| is_known(&request, image)).await;
         let starting: Vec<_> = starting(&services, &services.metadata.image(), &request, version).collect();
         runtime::sometimes!(!starting.is_empty(), "a request waits for the leader of a new partition");
         for tp in starting {
             services.partitions.wait_until_started(tp, deadline).await;
         }
-        handle(&services, &context, request)
+        if !was_found || time::now() >= deadline {
+            context.connection.no_wait_before_ms.store((time::now() + BACKOFF).as_millis(), Ordering::Relaxed);
+        }
+        match handle(&services, &context, request) {
+            // Only this task holds the request's share of the memory budget.
+            Outcome::Running(work) => work.await,
+            outcome => outcome,
+        }
     }))
 }
 

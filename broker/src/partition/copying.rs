@@ -221,6 +221,11 @@ impl Partition {
         let done = match cut {
             Cut::Nowhere => return Ok(Copied { current: true, ..Copied::default() }),
             Cut::To(offset) => replica.log.truncate_to(offset),
+            // It may be elected before its leader has sent the producers, and those of committed batches are certain.
+            Cut::RestartAt(offset) if offset <= high_watermark => {
+                let producers = replica.log.producers().below(offset);
+                replica.log.truncate_fully_with_producers(producers)
+            }
             Cut::RestartAt(offset) => replica.log.truncate_fully_and_start_at(offset),
         };
         let durable = done.inspect_err(|error| self.fail(&mut replica, error))?;

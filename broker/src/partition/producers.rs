@@ -14,8 +14,8 @@ use std::sync::Arc;
 use storage::{LogError, ProducerState};
 
 impl Partition {
-    /// The leader's producers as of `offset`. None above the high watermark: a batch that is still truncated must not count as
-    /// appended.
+    /// The leader's producers as of `offset`. None where that offset cannot be committed yet: a batch that may still be truncated
+    /// must not count as appended.
     ///
     /// # Errors
     /// When this replica does not lead in that leader epoch.
@@ -26,7 +26,9 @@ impl Partition {
     ) -> Result<ProducerState, FetchRefusal> {
         let replica = self.replica.lock();
         replica.state.check_epoch(Some(current_leader_epoch), true)?;
-        let is_committed = offset <= replica.state.high_watermark();
+        // A follower's log start was below an earlier high watermark, which a new leader's may not have reached yet.
+        let epoch_start = replica.state.in_sync().map_or(Offset::ZERO, |in_sync| in_sync.epoch_start());
+        let is_committed = offset <= replica.state.high_watermark().max(epoch_start);
         Ok(if is_committed { replica.log.producers().below(offset) } else { ProducerState::new(offset) })
     }
 

@@ -310,8 +310,7 @@ impl Partitions {
             // Where offsets are missing the next batch may begin later than what was asked for.
             let begins = piece.base_offset.min(from);
             if copy.log_end_offset() < begins {
-                copy.truncate_fully_and_start_at(begins)?.await?;
-                copy.seed_producers(partition.producers_below(begins))?.await?;
+                copy.truncate_fully_with_producers(partition.producers_below(begins))?.await?;
             }
             if piece.slice.is_empty() {
                 progress.end_offset.store(copy.log_end_offset().0, Ordering::Relaxed);

@@ -493,16 +493,12 @@ async fn begin_inside(
     data: &PartitionData,
 ) -> Result<Copied, ErrorCode> {
     reachable!("an empty log begins anew with the batch that its leader's log begins in");
-    let producers = partition.producers_below(base_offset);
     let restarted = partition.truncate(asked, |_| Cut::RestartAt(base_offset)).map_err(|error| error.error_code())?;
     if let Some(settled) = restarted.settled {
         // One that fails takes the replica offline, and what follows is refused.
         let _ = settled.await;
     }
     let asked = FollowerPosition { fetch_offset: base_offset, ..*asked };
-    if let Some(sync) = partition.seed_producers(&asked, producers).map_err(|error| error.error_code())? {
-        let _ = sync.await;
-    }
     partition.append_as_follower(&asked, &sent(data)).map_err(|error| error.error_code())
 }
 

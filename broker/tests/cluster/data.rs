@@ -460,3 +460,20 @@ fn new_leader_detects_a_retry_when_it_never_had_the_deleted_batch() {
         });
     }
 }
+
+#[test]
+fn pipelined_requests_wait_only_once_when_their_topic_does_not_exist() {
+    run(34, || async {
+        let cluster = Cluster::start(1);
+        cluster.whole().await;
+        let mut raw = Raw::connect(&Cluster::address(1)).await;
+        let begun = time::now();
+        for correlation_id in 0..20 {
+            raw.ask(correlation_id, 9, &produce_request("deleted", 0, batch(&["a"]), 1)).await;
+        }
+        for _ in 0..20 {
+            raw.next().await.unwrap();
+        }
+        assert!(time::now() - begun < Duration::from_millis(500), "virtual time: {:?}", time::now() - begun);
+    });
+}

@@ -11,19 +11,23 @@ use crate::{
     ledger::Ledger,
     observed::{Kinds, Observed},
 };
-use protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
-use std::collections::BTreeMap;
+use protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, TopicId, TopicPartition};
+use std::{collections::BTreeMap, sync::Arc};
 
 /// See the module.
 #[derive(Default)]
 pub struct ProducerSequence {
     /// The epoch and the next sequence of each producer.
     next: BTreeMap<(TopicPartition, ProducerId), (ProducerEpoch, Sequence)>,
+    names: BTreeMap<TopicId, Arc<str>>,
 }
 
 impl ProducerSequence {
-    fn outlived_a_topic(&self, ledger: &Ledger, producer_id: ProducerId) -> bool {
-        self.next.keys().any(|(tp, producer)| *producer == producer_id && ledger.image.topic(tp.topic_id).is_none())
+    /// Whether the producer wrote to a deleted topic of the same name. A topic may be gone before its name was seen here.
+    fn outlived_its_topic(&self, ledger: &Ledger, topic_id: TopicId, producer_id: ProducerId) -> bool {
+        let may_be_same = |earlier| self.names.get(earlier).zip(self.names.get(&topic_id)).is_none_or(|(a, b)| a == b);
+        let written = self.next.keys().filter(|(_, producer)| *producer == producer_id).map(|(tp, _)| &tp.topic_id);
+        written.filter(|earlier| **earlier != topic_id && ledger.image.topic(**earlier).is_none()).any(may_be_same)
     }
 }
 
@@ -48,6 +52,9 @@ impl Invariant for ProducerSequence {
             let records = (batch.last_offset.0 - batch.base_offset.0 + 1) as i32;
             let next = (batch.producer_epoch, batch.base_sequence.plus(records));
             let last = self.next.insert((*partition, batch.producer_id), next);
+            if last.is_none() {
+                self.names.extend(ledger.image.topic(partition.topic_id).map(|topic| (topic.id, topic.name.clone())));
+            }
             let expected = match last {
                 Some((epoch, sequence)) if epoch == batch.producer_epoch => Some(sequence),
                 Some((epoch, _)) if epoch > batch.producer_epoch => {
@@ -57,7 +64,11 @@ impl Invariant for ProducerSequence {
                     ));
                 }
                 Some(_) => Some(Sequence(0)),
-                None if batch.base_offset > Offset::ZERO && self.outlived_a_topic(ledger, batch.producer_id) => None,
+                None if batch.base_offset > Offset::ZERO
+                    && self.outlived_its_topic(ledger, partition.topic_id, batch.producer_id) =>
+                {
+                    None
+                }
                 None => Some(Sequence(0)),
             };
             if expected.is_some_and(|expected| expected != batch.base_sequence) {

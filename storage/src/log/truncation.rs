@@ -131,6 +131,15 @@ impl Log {
     /// # Errors
     /// When the disk refuses; the log is then offline.
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset) -> Result<SyncTask, LogError> {
+        self.truncate_fully_with_producers(ProducerState::new(offset))
+    }
+
+    /// As [`Self::truncate_fully_and_start_at`] the end offset of `producers`, which the empty log then knows.
+    ///
+    /// # Errors
+    /// When the disk refuses; the log is then offline.
+    pub fn truncate_fully_with_producers(&mut self, producers: ProducerState) -> Result<SyncTask, LogError> {
+        let (offset, has_producers) = (producers.end_offset(), !producers.is_empty());
         self.check_online()?;
         let partition = self.partition;
         runtime::observe::emit(|| LogEvent::Emptying { partition, at: offset });
@@ -138,7 +147,10 @@ impl Log {
         self.guarded(restarted)?;
         runtime::observe::emit(|| LogEvent::Restarted { partition, at: offset });
         self.emit_epochs();
-        Ok(self.durability.task(Plan { names: true, epochs: true, ..Plan::default() }))
+        if has_producers {
+            self.replace_producers(producers)?;
+        }
+        Ok(self.durability.task(Plan { names: true, epochs: true, others: has_producers, ..Plan::default() }))
     }
 
     fn restart_at(&mut self, offset: Offset, now: WallMillis) -> Result<(), LogError> {
@@ -179,11 +191,15 @@ impl Log {
         if producers.is_empty() || !self.lacks_producers() || producers.end_offset() != self.log_end_offset() {
             return Ok(SyncTask::done());
         }
+        self.replace_producers(producers)?;
+        Ok(self.durability.task(Plan { others: true, names: true, ..Plan::default() }))
+    }
+
+    fn replace_producers(&mut self, producers: ProducerState) -> Result<(), LogError> {
         self.snapshots.remove(&producers.end_offset());
         self.producers = producers;
         let written = self.write_snapshot();
-        self.guarded(written)?;
-        Ok(self.durability.task(Plan { others: true, names: true, ..Plan::default() }))
+        self.guarded(written)
     }
 
     /// Removes all files of these segments, and begins another at an offset.
