@@ -361,6 +361,9 @@ impl Cleaning {
             recovery::remove_if_present(&self.disk, &format!("{}{CLEANED_SUFFIX}", segment.path("log")))?;
             return Ok(None);
         }
+        if segment.end_offset < last.end_offset {
+            segment.gap_index.index_last();
+        }
         let indexes = segment.close_beside(&self.disk, CLEANED_SUFFIX)?;
         segment.end_offset = last.end_offset;
         Ok(Some(CleanedSegment {

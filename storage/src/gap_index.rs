@@ -3,11 +3,12 @@
 //! No CRC covers a base offset. Between two contiguous neighbours a flipped bit shows as an overlap, but next to a gap the batch can
 //! move and still be in order. Kafka's offset index cannot settle that: it has no checksum, so a mismatch may be its own corruption.
 //!
-//! An entry of 16 bytes has a batch's position (`u32`), its base offset (`i64`), and a CRC-32C of those two and of the batch's leader
-//! epoch and CRC. An entry that is corrupt, or stale because the segment was rewritten, matches no batch and is ignored. A lost file
+//! An entry of 24 bytes has a batch's position (`u32`), its base offset (`i64`), a CRC-32C of those two and of the batch's leader
+//! epoch and CRC, and the next batch's base offset (`i64`). An entry that is corrupt, or stale because the segment was rewritten, is
+//! ignored: it matches no batch, or an identical later one, whose offset is at least the next batch's. A lost file
 //! loses only this check. The file is gregor's own, Kafka ignores it, and a segment without gaps has none.
 
-use crate::error::LogError;
+use crate::{error::LogError, recovery::remove_if_present};
 use protocol::{
     ids::{LeaderEpoch, Offset},
     record_batch::{BatchHeader, crc32c},
@@ -17,13 +18,19 @@ use std::{io, ops::Range, sync::Arc};
 
 /// The suffix of the file's name.
 pub(crate) const GAP_INDEX: &str = "gapindex";
-const ENTRY_BYTES: usize = 16;
+const ENTRY_BYTES: usize = 24;
+/// How many entries are read from a file at once.
+const BLOCK_ENTRIES: usize = 512;
+/// In place of the next batch's base offset, where no next batch is known.
+const NO_SUCCESSOR: Offset = Offset(i64::MAX);
 
 #[derive(Clone, Copy, Debug)]
 struct GapEntry {
     position: u32,
     base_offset: Offset,
     checksum: u32,
+    /// The base offset of the next batch in the segment.
+    successor: Offset,
 }
 
 impl GapEntry {
@@ -31,7 +38,8 @@ impl GapEntry {
         Self {
             position: u32::from_be_bytes(bytes[..4].try_into().expect("four bytes")),
             base_offset: Offset(i64::from_be_bytes(bytes[4..12].try_into().expect("eight bytes"))),
-            checksum: u32::from_be_bytes(bytes[12..].try_into().expect("four bytes")),
+            checksum: u32::from_be_bytes(bytes[12..16].try_into().expect("four bytes")),
+            successor: Offset(i64::from_be_bytes(bytes[16..].try_into().expect("eight bytes"))),
         }
     }
 
@@ -39,6 +47,7 @@ impl GapEntry {
         into.extend_from_slice(&self.position.to_be_bytes());
         into.extend_from_slice(&self.base_offset.0.to_be_bytes());
         into.extend_from_slice(&self.checksum.to_be_bytes());
+        into.extend_from_slice(&self.successor.0.to_be_bytes());
     }
 }
 
@@ -73,9 +82,13 @@ pub(crate) struct GapEntries(Vec<GapEntry>);
 impl GapEntries {
     /// Fails where this batch was written at this position with a base offset that differs in one bit. Any other difference more
     /// likely means that another program has compacted the segment, and that an identical batch has taken this position.
+    /// So does an offset that reaches the next batch's: if a flip caused that, the two batches overlap, which the caller detects.
     pub fn check(&self, header: &BatchHeader, position: u64) -> Result<(), String> {
         let Ok(at) = self.0.binary_search_by_key(&position, |entry| u64::from(entry.position)) else { return Ok(()) };
-        let GapEntry { base_offset, checksum, .. } = self.0[at];
+        let GapEntry { base_offset, checksum, successor, .. } = self.0[at];
+        if header.base_offset >= successor {
+            return Ok(());
+        }
         let written = PlacedBatch { base_offset, ..PlacedBatch::of(header, position) };
         if (base_offset.0 ^ header.base_offset.0).count_ones() == 1 && written.checksum() == checksum {
             return Err(format!("offset {} in a batch that was written at offset {base_offset}", header.base_offset));
@@ -122,16 +135,27 @@ impl GapIndex {
         self.stored.is_some()
     }
 
+    /// Bytes of the entries that are in memory.
+    pub fn bytes_in_memory(&self) -> u64 {
+        (self.entries.len() * ENTRY_BYTES) as u64
+    }
+
+    /// A copy for reading these positions. It shares no entries, so an append need not copy them all.
+    pub fn part(&self, positions: Range<u64>) -> Self {
+        Self { entries: Arc::new(self.in_memory(positions)), stored: self.stored.clone(), last: None }
+    }
+
+    fn in_memory(&self, positions: Range<u64>) -> Vec<GapEntry> {
+        let below = |position: u64| self.entries.partition_point(|entry| u64::from(entry.position) < position);
+        self.entries.get(below(positions.start)..below(positions.end)).unwrap_or_default().to_vec()
+    }
+
     /// The entries of the batches that begin within these positions.
     pub fn entries(&self, stem: &str, positions: Range<u64>) -> Result<GapEntries, LogError> {
-        let Some((file, count)) = &self.stored else {
-            let below = |position: u64| self.entries.partition_point(|entry| u64::from(entry.position) < position);
-            let found = self.entries.get(below(positions.start)..below(positions.end));
-            return Ok(GapEntries(found.unwrap_or_default().to_vec()));
-        };
+        let Some((file, count)) = &self.stored else { return Ok(GapEntries(self.in_memory(positions))) };
         match read_entries(file, *count, positions) {
             Ok(entries) => Ok(GapEntries(entries)),
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(GapEntries::default()),
+            Err(error) if is_lost(&error) => Ok(GapEntries::default()),
             Err(error) => Err(LogError::io("read", format!("{stem}.{GAP_INDEX}"), error)),
         }
     }
@@ -141,9 +165,19 @@ impl GapIndex {
         if follows_gap {
             self.index_last();
         }
+        let previous = self.last.map(|last| last.position).filter(|previous| *previous < position);
+        if self.entries.last().is_some_and(|entry| Some(u64::from(entry.position)) == previous) {
+            self.set_successor(header.base_offset);
+        }
         self.last = Some(PlacedBatch::of(header, position));
         if follows_gap {
             self.index_last();
+        }
+    }
+
+    fn set_successor(&mut self, successor: Offset) {
+        if let Some(entry) = Arc::make_mut(&mut self.entries).last_mut() {
+            entry.successor = successor;
         }
     }
 
@@ -152,7 +186,12 @@ impl GapIndex {
         let Some(last) = self.last else { return };
         let Ok(position) = u32::try_from(last.position) else { return };
         if self.entries.last().is_none_or(|entry| entry.position < position) {
-            let entry = GapEntry { position, base_offset: last.base_offset, checksum: last.checksum() };
+            let entry = GapEntry {
+                position,
+                base_offset: last.base_offset,
+                checksum: last.checksum(),
+                successor: NO_SUCCESSOR,
+            };
             Arc::make_mut(&mut self.entries).push(entry);
         }
     }
@@ -160,12 +199,16 @@ impl GapIndex {
     /// Removes the entries of batches that begin at `position` or later. The index must be in memory.
     pub fn truncate(&mut self, position: u64) {
         Arc::make_mut(&mut self.entries).retain(|entry| u64::from(entry.position) < position);
+        self.set_successor(NO_SUCCESSOR);
         self.last = None;
     }
 
-    /// Writes the file, if there are entries, and returns it, to be synced. The index stays in memory.
+    /// Writes the file and returns it, to be synced; without entries, removes it. The index stays in memory.
     pub fn write(&self, disk: &Disk, path: &str) -> Result<Option<File>, LogError> {
         if self.entries.is_empty() {
+            if !self.is_stored() && disk.exists(path) {
+                remove_if_present(disk, path)?;
+            }
             return Ok(None);
         }
         let mut bytes = Vec::with_capacity(self.entries.len() * ENTRY_BYTES);
@@ -189,14 +232,27 @@ impl GapIndex {
     }
 }
 
+/// Whether the file was shortened or deleted. A deletion shows when its descriptor is opened again.
+fn is_lost(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::NotFound)
+        || runtime::descriptors::is_removed_file(error)
+}
+
 fn read_entries(file: &File, count: usize, positions: Range<u64>) -> io::Result<Vec<GapEntry>> {
     let from = first_not_below(file, 0..count, positions.start)?;
-    let to = first_not_below(file, from..count, positions.end)?;
-    let mut bytes = vec![0; (to - from) * ENTRY_BYTES];
-    if !bytes.is_empty() {
-        file.read_exact_at(&mut bytes, (from * ENTRY_BYTES) as u64)?;
+    let mut entries = Vec::new();
+    for at in (from..count).step_by(BLOCK_ENTRIES) {
+        let mut bytes = vec![0; (count - at).min(BLOCK_ENTRIES) * ENTRY_BYTES];
+        file.read_exact_at(&mut bytes, (at * ENTRY_BYTES) as u64)?;
+        let block = bytes.chunks_exact(ENTRY_BYTES).map(GapEntry::decode);
+        let before = entries.len();
+        entries.extend(block.filter(|entry| positions.contains(&u64::from(entry.position))));
+        // One corrupt position does not end the search.
+        if entries.len() - before + 1 < BLOCK_ENTRIES {
+            break;
+        }
     }
-    Ok(bytes.chunks_exact(ENTRY_BYTES).map(GapEntry::decode).collect())
+    Ok(entries)
 }
 
 /// The first of these entries of a file whose batch begins at `position` or later.
@@ -213,4 +269,15 @@ fn first_not_below(file: &File, entries: Range<usize>, position: u64) -> io::Res
         }
     }
     Ok(low)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn gap_index_counts_as_lost_when_file_is_deleted_or_short() {
+        assert!(is_lost(&io::ErrorKind::NotFound.into()) && is_lost(&io::ErrorKind::UnexpectedEof.into()));
+        assert!(!is_lost(&io::Error::other("the device failed")));
+    }
 }

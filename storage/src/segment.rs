@@ -200,6 +200,7 @@ impl Segment {
             || age > config.segment_ms_max()
             || (self.offset_index.len() as u64 + 1) * 8 > config.segment_index_bytes
             || (self.time_index.len() as u64 + 2) * 12 > config.segment_index_bytes
+            || self.gap_index.bytes_in_memory() > config.segment_index_bytes
             || last_offset.0 - self.base_offset.0 > i64::from(i32::MAX)
     }
 

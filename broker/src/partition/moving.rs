@@ -17,6 +17,8 @@ use storage::{EpochEntry, Log, LogConfig, LogError, LogSlice};
 pub struct CopyView {
     /// How often the log was cut. A copy that began under another number is worth nothing.
     pub cuts: u64,
+    /// For [`Partition::on_unreadable`].
+    pub generation: u64,
     /// The first offset kept.
     pub log_start_offset: Offset,
     /// One past the last record.
@@ -54,6 +56,7 @@ impl Partition {
         let replica = self.replica.lock();
         is_online(&replica).then(|| CopyView {
             cuts: replica.cuts,
+            generation: replica.log_generation(),
             log_start_offset: replica.log.log_start_offset(),
             log_end_offset: replica.log.log_end_offset(),
             epochs: replica.log.epochs().to_vec(),

@@ -47,7 +47,10 @@ impl Partition {
         task::spawn_critical(async move {
             if let Some(records) = partition.prefetch(DiskWork::InternalRead, offsets, bytes_max).await {
                 // The next fetch meets the error.
-                let _ = records.slice.load(DiskWork::InternalRead).await;
+                let _ = records.slice.clone().load(DiskWork::InternalRead).await;
+                if records.has_stored_gap_index() {
+                    let _ = partition.disk().blocking(DiskWork::InternalRead, move || records.load_gap_entries()).await;
+                }
             }
             let mut replica = partition.replica.lock();
             replica.loads.insert(follower, FollowerLoad::Ended);

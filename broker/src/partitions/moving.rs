@@ -84,6 +84,16 @@ impl MoveError {
     }
 }
 
+/// Reports an error of the log that is copied, as a fetch does.
+fn report_unreadable(partition: &Partition, view: &CopyView, error: ReadError) -> MoveError {
+    match &error {
+        ReadError::Log(cause) if !partition.on_unreadable(cause, view.generation) || cause.is_of_removed_file() => {
+            MoveError::Changed
+        }
+        ReadError::Log(_) | ReadError::OutOfRange { .. } => MoveError::Read(error),
+    }
+}
+
 impl Progress {
     fn check(&self, partition: &Partition) -> Result<(), MoveError> {
         if self.cancelled.load(Ordering::Relaxed) {
@@ -196,7 +206,10 @@ impl Partitions {
                         self.fail_directory(to);
                     }
                     self.discard(to, &name).await;
-                    self.correct_assignment(&self.context.image.get(), &partition);
+                    // An assignment would overwrite the report that the replica is corrupt.
+                    if !matches!(&error, MoveError::Read(ReadError::Log(cause)) if cause.is_damage()) {
+                        self.correct_assignment(&self.context.image.get(), &partition);
+                    }
                     break;
                 }
             }
@@ -306,7 +319,8 @@ impl Partitions {
             }
             let from = copy.log_end_offset().max(view.log_start_offset);
             partition.prefetch(DiskWork::Maintenance, from..Offset(i64::MAX), PIECE_BYTES).await;
-            let piece = partition.read_to_copy(from, view, PIECE_BYTES)?.ok_or(MoveError::Changed)?;
+            let piece = partition.read_to_copy(from, view, PIECE_BYTES);
+            let piece = piece.map_err(|error| report_unreadable(partition, view, error))?.ok_or(MoveError::Changed)?;
             // Where offsets are missing the next batch may begin later than what was asked for.
             let begins = piece.base_offset.min(from);
             if copy.log_end_offset() < begins {
@@ -316,8 +330,13 @@ impl Partitions {
                 progress.end_offset.store(copy.log_end_offset().0, Ordering::Relaxed);
                 return Ok(());
             }
-            let bytes = partition.disk().blocking(DiskWork::Maintenance, move || piece.slice.read()).await;
-            let bytes = bytes.and_then(|read| read).map_err(|error| LogError::Malformed {
+            let reading = move || piece.check().map(|()| piece.slice.read());
+            let bytes = match partition.disk().blocking(DiskWork::Maintenance, reading).await {
+                Ok(Ok(read)) => read,
+                Ok(Err(error)) => return Err(report_unreadable(partition, view, ReadError::Log(error))),
+                Err(error) => Err(error),
+            };
+            let bytes = bytes.map_err(|error| LogError::Malformed {
                 path: partition.directory_name(),
                 what: format!("cannot be read: {error}"),
             })?;

@@ -20,8 +20,9 @@ const HEADER_BYTES: u64 = 17;
 /// Where the leader epoch lies in a batch.
 const EPOCH_AT: u64 = 12;
 
-/// The size of an entry of a gap index. It begins with a batch's position (`u32`) and its base offset (`i64`).
-const GAP_ENTRY_BYTES: usize = 16;
+/// The size of an entry of a gap index. It begins with a batch's position (`u32`) and its base offset (`i64`), and ends with
+/// the next batch's base offset (`i64`).
+const GAP_ENTRY_BYTES: usize = 24;
 
 /// Which segments of a log may be damaged.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -167,7 +168,12 @@ fn is_undetectable(disk: &Disk, path: &str, segment: &[u8], position: u64, bit: 
     let base = stem.rsplit_once('/').and_then(|(_, name)| name.parse().ok()).map_or(Offset::ZERO, Offset);
     let Some((start, offset)) = moved_within_gap(segment, base, position, bit) else { return false };
     let entry = [&(start as u32).to_be_bytes()[..], &offset.0.to_be_bytes()[..]].concat();
-    let has_entry = |index: Vec<u8>| index.chunks_exact(GAP_ENTRY_BYTES).any(|found| found.starts_with(&entry));
+    let moved = offset.0 ^ (1_i64 << (8 * (7 - (position - start)) + u64::from(bit)));
+    // An entry from before a truncation may name an earlier next batch.
+    let detects = |found: &[u8]| {
+        found.starts_with(&entry) && moved < i64::from_be_bytes(found[16..].try_into().expect("eight bytes"))
+    };
+    let has_entry = |index: Vec<u8>| index.chunks_exact(GAP_ENTRY_BYTES).any(detects);
     let index = format!("{stem}.gapindex");
     !(disk.durable(&index).is_some_and(has_entry) && disk.written(&index).is_some_and(has_entry))
 }

@@ -10,7 +10,7 @@ use crate::{
 };
 use protocol::{
     ids::Offset,
-    record_batch::{HEADER_BYTES, check_crc},
+    record_batch::{BatchHeader, HEADER_BYTES, check_crc},
 };
 use runtime::disk::{File, FileSlice};
 use std::{io, ops::Range, sync::Arc};
@@ -59,13 +59,26 @@ struct Before {
 impl Before {
     /// Whether it ends where it says. If not, it may hold the offset that was asked for.
     fn check(&self) -> Result<(), LogError> {
-        let Self { stem, file, span, gap_index } = self;
+        let Self { stem, file, span, .. } = self;
         let mut reader = BatchReader::new(file.clone(), span.end, HEADER_BYTES);
         let (header, bytes) = read(reader.batch(span.position), stem, span.position)?
             .map_err(|what| corrupt(stem, span.position, what))?;
         check_crc(&header, bytes).map_err(|error| corrupt(stem, span.position, error))?;
+        self.check_base_offset(&header)
+    }
+
+    /// Whether it begins where it was written. Reads only its header.
+    fn check_header(&self) -> Result<(), LogError> {
+        let Self { stem, file, span, .. } = self;
+        let mut reader = BatchReader::new(file.clone(), span.end, HEADER_BYTES);
+        let header = read(reader.header(span.position), stem, span.position)?;
+        self.check_base_offset(&header.map_err(|what| corrupt(stem, span.position, what))?)
+    }
+
+    fn check_base_offset(&self, header: &BatchHeader) -> Result<(), LogError> {
+        let Self { stem, span, gap_index, .. } = self;
         let gap_entries = gap_index.entries(stem, span.position..span.end)?;
-        gap_entries.check(&header, span.position).map_err(|what| corrupt(stem, span.position, what))
+        gap_entries.check(header, span.position).map_err(|what| corrupt(stem, span.position, what))
     }
 }
 
@@ -99,6 +112,18 @@ impl LogSlice {
             });
             Box::new(UnsoundSlice { error, prefix })
         })
+    }
+
+    /// Whether [`Self::check`] reads a gap index from its file.
+    pub fn has_stored_gap_index(&self) -> bool {
+        self.expected.as_ref().is_some_and(|expected| expected.gap_index.is_stored())
+    }
+
+    /// Brings its entries of the gap index into the page cache. Blocks, and leaves errors to [`Self::check`].
+    pub fn load_gap_entries(&self) {
+        let Some(expected) = &self.expected else { return };
+        let _ =
+            expected.gap_index.entries(&expected.stem, self.slice.position..self.slice.position + self.slice.length);
     }
 
     /// How many bytes [`Self::check`] reads.
@@ -223,7 +248,7 @@ impl Log {
         let slice = FileSlice { file: segment.file.clone(), position: start.position, length: end - start.position };
         let base_offset = start.base_offset;
         let known = before.is_none() && segment.is_fresh(start.position);
-        let expected = (!known).then(|| self.expected(segment, base_offset..next_offset, before));
+        let expected = (!known).then(|| self.expected(segment, base_offset..next_offset, start.position..end, before));
         Ok(LogSlice { slice, base_offset, next_offset, ends_segment: end == segment.size, expected })
     }
 
@@ -239,17 +264,29 @@ impl Log {
             base_offset,
             next_offset,
             ends_segment: end == segment.size,
-            expected: Some(self.expected(segment, base_offset..next_offset, before)),
+            expected: Some(self.expected(segment, base_offset..next_offset, position..end, before)),
         }))
     }
 
-    fn expected(&self, segment: &Segment, offsets: Range<Offset>, before: Option<Before>) -> Box<Expected> {
+    fn expected(
+        &self,
+        segment: &Segment,
+        offsets: Range<Offset>,
+        positions: Range<u64>,
+        before: Option<Before>,
+    ) -> Box<Expected> {
         let entries = self.epochs.entries();
         let first = entries.partition_point(|entry| entry.start_offset <= offsets.start).saturating_sub(1);
         let after = entries.partition_point(|entry| entry.start_offset < offsets.end);
         let epochs = entries[first.min(after)..after].to_vec();
         let end = Boundary { position: segment.size, offset: segment.end_offset };
-        Box::new(Expected { stem: segment.stem().clone(), end, epochs, gap_index: segment.gap_index.clone(), before })
+        Box::new(Expected {
+            stem: segment.stem().clone(),
+            end,
+            epochs,
+            gap_index: segment.gap_index.part(positions),
+            before,
+        })
     }
 
     /// The segment whose range holds an offset; the first one for offsets before.
@@ -266,11 +303,11 @@ impl Log {
         let mut before = None;
         for segment in &self.segments[at..] {
             let found = segment.look_up(offset.max(segment.base_offset))?;
-            let of_segment = |span| Before {
+            let of_segment = |span: Span| Before {
                 stem: segment.stem().clone(),
                 file: segment.file.clone(),
                 span,
-                gap_index: segment.gap_index.clone(),
+                gap_index: segment.gap_index.part(span.position..span.end),
             };
             before = found.before.map(of_segment).or(before);
             if let Some(span) = found.span {
@@ -279,7 +316,7 @@ impl Log {
         }
         if self.gaps {
             // No slice follows whose check would show that the last batch has moved.
-            before.as_ref().map_or(Ok(()), Before::check)?;
+            before.as_ref().map_or(Ok(()), Before::check_header)?;
             return Ok(None);
         }
         let path = self.segments[at].path("log");

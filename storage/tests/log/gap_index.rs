@@ -187,7 +187,7 @@ fn recovery_removes_only_moved_batch_when_it_scans_or_rebuilds_index() {
 
 #[test]
 fn log_stays_sound_when_gap_index_is_corrupt_or_lost() {
-    let flips = (0..16 * OFFSETS.len() as u64).map(|position| Damage::FlipBit { position, bit: 0 });
+    let flips = (0..24 * OFFSETS.len() as u64).map(|position| Damage::FlipBit { position, bit: 0 });
     for damage in flips.chain([Damage::Remove, Damage::LoseTail { length: 21 }]) {
         simulated(1, move |disk, platter| async move {
             close(replicated(&disk).await).await;
@@ -212,5 +212,37 @@ fn log_stays_sound_when_another_program_compacted_segment() {
             let log = open(&disk, compacted(), recovery).await.expect("it opens");
             assert_eq!((held(&log), log.lacks_records()), (vec![0, 3, 4, 12, 15, 16], false));
         }
+    });
+}
+
+#[test]
+fn log_stays_sound_when_identical_batch_took_position_of_compacted_one() {
+    simulated(1, |disk, platter| async move {
+        let mut log = create(&disk, compacted()).await;
+        for offset in [0, 8, 9, 10] {
+            let mut batch = keyed(0);
+            patch(&mut batch, Offset(offset), LeaderEpoch(0));
+            log.append_as_follower(&batch).expect("a healthy disk");
+        }
+        assert!(log.roll(NOW).expect("a healthy disk"));
+        follow(&mut log, 11);
+        close(log).await;
+        let (bytes, size) = (platter.written(&path("log")).expect("a file"), keyed(0).len());
+        let rewritten = [&bytes[..size], &bytes[2 * size..]].concat();
+        disk.write_atomically(&path("log"), &rewritten).await.expect("a healthy disk");
+        for recovery in [Recovery::Clean, CHECK_ALL] {
+            let log = open(&disk, compacted(), recovery).await.expect("it opens");
+            assert_eq!((held(&log), log.lacks_records()), (vec![0, 9, 10, 11], false));
+        }
+    });
+}
+
+#[test]
+fn log_removes_gap_index_when_truncation_left_no_entries() {
+    simulated(1, |disk, _| async move {
+        let mut log = replicated(&disk).await;
+        log.truncate_to(Offset(0)).expect("a healthy disk").await.expect("a healthy disk");
+        close(log).await;
+        assert!(!disk.exists(&path("gapindex")));
     });
 }

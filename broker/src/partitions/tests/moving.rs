@@ -159,3 +159,23 @@ fn only_directories_that_are_there_are_moved_to() {
         assert_eq!(partitions.move_replica(of(1), &there), Err(ErrorCode::KafkaStorageError));
     });
 }
+
+#[test]
+fn move_stops_and_reports_corruption_when_batch_fails_check() {
+    run(|| async {
+        let (mut fixture, partition) = two_directories().await;
+        // More batches than a segment takes for fresh. Only the check covers a leader epoch, bytes 12 to 16 of a batch.
+        for _ in 0..200 {
+            append(&partition);
+        }
+        let flip = simulated::Damage::FlipBit { position: 15, bit: 6 };
+        assert!(fixture.platter.damage("orders-0/00000000000000000000.log", flip));
+        note_assignments(&mut fixture);
+        fixture.partitions().begin_move(partition.clone(), 1);
+        at_rest().await;
+        assert!(fixture.partitions().future_replicas(1).is_empty());
+        assert_eq!(partition.directory(), 0);
+        let assigned = fixture.outgoing.as_mut().expect("it was started").assignments.try_recv();
+        assert!(assigned.is_ok_and(|assigned| assigned.directory == protocol::ids::DirectoryId::LOST));
+    });
+}
