@@ -29,6 +29,10 @@ const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 /// The longest value that a setting may have, in bytes (`ConfigurationControlManager`).
 const VALUE_BYTES_MAX: usize = i16::MAX as usize;
+/// The most bytes of config records that one request may write. They all go into one Raft entry.
+const REQUEST_BYTES_MAX: usize = 8 << 20;
+/// What a record counts besides its strings, so that [`REQUEST_BYTES_MAX`] also bounds the number of records.
+const RECORD_OVERHEAD_BYTES: usize = 16;
 /// The setting that says which replicas are eligible.
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
@@ -61,7 +65,8 @@ enum Fault {
 /// Replaces all settings of resources by those that are given (`legacyAlterConfigs`).
 ///
 /// A resource's refusal is one of INVALID_REQUEST (42), INVALID_TOPIC_EXCEPTION (17), INVALID_CONFIG (40),
-/// UNKNOWN_TOPIC_OR_PARTITION (3), BROKER_ID_NOT_REGISTERED (102), UNSUPPORTED_VERSION (35).
+/// UNKNOWN_TOPIC_OR_PARTITION (3), BROKER_ID_NOT_REGISTERED (102), UNSUPPORTED_VERSION (35), or POLICY_VIOLATION (44)
+/// if its records would take the request beyond [`REQUEST_BYTES_MAX`].
 pub(super) fn replace(draft: &mut Draft<'_>, request: &AlterConfigsRequest) -> AlterConfigsResponse {
     let asked: Vec<Asked<'_>> = request.resources.iter().map(asked_to_replace).collect();
     let response = |asked: &Asked<'_>, code: ErrorCode, message: Option<StrBytes>| {
@@ -125,26 +130,33 @@ fn alter_all<T>(
     asked: &[Asked<'_>],
     response: impl Fn(&Asked<'_>, ErrorCode, Option<StrBytes>) -> T,
 ) -> Vec<T> {
-    let mut times: BTreeMap<(i8, &str), usize> = BTreeMap::new();
+    let mut times: BTreeMap<_, usize> = BTreeMap::new();
     for asked in asked {
-        *times.entry((asked.resource_type, asked.name)).or_default() += 1;
+        *times.entry(identity(asked)).or_default() += 1;
     }
-    let mut alter = |asked: &Asked<'_>| {
-        if times[&(asked.resource_type, asked.name)] > 1 {
+    let mut remaining_bytes = REQUEST_BYTES_MAX;
+    let mut alter = |asked: &Asked<'_>, is_duplicate: bool| {
+        if is_duplicate {
             return Err((ErrorCode::InvalidRequest, "Each resource must appear at most once.".to_owned()));
         }
-        alter_one(draft, asked)
+        alter_one(draft, asked, &mut remaining_bytes)
     };
     asked
         .iter()
-        .map(|asked| match alter(asked) {
+        .map(|asked| match alter(asked, times[&identity(asked)] > 1) {
             Ok(()) => response(asked, ErrorCode::None, None),
             Err((code, message)) => response(asked, code, Some(StrBytes::from_string(message))),
         })
         .collect()
 }
 
-fn alter_one(draft: &mut Draft<'_>, asked: &Asked<'_>) -> Result<(), Refusal> {
+/// What makes two resources the same one: `1` and `01` name one broker.
+fn identity<'a>(asked: &Asked<'a>) -> (i8, Result<i32, &'a str>) {
+    let broker_id = asked.name.parse::<i32>().ok().filter(|_| asked.resource_type == BROKER);
+    (asked.resource_type, broker_id.ok_or(asked.name))
+}
+
+fn alter_one(draft: &mut Draft<'_>, asked: &Asked<'_>, remaining_bytes: &mut usize) -> Result<(), Refusal> {
     let changes = sound_changes(asked)?;
     let resource = read_resource(asked)?;
     check_metadata_version(draft.image(), &resource)?;
@@ -179,8 +191,21 @@ fn alter_one(draft: &mut Draft<'_>, asked: &Asked<'_>) -> Result<(), Refusal> {
     }
     check_min_insync_replicas(&resource, asked, &before, &after)?;
     check_exists(draft.image(), &resource)?;
+    let Some(rest) = remaining_bytes.checked_sub(record_bytes(asked.name, &before, &after)) else {
+        let why = "Excessively large config changes per request: alter fewer resources at once.";
+        return Err((ErrorCode::PolicyViolation, why.to_owned()));
+    };
+    *remaining_bytes = rest;
     record(draft, &resource, &before, &after);
     Ok(())
+}
+
+/// The approximate size of the config records that [`record`] writes. Each of them repeats the resource's name.
+fn record_bytes(resource_name: &str, before: &BTreeMap<String, String>, after: &BTreeMap<String, String>) -> usize {
+    let set = after.iter().filter(|(name, value)| before.get(*name) != Some(*value));
+    let deleted = before.keys().filter(|name| !after.contains_key(*name));
+    let sizes = set.map(|(name, value)| name.len() + value.len()).chain(deleted.map(String::len));
+    sizes.map(|bytes| RECORD_OVERHEAD_BYTES + resource_name.len() + bytes).sum()
 }
 
 /// The changes of a resource, each key once and each with what it needs (`ConfigAdminManager.preprocess`).

@@ -307,3 +307,19 @@ fn controller_rejects_settings_of_groups_and_subscriptions_below_metadata_versio
     assert_eq!(outcomes.matches("UNSUPPORTED_VERSION").count(), 2, "{outcomes}");
     assert!(fixture.records.is_empty());
 }
+
+#[test]
+fn controller_rejects_remaining_resources_when_a_request_exceeds_its_byte_limit() {
+    let mut fixture = Story::with_brokers(&[], 1);
+    let changes = [("consumer.session.timeout.ms", SET, Some("50000"))];
+    let resources = (0..300).map(|number| resource(GROUP, &format!("{number:032000}"), &changes)).collect();
+    let rejected = change(&mut fixture, resources).matches("POLICY_VIOLATION").count();
+    assert_eq!((fixture.records.len(), rejected), (261, 39));
+}
+
+#[test]
+fn controller_rejects_a_broker_when_its_id_appears_in_two_spellings() {
+    let mut fixture = Story::with_brokers(&[], 1);
+    let outcomes = change(&mut fixture, vec![resource(BROKER, "1", &[]), resource(BROKER, "01", &[])]);
+    assert_eq!(outcomes.matches("at most once").count(), 2, "{outcomes}");
+}
