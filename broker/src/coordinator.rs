@@ -7,6 +7,7 @@
 mod loading;
 mod shard;
 mod timeouts;
+mod topic_regex;
 mod topics;
 mod transactions;
 

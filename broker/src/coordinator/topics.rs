@@ -1,5 +1,6 @@
 //! The cluster's topics, as consumer groups ask about them.
 
+use super::topic_regex;
 use crate::partition::context::CurrentImage;
 use groups::{
     consumer::{InvalidRegex, Topic, Topics},
@@ -7,15 +8,10 @@ use groups::{
 };
 use metadata::image::Image;
 use protocol::ids::{MetadataOffset, TopicId};
-use regex::RegexBuilder;
 use std::{
     collections::BTreeSet,
     sync::{Arc, OnceLock},
 };
-
-/// How large a compiled expression may be, in bytes: what is hostile is refused, and matching takes time linear in the name
-/// (Kafka uses RE2/J for the same reason, KIP-848).
-const REGEX_BYTES_MAX: usize = 1 << 20;
 
 /// The topics of the image that is current at the first lookup, which happens under the shard's lock.
 ///
@@ -49,12 +45,9 @@ impl Topics for ClusterTopics<'_> {
 
     /// The whole name must match.
     fn matching(&self, regex: &str) -> Result<BTreeSet<TopicName>, InvalidRegex> {
-        let compiled = |text: &str| RegexBuilder::new(text).size_limit(REGEX_BYTES_MAX).build();
-        // By itself first: one that closes what it did not open would get out of the brackets.
-        let whole = compiled(regex).and_then(|_| compiled(&format!("^(?:{regex})$")));
-        let whole = whole.map_err(|error| InvalidRegex { reason: error.to_string() })?;
+        let whole = topic_regex::compile(regex)?;
         let names = self.image().topics().map(|topic| &*topic.name);
-        Ok(names.filter(|name| whole.is_match(name)).map(TopicName::from).collect())
+        Ok(names.filter(|name| whole.is_match(name.as_bytes())).map(TopicName::from).collect())
     }
 
     fn version(&self) -> MetadataOffset {

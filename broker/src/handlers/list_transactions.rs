@@ -8,7 +8,7 @@ use protocol::{
     error_code::ErrorCode,
     messages::{ListTransactionsRequest, ListTransactionsResponse},
 };
-use regex::RegexBuilder;
+use regex_syntax::ast::parse::Parser;
 use std::sync::Arc;
 
 /// The names of `TransactionState`.
@@ -23,15 +23,13 @@ const STATES: &[&str] = &[
     "PrepareEpochFence",
 ];
 
-/// How large a compiled pattern may be, in bytes.
-const REGEX_BYTES_MAX: usize = 1 << 20;
-
 /// Returns an empty list and the state filters that name no state, or `INVALID_REGULAR_EXPRESSION` for an invalid pattern
 /// (`TransactionStateManager.listTransactionStates`, KIP-1152).
 pub(super) fn handle(_services: &Arc<Services>, context: &RequestContext, request: ListTransactionsRequest) -> Outcome {
     let response = ListTransactionsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
+    // Parsing takes linear time. Compiling can take seconds, and there is nothing to match.
     if let Some(pattern) = &request.transactional_id_pattern
-        && RegexBuilder::new(pattern.as_str()).size_limit(REGEX_BYTES_MAX).build().is_err()
+        && Parser::new().parse(pattern.as_str()).is_err()
     {
         return context.done(&response.with_error_code(ErrorCode::InvalidRegularExpression.code()));
     }
