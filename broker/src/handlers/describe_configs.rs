@@ -20,7 +20,7 @@ use protocol::{
     },
     topic_name,
 };
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// `ConfigResource.Type`
 const TOPIC: i8 = 2;
@@ -29,15 +29,52 @@ const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
+/// How much memory the settings of one request may take, apart from the first description of each topic: enough for about
+/// 20,000 groups. Any name is a valid group or subscription, so the metadata does not bound their number.
+const DESCRIBED_BYTES_MAX: usize = 96 << 20;
+/// Roughly what a setting takes in a response besides its values.
+const SETTING_OVERHEAD_BYTES: usize = 256;
+
+/// Counts the settings of one request against [`DESCRIBED_BYTES_MAX`].
+#[derive(Default)]
+struct Budget {
+    used_bytes: usize,
+    topics: BTreeSet<StrBytes>,
+}
+
+impl Budget {
+    /// Calls `describe` unless the budget is used up.
+    fn spend(
+        &mut self,
+        resource: &DescribeConfigsResource,
+        describe: impl FnOnce() -> Result<Vec<Described>, (ErrorCode, String)>,
+    ) -> Result<Vec<Described>, (ErrorCode, String)> {
+        if resource.resource_type == TOPIC && self.topics.insert(resource.resource_name.clone()) {
+            return describe();
+        }
+        if self.used_bytes >= DESCRIBED_BYTES_MAX {
+            return Err((ErrorCode::PolicyViolation, "Excessively large number of resources per request.".to_owned()));
+        }
+        let settings = describe()?;
+        for setting in &settings {
+            let values = setting.synonyms.iter().map(|synonym| &synonym.value).chain([&setting.value]);
+            self.used_bytes += SETTING_OVERHEAD_BYTES + values.flatten().map(String::len).sum::<usize>();
+        }
+        Ok(settings)
+    }
+}
+
 /// Answers at once (`ConfigHelper.handleDescribeConfigsRequest`). A broker is described by itself only: asked for another
-/// one, or for a kind of resource that has no settings here, it answers `INVALID_REQUEST`.
+/// one, or for a kind of resource that has no settings here, it answers `INVALID_REQUEST`. Resources beyond the [`Budget`] get
+/// `POLICY_VIOLATION`.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: DescribeConfigsRequest) -> Outcome {
     let image = services.metadata.image();
+    let mut budget = Budget::default();
     let describe = |resource: &DescribeConfigsResource| {
         let result = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
-        match settings(services, &image, resource) {
+        match budget.spend(resource, || settings(services, &image, resource)) {
             Ok(settings) => result.with_configs(chosen(settings, resource, &request)),
             Err((error, message)) => {
                 result.with_error_code(error.code()).with_error_message(Some(StrBytes::from_string(message)))
@@ -127,4 +164,23 @@ fn chosen(
             .with_synonyms(synonyms.collect())
     };
     settings.into_iter().filter(wanted).map(describe).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metadata::config::Properties;
+
+    #[test]
+    fn budget_admits_only_new_topics_when_groups_have_used_it_up() {
+        let settings = describe::group(&Image::default(), &Properties::new(), "g");
+        let mut budget = Budget::default();
+        let mut admits = |resource_type: i8| {
+            let resource = DescribeConfigsResource::default().with_resource_type(resource_type);
+            budget.spend(&resource, || Ok(settings.clone())).is_ok()
+        };
+        let groups = (0..30_000).take_while(|_| admits(GROUP)).count();
+        assert!((12_000..30_000).contains(&groups), "{groups}");
+        assert_eq!([admits(BROKER), admits(TOPIC), admits(TOPIC)], [false, true, false]);
+    }
 }
