@@ -37,6 +37,7 @@ const REFUSED: &[(&str, &str)] = &[
     ("log.cleaner.threads=128", "log.cleaner.threads (128)"),
     ("queued.max.request.bytes=1000", "write at least 104857600"),
     ("max.connections.per.ip=0", "max.connections.per.ip (0)"),
+    ("max.connections.per.ip=0 max.connections.per.ip.overrides=127.0.0.1:5", "max.connections.per.ip (0)"),
     ("connections.max.idle.ms=100", "write more than 100"),
 ];
 
@@ -60,7 +61,7 @@ fn static_check_accepts_settings_when_kafka_does() {
         "group.consumer.min.session.timeout.ms=6000 group.consumer.session.timeout.ms=6000",
         "log.cleaner.dedupe.buffer.size=1048577",
         "queued.max.request.bytes=1000 socket.request.max.bytes=1000",
-        "max.connections.per.ip=0 max.connections.per.ip.overrides=127.0.0.1:5",
+        "max.connections.per.ip=1",
         "connections.max.idle.ms=-1",
     ] {
         assert_eq!(check_static(&properties(given)), Ok(()), "{given}");
