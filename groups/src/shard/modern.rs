@@ -23,11 +23,13 @@ impl GroupShard {
             return;
         }
         let defaults = &self.config.consumer;
-        let config = ConsumerGroupConfig {
-            session_timeout: timeouts.session_timeout.unwrap_or(defaults.session_timeout),
-            heartbeat_interval: timeouts.heartbeat_interval.unwrap_or(defaults.heartbeat_interval),
-            ..defaults.clone()
-        };
+        let session_timeout = timeouts.session_timeout.unwrap_or(defaults.session_timeout);
+        let mut heartbeat_interval = timeouts.heartbeat_interval.unwrap_or(defaults.heartbeat_interval);
+        // The controller validated the pair against its own limits and defaults, which may differ from this broker's.
+        if heartbeat_interval >= session_timeout {
+            heartbeat_interval = session_timeout / 3;
+        }
+        let config = ConsumerGroupConfig { session_timeout, heartbeat_interval, ..defaults.clone() };
         self.overrides.insert(group, config);
     }
 
