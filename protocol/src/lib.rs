@@ -5,6 +5,7 @@
 pub mod api;
 pub mod compression;
 pub mod error_code;
+pub mod error_message;
 pub mod fetch_response;
 pub mod frame;
 pub mod guard;

@@ -7,8 +7,9 @@ use super::{
 };
 use protocol::{
     error_code::ErrorCode,
+    error_message,
     messages::{
-        AlterConfigsRequest, AlterConfigsResponse, StrBytes, alter_configs_request::AlterConfigsResource,
+        AlterConfigsRequest, AlterConfigsResponse, alter_configs_request::AlterConfigsResource,
         alter_configs_response::AlterConfigsResourceResponse,
     },
 };
@@ -59,7 +60,7 @@ fn result(
 fn refused(resource: &AlterConfigsResource, error: ErrorCode, why: &str) -> AlterConfigsResourceResponse {
     AlterConfigsResourceResponse::default()
         .with_error_code(error.code())
-        .with_error_message(Some(StrBytes::from_string(why.to_owned())))
+        .with_error_message(Some(error_message::truncated(why)))
         .with_resource_type(resource.resource_type)
         .with_resource_name(resource.resource_name.clone())
 }

@@ -9,6 +9,7 @@ use super::{
 use groups::consumer::{Described, DescribedMember, DescribedPartitions};
 use protocol::{
     error_code::ErrorCode,
+    error_message,
     messages::{
         ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId,
         consumer_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions},
@@ -54,7 +55,9 @@ fn answer(group: GroupId, described: Result<Option<Described>, ErrorCode>) -> De
             .with_members(described.members.iter().map(member).collect()),
         Ok(None) => {
             let message = format!("Group {} is not a consumer group.", group.as_str());
-            answer.with_error_code(ErrorCode::GroupIdNotFound.code()).with_error_message(Some(text(&message)))
+            answer
+                .with_error_code(ErrorCode::GroupIdNotFound.code())
+                .with_error_message(Some(error_message::truncated(&message)))
         }
         Err(error) => answer.with_error_code(error.code()).with_error_message(Some(text(error.message()))),
     }

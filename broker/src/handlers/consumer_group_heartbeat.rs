@@ -13,6 +13,7 @@ use groups::{
 };
 use protocol::{
     error_code::ErrorCode,
+    error_message,
     ids::{PartitionIndex, TopicId},
     messages::{
         ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
@@ -105,6 +106,6 @@ fn refused(context: &RequestContext, error: ErrorCode, message: Option<String>) 
     let response = ConsumerGroupHeartbeatResponse::default()
         .with_throttle_time_ms(context.throttle_time_ms())
         .with_error_code(error.code())
-        .with_error_message(Some(text(message)));
+        .with_error_message(Some(error_message::truncated(message)));
     context.answer(&response)
 }

@@ -3,10 +3,10 @@
 use super::{
     Services,
     context::{Outcome, RequestContext},
-    view::text,
 };
 use protocol::{
     error_code::ErrorCode,
+    error_message,
     messages::{
         DescribeClientQuotasRequest, DescribeClientQuotasResponse, describe_client_quotas_request::ComponentData,
     },
@@ -30,9 +30,10 @@ pub(super) fn handle(
     let response = DescribeClientQuotasResponse::default().with_throttle_time_ms(context.throttle_time_ms());
     context.done(&match validate(&request.components) {
         Ok(()) => response.with_entries(Some(Vec::new())),
-        Err((error, message)) => {
-            response.with_error_code(error.code()).with_error_message(Some(text(&message))).with_entries(None)
-        }
+        Err((error, message)) => response
+            .with_error_code(error.code())
+            .with_error_message(Some(error_message::truncated(&message)))
+            .with_entries(None),
     })
 }
 
@@ -75,6 +76,7 @@ fn validate(components: &[ComponentData]) -> Result<(), (ErrorCode, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::handlers::view::text;
 
     fn error(filter: &[(&str, i8, Option<&str>)]) -> Option<ErrorCode> {
         let component = |(entity_type, match_type, name): &(&str, i8, Option<&str>)| {

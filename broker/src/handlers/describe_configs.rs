@@ -12,6 +12,7 @@ use metadata::{
 };
 use protocol::{
     error_code::ErrorCode,
+    error_message,
     ids::BrokerId,
     messages::{
         DescribeConfigsRequest, DescribeConfigsResponse, StrBytes,
@@ -77,7 +78,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         match budget.spend(resource, || settings(services, &image, resource)) {
             Ok(settings) => result.with_configs(chosen(settings, resource, &request)),
             Err((error, message)) => {
-                result.with_error_code(error.code()).with_error_message(Some(StrBytes::from_string(message)))
+                result.with_error_code(error.code()).with_error_message(Some(error_message::truncated(&message)))
             }
         }
     };

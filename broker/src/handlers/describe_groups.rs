@@ -9,6 +9,7 @@ use super::{
 use groups::shard::Description;
 use protocol::{
     error_code::ErrorCode,
+    error_message,
     messages::{
         DescribeGroupsRequest, DescribeGroupsResponse, GroupId,
         describe_groups_response::{DescribedGroup, DescribedGroupMember},
@@ -65,7 +66,7 @@ fn answer(group: GroupId, described: Result<Option<Description>, ErrorCode>, ver
         Ok(None) if version >= NOT_FOUND_SINCE => answer
             .with_group_state(text(DEAD))
             .with_error_code(ErrorCode::GroupIdNotFound.code())
-            .with_error_message(Some(text(&format!("Group {} not found.", group.as_str())))),
+            .with_error_message(Some(error_message::truncated(&format!("Group {} not found.", group.as_str())))),
         Ok(None) => answer.with_group_state(text(DEAD)),
         Err(error) => answer.with_error_code(error.code()),
     }

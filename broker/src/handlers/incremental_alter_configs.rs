@@ -7,6 +7,7 @@ use super::{
 };
 use protocol::{
     error_code::ErrorCode,
+    error_message,
     messages::{
         IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, StrBytes,
         incremental_alter_configs_request::AlterConfigsResource,
@@ -66,7 +67,7 @@ fn result(
 fn refused(resource: &AlterConfigsResource, error: ErrorCode, why: &str) -> AlterConfigsResourceResponse {
     AlterConfigsResourceResponse::default()
         .with_error_code(error.code())
-        .with_error_message(Some(StrBytes::from_string(why.to_owned())))
+        .with_error_message(Some(error_message::truncated(why)))
         .with_resource_type(resource.resource_type)
         .with_resource_name(resource.resource_name.clone())
 }

@@ -13,6 +13,7 @@ use metadata::config::{client_metrics, dynamic, group, limits, topic};
 use metadata::image::Image;
 use metadata::record::{ConfigResource, Record};
 use protocol::error_code::ErrorCode;
+use protocol::error_message;
 use protocol::ids::BrokerId;
 use protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
@@ -145,7 +146,7 @@ fn alter_all<T>(
         .iter()
         .map(|asked| match alter(asked, times[&identity(asked)] > 1) {
             Ok(()) => response(asked, ErrorCode::None, None),
-            Err((code, message)) => response(asked, code, Some(StrBytes::from_string(message))),
+            Err((code, message)) => response(asked, code, Some(error_message::truncated(&message))),
         })
         .collect()
 }

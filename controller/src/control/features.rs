@@ -5,10 +5,11 @@ use super::draft::Draft;
 use metadata::image::{METADATA_VERSION, supported_metadata_versions};
 use metadata::record::{FeatureRange, Record};
 use protocol::error_code::ErrorCode;
+use protocol::error_message;
 use protocol::ids::{BrokerId, TermId};
 use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::messages::update_features_response::UpdatableFeatureResult;
-use protocol::messages::{StrBytes, UpdateFeaturesRequest, UpdateFeaturesResponse};
+use protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use std::collections::BTreeMap;
 
 /// How a level may change (`FeatureUpdate.UpgradeType`).
@@ -46,7 +47,7 @@ pub(super) fn update(
             let message = format!("The update failed for all features since the following feature had an error: {why}");
             return UpdateFeaturesResponse::default()
                 .with_error_code(code.code())
-                .with_error_message(Some(StrBytes::from_string(message)));
+                .with_error_message(Some(error_message::truncated(&message)));
         }
     }
     record_term(draft, term_id);
@@ -128,6 +129,7 @@ mod tests {
     use crate::control::stories::Story;
     use crate::control::{ControlRequest, ControlResponse};
     use metadata::image::METADATA_VERSION_RANGE;
+    use protocol::messages::StrBytes;
 
     fn told(story: &mut Story, version: i16, updates: &[(&str, i16, i8)]) -> (ErrorCode, String, usize) {
         update_with(story, version, updates, ControllerVersions::new())

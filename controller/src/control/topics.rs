@@ -15,12 +15,13 @@ use metadata::config::Properties;
 use metadata::image::Image;
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::error_code::ErrorCode;
+use protocol::error_message;
 use protocol::ids::{BrokerId, DirectoryId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId};
 use protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::delete_topics_response::DeletableTopicResult;
 use protocol::messages::{
-    CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, StrBytes, TopicName,
+    CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, TopicName,
 };
 use protocol::topic_name;
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,7 +69,7 @@ pub(super) fn create(
             CreatableTopicResult::default()
                 .with_name(topic.name.clone())
                 .with_error_code(code as i16)
-                .with_error_message(Some(StrBytes::from_string(message)))
+                .with_error_message(Some(error_message::truncated(&message)))
         }));
     }
     CreateTopicsResponse::default().with_topics(results)
@@ -367,7 +368,7 @@ impl TopicGiven {
             .with_name(name.map(|name| topic_name_of(name)))
             .with_topic_id(topic_id.0)
             .with_error_code(code as i16)
-            .with_error_message(Some(StrBytes::from_string(message)))
+            .with_error_message(Some(error_message::truncated(&message)))
     }
 }
 

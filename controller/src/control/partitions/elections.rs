@@ -8,6 +8,7 @@ use crate::control::configs::Refusal;
 use crate::control::draft::Draft;
 use crate::control::recoveries::Recoveries;
 use protocol::error_code::ErrorCode;
+use protocol::error_message;
 use protocol::ids::{PartitionIndex, TopicPartition};
 use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, StrBytes, TopicName, topic_name};
@@ -56,7 +57,7 @@ pub(in crate::control) fn elect(
                 Err((ErrorCode::ElectionNotNeeded, _)) if all => continue,
                 Ok(()) => result.with_error_message(None),
                 Err((code, why)) => {
-                    result.with_error_code(code.code()).with_error_message(Some(StrBytes::from_string(why)))
+                    result.with_error_code(code.code()).with_error_message(Some(error_message::truncated(&why)))
                 }
             });
         }

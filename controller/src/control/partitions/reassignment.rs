@@ -11,6 +11,7 @@ use crate::control::topics::check_replicas;
 use metadata::config::RecoveryStrategy;
 use metadata::image::{Image, PartitionImage, TopicImage};
 use protocol::error_code::ErrorCode;
+use protocol::error_message;
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
 use protocol::messages::alter_partition_reassignments_response::{
@@ -21,7 +22,7 @@ use protocol::messages::list_partition_reassignments_response::{
 };
 use protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ListPartitionReassignmentsRequest,
-    ListPartitionReassignmentsResponse, StrBytes, WireBrokerId, topic_name,
+    ListPartitionReassignmentsResponse, WireBrokerId, topic_name,
 };
 
 /// Begins, changes and cancels moves: a partition without replicas in the request is left, or put back, as it was.
@@ -41,7 +42,7 @@ pub(in crate::control) fn reassign(
             partitions.push(match reassign_one(draft, topic.name.as_str(), asked, any_factor) {
                 Ok(()) => result.with_error_message(None),
                 Err((code, why)) => {
-                    result.with_error_code(code.code()).with_error_message(Some(StrBytes::from_string(why)))
+                    result.with_error_code(code.code()).with_error_message(Some(error_message::truncated(&why)))
                 }
             });
         }

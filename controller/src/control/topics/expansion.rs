@@ -10,10 +10,11 @@ use crate::control::draft::Draft;
 use crate::control::placement;
 use metadata::image::{Image, TopicImage};
 use protocol::error_code::ErrorCode;
+use protocol::error_message;
 use protocol::ids::{BrokerId, PartitionIndex};
 use protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
-use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, StrBytes};
+use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use protocol::topic_name::OFFSETS_TOPIC;
 use std::collections::BTreeSet;
 
@@ -48,7 +49,7 @@ pub(in crate::control) fn expand(
         results.push(match expanded {
             Ok(()) => result.with_error_message(None),
             Err((code, message)) => {
-                result.with_error_code(code.code()).with_error_message(Some(StrBytes::from_string(message)))
+                result.with_error_code(code.code()).with_error_message(Some(error_message::truncated(&message)))
             }
         });
     }

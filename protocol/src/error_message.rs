@@ -1,0 +1,26 @@
+//! Pure. Error messages that fit a string on the wire, even when they repeat a client's name, key or value.
+
+use crate::messages::StrBytes;
+
+/// The longest string that every API version can encode, in bytes.
+const MESSAGE_BYTES_MAX: usize = i16::MAX as usize;
+
+/// Returns `message`, truncated at a character boundary if it is longer than 32,767 bytes.
+pub fn truncated(message: &str) -> StrBytes {
+    let mut end = message.len().min(MESSAGE_BYTES_MAX);
+    while !message.is_char_boundary(end) {
+        end -= 1;
+    }
+    StrBytes::from_string(message[..end].to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn message_is_truncated_at_a_character_boundary_when_it_is_too_long() {
+        assert_eq!(truncated("short").as_str(), "short");
+        assert_eq!(truncated(&"é".repeat(20_000)).as_str(), "é".repeat(16_383));
+    }
+}
