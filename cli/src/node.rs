@@ -183,7 +183,14 @@ impl Node {
                 }
                 continue;
             }
-            unformatted.push(directory);
+            if !unformatted.contains(&directory) {
+                unformatted.push(directory);
+            } else if !again {
+                return Err(Failure::new(format!(
+                    "{} is listed twice in log.dirs: write it once",
+                    directory.display()
+                )));
+            }
         }
         for directory in &unformatted {
             let (disk, directory_id) = (Disk::real(directory)?, Some(DirectoryId(runtime::rand::uuid())));
