@@ -276,9 +276,15 @@ impl LocalCluster {
         test_kill_process(pid).ok()?;
         // The number may be another process's by now.
         let command = procfs::command_line(pid.as_raw_nonzero().get());
-        let ours = self.node_folder(id).join("server.properties").to_string_lossy().into_owned();
+        let ours = self.node_folder(id).join("server.properties");
+        let is_ours = |command: String| {
+            // An older build passes the path as the user wrote it: relative, or with links or `..`.
+            let config = command.split('\0').skip_while(|argument| *argument != "--config").nth(1);
+            command.contains(&*ours.to_string_lossy())
+                || config.is_some_and(|config| procfs::is_same_file(pid.as_raw_nonzero().get(), config, &ours))
+        };
         // Where there is no procfs the number has to do.
-        command.is_none_or(|command| command.contains(&ours)).then_some(pid)
+        command.is_none_or(is_ours).then_some(pid)
     }
 
     /// Starts a node's process, detached from this one. Nothing happens if it runs already.

@@ -35,6 +35,12 @@ pub fn command_line(pid: i32) -> Option<String> {
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
+/// Whether `argument`, a path in the command line of a process, resolves to `file`.
+pub fn is_same_file(pid: i32, argument: &str, file: &std::path::Path) -> bool {
+    let named = std::path::PathBuf::from(format!("/proc/{pid}/cwd")).join(argument);
+    matches!((named.canonicalize(), file.canonicalize()), (Ok(named), Ok(file)) if named == file)
+}
+
 /// The socket on this machine that has a loopback port for its own, by the name that open files have in procfs.
 #[cfg(madsim)]
 pub fn socket_with_port(port: u16) -> Option<String> {
