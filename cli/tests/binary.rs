@@ -283,6 +283,13 @@ fn storage_format_writes_nothing_when_it_refuses() {
 }
 
 #[test]
+fn cluster_upgrade_refuses_when_both_dir_and_bootstrap_are_given() {
+    let out = gregor(&["cluster", "--dir", "nowhere", "upgrade", "--bootstrap", "localhost:1"]);
+    assert_eq!(out.status.code(), Some(2), "{}", text(&out.stderr));
+    assert!(text(&out.stderr).contains("--dir and --bootstrap"), "{}", text(&out.stderr));
+}
+
+#[test]
 fn what_is_no_link_is_not_written_over() {
     let folder = Folder::new("no-link");
     std::fs::write(folder.path("kafka-topics.sh"), "mine").expect("a file");

@@ -15,7 +15,7 @@ use std::path::Path;
 /// The options of the command.
 #[derive(clap::Args)]
 #[command(
-    after_help = "No older build can join the cluster afterwards. With --dir, it upgrades that local cluster and ignores --bootstrap.\n\nExamples:\n  gregor cluster upgrade --dry-run\n  gregor cluster upgrade --bootstrap broker-1:9092"
+    after_help = "No older build can join the cluster afterwards. With --dir, it upgrades that local cluster and ignores GREGOR_BOOTSTRAP.\n\nExamples:\n  gregor cluster upgrade --dry-run\n  gregor cluster upgrade --bootstrap broker-1:9092"
 )]
 pub struct Upgrade {
     #[command(flatten)]
@@ -34,6 +34,9 @@ pub struct Upgrade {
 impl Upgrade {
     /// Runs the command, on the local cluster in `dir` if the command line names one.
     pub async fn run(self, dir: Option<&Path>) -> Result<(), Failure> {
+        if dir.is_some() && has_bootstrap_argument() {
+            return Err(Failure::usage("--dir and --bootstrap both name a cluster: write only one of them"));
+        }
         let options = match dir {
             Some(dir) => ClusterOptions::new(LocalCluster::open(dir)?.bootstrap()),
             None => self.bootstrap.options()?,
@@ -49,4 +52,9 @@ impl Upgrade {
         let row = vec![METADATA_VERSION.to_owned(), from.to_string(), self.to.to_string(), result.to_owned()];
         output::print_rows(self.output, &["FEATURE", "FROM", "TO", "RESULT"], &[row])
     }
+}
+
+/// Whether the command line has `--bootstrap`. The parsed option does not distinguish it from `GREGOR_BOOTSTRAP`.
+fn has_bootstrap_argument() -> bool {
+    std::env::args().skip(1).any(|argument| argument.starts_with("--bootstrap") || argument.starts_with("-b"))
 }
