@@ -2,7 +2,7 @@
 //!
 //! Belief only moves forward: a partition's leadership is replaced by one of the same or a later leader epoch and never by an
 //! older one (KIP-320). Topic ids (KIP-516) have no order, so a stale response can replace the right id with an old one: a
-//! replaced id returns only when several responses in a row name it. Driven by `cluster`.
+//! replaced id returns only when most responses name it. Driven by `cluster`.
 
 use crate::PartitionName;
 use protocol::error_code::ErrorCode;
@@ -12,8 +12,8 @@ use protocol::messages::{MetadataResponse, WireBrokerId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A replaced topic id returns when this many Metadata responses in a row name it. Each refresh asks another broker, so one
-/// stale broker does not bring back a deleted topic while the others respond.
+/// A replaced topic id returns when the Metadata responses that name it lead the others by this many. Each refresh asks another
+/// broker, so one stale broker does not bring back a deleted topic while the others respond.
 const REINSTATE_AFTER_RESPONSES: u32 = 3;
 
 /// A broker as clients reach it.
@@ -82,7 +82,7 @@ pub struct ClusterView {
     errors: BTreeMap<Arc<str>, ErrorCode>,
     /// Topic ids that another id has replaced under the same name.
     retired: BTreeSet<TopicId>,
-    /// The retired id that the newest responses give a topic, and how many in a row did.
+    /// The retired id that the newest responses give a topic, and by how many they lead the other responses.
     disputed: BTreeMap<Arc<str>, (TopicId, u32)>,
 }
 
@@ -181,7 +181,13 @@ impl ClusterView {
         }
         let topic_id = TopicId(answered.topic_id);
         let disputed = self.disputed.remove(&name);
-        if self.retired.contains(&topic_id) {
+        if let Some((other, responses)) = disputed.filter(|(id, responses)| *id != topic_id && *responses > 1) {
+            // Clearing the count would let one stale broker of three block the right id forever.
+            self.disputed.insert(name.clone(), (other, responses - 1));
+            if self.retired.contains(&topic_id) {
+                return;
+            }
+        } else if self.retired.contains(&topic_id) {
             let responses = disputed.filter(|(id, _)| *id == topic_id).map_or(1, |(_, responses)| responses + 1);
             if responses < REINSTATE_AFTER_RESPONSES {
                 self.disputed.insert(name, (topic_id, responses));
@@ -323,6 +329,13 @@ mod tests {
         let (old, new) = (orders(1, 1, 9), orders(2, 2, 0));
         assert_eq!(leader_after(&[&new, &old, &new, &new, &new].map(Clone::clone)), Some((2, 0)));
         assert_eq!(leader_after(&[&new, &old, &new, &new, &new, &old].map(Clone::clone)), Some((2, 0)));
+    }
+
+    #[test]
+    fn view_returns_to_the_right_topic_id_when_one_broker_of_three_stays_stale() {
+        let (old, new) = (orders(1, 1, 9), orders(2, 2, 0));
+        let responses = [&new, &old, &new, &new, &old, &new, &new, &old, &new, &new, &old].map(Clone::clone);
+        assert_eq!(leader_after(&responses), Some((2, 0)));
     }
 
     #[test]
