@@ -104,6 +104,8 @@ struct Queue<T> {
     sequences: Option<PartitionSequences>,
     /// The topic id of the newest open route.
     topic_id: TopicId,
+    /// The newest `topic_id` that was not zero.
+    last_known_topic_id: TopicId,
 }
 
 #[derive(Debug)]
@@ -434,7 +436,13 @@ enum Verdict {
 
 impl<T> Queue<T> {
     fn new() -> Self {
-        Self { slots: BTreeMap::new(), in_flight: 0, sequences: None, topic_id: TopicId::ZERO }
+        Self {
+            slots: BTreeMap::new(),
+            in_flight: 0,
+            sequences: None,
+            topic_id: TopicId::ZERO,
+            last_known_topic_id: TopicId::ZERO,
+        }
     }
 
     /// Addresses batches to `topic_id` from now on. True when the topic was recreated and the sequences have to start again.
@@ -442,8 +450,12 @@ impl<T> Queue<T> {
     /// An empty partition accepts only sequence zero (KAFKA-15591). The producer id changes too: a cluster that lost all its
     /// data gives the old one to another producer, and the leader would drop the batches of one as duplicates of the other's.
     fn address(&mut self, topic_id: TopicId) -> bool {
-        let before = std::mem::replace(&mut self.topic_id, topic_id);
-        let is_recreated = before != topic_id && before != TopicId::ZERO && topic_id != TopicId::ZERO;
+        self.topic_id = topic_id;
+        if topic_id == TopicId::ZERO {
+            return false;
+        }
+        let before = std::mem::replace(&mut self.last_known_topic_id, topic_id);
+        let is_recreated = before != topic_id && before != TopicId::ZERO;
         let Some(sequences) = self.sequences.as_mut().filter(|_| is_recreated) else { return false };
         sequences.ask_restart(Restart::OtherId);
         true

@@ -324,6 +324,18 @@ fn batches_start_at_sequence_zero_in_order_when_the_topic_is_recreated() {
 }
 
 #[test]
+fn queue_detects_a_recreated_topic_when_a_route_without_an_id_came_between() {
+    let mut bench = remembered();
+    bench.topic_id = TopicId::ZERO;
+    bench.send(1);
+    let batch = bench.plan().pop().expect("one batch");
+    bench.answer(batch, appended(1));
+    bench.topic_id = topic_id(2);
+    bench.send(2);
+    assert!(bench.plan().is_empty(), "it waits for another producer id");
+}
+
+#[test]
 fn batch_is_not_sent_under_another_sequence_when_its_topic_id_returns() {
     let mut bench = remembered();
     bench.send(1);
