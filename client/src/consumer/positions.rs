@@ -241,16 +241,27 @@ impl Positions {
     ///
     /// False when the partition is not assigned.
     pub fn seek(&mut self, partition: &PartitionName, position: Position) -> bool {
-        let state = match position.leader_epoch {
-            Some(_) => State::Validating { position, out_of_range: false },
-            None => State::Fetching(position),
-        };
-        self.seek_in(partition, state)
+        self.seek_under_every_id(partition, Self::state_at(position))
     }
 
     /// Goes to the beginning or the end, as the leader says where that is. False when the partition is not assigned.
     pub fn seek_to(&mut self, partition: &PartitionName, to: ResetTo) -> bool {
-        self.seek_in(partition, State::Resetting(to))
+        self.seek_under_every_id(partition, State::Resetting(to))
+    }
+
+    fn state_at(position: Position) -> State {
+        match position.leader_epoch {
+            Some(_) => State::Validating { position, out_of_range: false },
+            None => State::Fetching(position),
+        }
+    }
+
+    /// The user seeks by name, so the seek also holds when an earlier id of the topic returns.
+    fn seek_under_every_id(&mut self, partition: &PartitionName, state: State) -> bool {
+        if let Some(tracked) = self.partitions.get_mut(partition) {
+            tracked.former.values_mut().for_each(|former| *former = (state, LeaderEpoch::UNKNOWN));
+        }
+        self.seek_in(partition, state)
     }
 
     fn seek_in(&mut self, partition: &PartitionName, state: State) -> bool {
@@ -349,7 +360,7 @@ impl Positions {
             return;
         }
         match committed {
-            Some(position) => drop(self.seek(partition, position)),
+            Some(position) => drop(self.seek_in(partition, Self::state_at(position))),
             None => self.begin(partition.clone()),
         }
     }

@@ -400,3 +400,15 @@ fn position_is_restored_when_its_topic_id_returns() {
         }
     }
 }
+
+#[test]
+fn seek_holds_when_an_earlier_topic_id_returns() {
+    let mut positions = Positions::new(Some(ResetTo::Latest));
+    positions.assign([partition(0)]);
+    for (id, offset) in [(2, 5), (1, 3)] {
+        positions.reset_recreated(false, |_| TopicId(uuid::Uuid::from_u128(id)));
+        positions.seek(&partition(0), at(offset, None));
+    }
+    positions.reset_recreated(false, |_| TopicId(uuid::Uuid::from_u128(2)));
+    assert_eq!(positions.position(&partition(0)), Some(at(3, None)));
+}
