@@ -116,7 +116,7 @@ impl Consume {
                 left -= 1;
             }
             out.flush()?;
-            committer.commit(consumer, unprinted).await;
+            committer.commit(consumer, printed, unprinted).await;
         }
         Ok(())
     }

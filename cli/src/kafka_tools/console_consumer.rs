@@ -301,7 +301,7 @@ async fn print_all(reading: &Reading, consumer: &Consumer, read: &mut u64) -> Re
         }
         out.flush().map_err(written)?;
         if reading.group.is_some() && reading.commits {
-            committer.commit(consumer, unprinted).await;
+            committer.commit(consumer, printed, unprinted).await;
         }
         if !records.is_empty() {
             last = time::now();
