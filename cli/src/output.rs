@@ -62,6 +62,17 @@ pub fn end_when_nobody_reads() {
     }));
 }
 
+/// The code of a [`write_failure`] after the reader closed the pipe. The command ends without a message.
+pub const BROKEN_PIPE: u8 = 141;
+
+/// The failure for an error in writing to standard output.
+pub fn write_failure(error: std::io::Error) -> Failure {
+    match error.kind() {
+        std::io::ErrorKind::BrokenPipe => Failure { what: String::new(), code: BROKEN_PIPE },
+        _ => error.into(),
+    }
+}
+
 /// How a command prints what it found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {

@@ -3,7 +3,7 @@
 use super::Bootstrap;
 use crate::{
     committer::Committer,
-    output::{Failure, Format},
+    output::{BROKEN_PIPE, Failure, Format, write_failure},
 };
 use client::{
     PartitionName,
@@ -75,13 +75,16 @@ enum Protocol {
 impl Consume {
     /// Runs the command.
     pub fn run(self) -> Result<ExitCode, Failure> {
-        block_on_real(async {
+        let result = block_on_real(async {
             match &self.group {
                 Some(group) => self.consume_in_group(group).await,
                 None => self.consume().await,
             }
-        })?;
-        Ok(ExitCode::SUCCESS)
+        });
+        match result {
+            Err(failure) if failure.code != BROKEN_PIPE => Err(failure),
+            _ => Ok(ExitCode::SUCCESS),
+        }
     }
 
     /// Until it is told to end, it prints what the group gives it, and commits that once it is out.
@@ -112,10 +115,10 @@ impl Consume {
             let records = consumer.poll(Duration::from_millis(500)).await?;
             let (printed, unprinted) = records.split_at(left.min(records.len() as u64) as usize);
             for record in printed {
-                self.print(record, &mut out)?;
+                self.print(record, &mut out).map_err(write_failure)?;
                 left -= 1;
             }
-            out.flush()?;
+            out.flush().map_err(write_failure)?;
             committer.commit(consumer, printed, unprinted).await;
         }
         Ok(())
@@ -144,13 +147,13 @@ impl Consume {
         let (mut left, mut out) = (self.max_records.unwrap_or(u64::MAX), BufWriter::new(std::io::stdout().lock()));
         while left > 0 && !(self.exit && ends.is_empty()) {
             for record in consumer.poll(Duration::from_millis(500)).await? {
-                self.print(&record, &mut out)?;
+                self.print(&record, &mut out).map_err(write_failure)?;
                 left -= 1;
                 if left == 0 {
                     break;
                 }
             }
-            out.flush()?;
+            out.flush().map_err(write_failure)?;
             // The position also moves past transaction markers and emptied batches.
             ends.retain(|partition, end| consumer.position(partition).is_none_or(|position| position.offset < *end));
         }

@@ -7,7 +7,11 @@ use super::{
     BOOTSTRAP, COMMAND_CONFIG, ClientSettings, Tool, ZOOKEEPER,
     options::{Options, Spec},
 };
-use crate::{committer::Committer, output::Failure, properties};
+use crate::{
+    committer::Committer,
+    output::{BROKEN_PIPE, Failure, write_failure},
+    properties,
+};
 use client::{
     PartitionName,
     cluster::Cluster,
@@ -235,9 +239,6 @@ fn run(options: &Options) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// How a reader that went away is told from a failure.
-const BROKEN_PIPE: u8 = 141;
-
 async fn read_all(reading: &Reading, read: &mut u64) -> Result<(), Failure> {
     let cluster = Cluster::new(reading.client.cluster.clone());
     match &reading.group {
@@ -296,10 +297,10 @@ async fn print_all(reading: &Reading, consumer: &Consumer, read: &mut u64) -> Re
         };
         let (printed, unprinted) = records.split_at((reading.messages_max - *read).min(records.len() as u64) as usize);
         for record in printed {
-            reading.formatter.write(record, &mut out).map_err(written)?;
+            reading.formatter.write(record, &mut out).map_err(write_failure)?;
             *read += 1;
         }
-        out.flush().map_err(written)?;
+        out.flush().map_err(write_failure)?;
         if reading.group.is_some() && reading.commits {
             committer.commit(consumer, printed, unprinted).await;
         }
@@ -310,13 +311,6 @@ async fn print_all(reading: &Reading, consumer: &Consumer, read: &mut u64) -> Re
         }
     }
     Ok(())
-}
-
-fn written(error: io::Error) -> Failure {
-    match error.kind() {
-        io::ErrorKind::BrokenPipe => Failure { what: String::new(), code: BROKEN_PIPE },
-        _ => error.into(),
-    }
 }
 
 #[cfg(test)]
