@@ -113,7 +113,7 @@ impl Dump {
         let file = segment.open("log")?;
         let length = file.len()?.min(self.max_bytes.unwrap_or(u64::MAX));
         let (mut position, mut last) = (0, None);
-        let mut gaps = Findings::new();
+        let (mut gaps, mut is_ascending) = (Findings::new(), true);
         while let Some(batch) = batch_at(&file, position, length)? {
             let header = BatchHeader::parse(&batch).map_err(io::Error::other)?;
             let is_valid = check_crc(&header, &batch).is_ok();
@@ -126,6 +126,7 @@ impl Dump {
                 for record in records(&batch, BATCH_BYTES_MAX).unwrap_or_default() {
                     if let Some(last) = last.filter(|last: &Offset| last.plus(1) != record.offset) {
                         gaps.push(format!("  {last} is followed by {}", record.offset));
+                        is_ascending &= last < record.offset;
                     }
                     last = Some(record.offset);
                     writeln!(out, "|{}", self.record_line(&header, &record))?;
@@ -138,8 +139,14 @@ impl Dump {
             findings.push(format!("No complete batch in {place} at position {position}"));
         }
         if !gaps.is_empty() {
-            findings.push(format!("Non-consecutive offsets in {place}"));
-            findings.extend(gaps);
+            gaps.insert(0, format!("Non-consecutive offsets in {place}"));
+            if is_ascending {
+                // Log compaction leaves gaps: Kafka prints them, and they are no error.
+                out.flush()?;
+                eprintln!("{}", gaps.join("\n"));
+            } else {
+                findings.extend(gaps);
+            }
         }
         Ok(())
     }
