@@ -32,6 +32,8 @@ const TICK: Duration = Duration::from_millis(5);
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 /// The rank of the ledger's lock: nothing is taken under it.
 const RANK: u8 = 200;
+/// The exit code after a signal: 128 and the number of `SIGINT`.
+const INTERRUPTED: u8 = 130;
 
 /// Writes records with ids, reads them back, and counts what is wrong
 #[derive(clap::Args)]
@@ -138,7 +140,7 @@ impl Report {
 impl Verify {
     /// Runs the command.
     pub fn run(self) -> Result<ExitCode, Failure> {
-        let report = block_on_real(self.verify())?;
+        let report = block_on_real(self.verify_and_resume())?;
         match self.output {
             Format::Json => print_json(&report)?,
             Format::Table => {
@@ -162,6 +164,22 @@ impl Verify {
 
     fn broken(&self, times: u64) -> String {
         self.breaks.asked().map_or_else(String::new, |(how, _)| format!(", {times} {}", how.many()))
+    }
+
+    /// Verifies. With `--pause-every`, SIGINT and SIGTERM first resume the nodes: one may be frozen.
+    async fn verify_and_resume(&self) -> Result<Report, Failure> {
+        if self.breaks.pause_every.is_none() {
+            return self.verify().await;
+        }
+        let local = LocalCluster::open(&self.dir)?;
+        runtime::select! {
+            report = self.verify() => return report,
+            signal = task::termination_requested() => signal?,
+        }
+        for node in &local.nodes {
+            local.resume(node.id);
+        }
+        Err(Failure { what: "interrupted".into(), code: INTERRUPTED })
     }
 
     async fn verify(&self) -> Result<Report, Failure> {
