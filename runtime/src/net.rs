@@ -198,7 +198,20 @@ impl ReadHalf {
     /// # Errors
     /// `ConnectionReset` when the peer or its machine broke off; bytes that arrived before are then lost.
     pub async fn read(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
-        either!(&mut self.0, Reading, half => half.read(buffer).await, half => half.read(buffer).await)
+        self.read_wanted(buffer, None).await
+    }
+
+    /// As [`Self::read`]. A real socket makes room for `wanted` bytes, within a bound, and reads no more, so that a message
+    /// need not be copied out of a buffer that it shares. That is only a hint: a simulated socket ignores it.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn read_wanted(
+        &mut self,
+        buffer: &mut BytesMut,
+        wanted: Option<std::num::NonZero<usize>>,
+    ) -> io::Result<usize> {
+        either!(&mut self.0, Reading, half => half.read(buffer, wanted).await, half => half.read(buffer).await)
     }
 
     /// The other end's address.

@@ -27,6 +27,7 @@ use runtime::{
 use std::{
     future::poll_fn,
     io,
+    num::NonZero,
     pin::{Pin, pin},
     sync::Arc,
     time::Duration,
@@ -50,6 +51,8 @@ const LONG: Duration = Duration::from_secs(3_600);
 const KEPT_BYTES_MAX: usize = 64 << 10;
 /// From this size on a request does not share its memory with what the connection reads next.
 const ALONE_BYTES_MIN: usize = 32 << 10;
+/// What is read first after such a request. The next one is likely large too, and these bytes are copied to its own memory.
+const FIRST_READ_BYTES: usize = 1 << 10;
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
@@ -93,6 +96,8 @@ pub(super) struct Connection {
     frames: FrameReader,
     /// What has arrived and was not handled.
     received: BytesMut,
+    /// Whether the last request had at least [`ALONE_BYTES_MIN`].
+    was_large: bool,
     answers: Answers<Answer>,
     /// False once a request closes the connection: the answers before it are still sent.
     reading: bool,
@@ -163,6 +168,7 @@ impl Connection {
             writer,
             frames: FrameReader::new(limits.request_bytes_max),
             received: BytesMut::new(),
+            was_large: false,
             answers: Answers::new(limits.queued_requests_max),
             reading: true,
             sending: BytesMut::new(),
@@ -246,7 +252,8 @@ impl Connection {
         let Some(frame) = self.frames.next(&mut self.received)? else { return Ok(false) };
         self.active = time::now();
         let (frame_bytes, turn) = (frame.len(), self.turn.take());
-        if frame.len() >= ALONE_BYTES_MIN && self.received.is_empty() {
+        self.was_large = frame.len() >= ALONE_BYTES_MIN;
+        if self.was_large && self.received.is_empty() {
             // A large request has its memory for itself, so that its records can be stamped in place.
             self.received = BytesMut::new();
         }
@@ -360,6 +367,7 @@ impl Connection {
         let may_read = self.takes_requests();
         let owes = !self.answers.is_empty();
         let needs_turn = self.turn.is_none() && self.has_large_request() && self.budget.is_spent();
+        let wanted = self.wanted_bytes();
         let Self { answers, reader, received, budget, timer, running, .. } = self;
         let running = async {
             let Some(running) = running else { return std::future::pending().await };
@@ -370,7 +378,7 @@ impl Connection {
             if needs_turn {
                 Ok(Woken::Turn(budget.turn().await))
             } else {
-                reader.read(received).await.map(Woken::Received)
+                reader.read_wanted(received, wanted).await.map(Woken::Received)
             }
         };
         runtime::select! {
@@ -380,6 +388,15 @@ impl Connection {
             () = timer => Ok(Woken::Alarm),
             () = stopped => Err(Closed::Stopping),
         }
+    }
+
+    /// How much to read, so that a large request ends where its buffer does.
+    fn wanted_bytes(&self) -> Option<NonZero<usize>> {
+        if self.received.is_empty() {
+            return NonZero::new(FIRST_READ_BYTES).filter(|_| self.was_large);
+        }
+        let missing = self.frames.missing(&self.received).ok()?;
+        NonZero::new(missing).filter(|_| self.received.len() + missing >= ALONE_BYTES_MIN)
     }
 
     /// By the bytes that have arrived: announcing a length costs a client nothing.

@@ -94,10 +94,22 @@ impl<'a> RecordViews<'a> {
         let (mut rest, mut index, mut latest) = (self.rest, self.next_index, 0);
         if index == self.offset_delta_min && !self.done {
             let end = self.record_count.min(self.last_offset_delta.saturating_add(1));
-            while index < end
-                && let Some((after, timestamp)) = after_simple_record(rest, index as usize, keys_required)
-            {
-                (rest, index, latest) = (after, index + 1, latest.max(timestamp));
+            let mut until = end.min(*TWO_BYTE_DELTAS.start() + 1);
+            loop {
+                let mut before = rest;
+                while index < until
+                    && let Some((after, timestamp)) = after_simple_record(rest, index as usize, keys_required)
+                {
+                    (before, rest, index, latest) = (rest, after, index + 1, latest.max(timestamp));
+                }
+                if index < until || index >= end {
+                    break;
+                }
+                let record = &before[..before.len() - rest.len()];
+                let count = count_repeats(record, rest, index..end.min(*TWO_BYTE_DELTAS.end() + 1)).unwrap_or(0);
+                (rest, index) = (&rest[count * record.len()..], index + count as i32);
+                // After repeats, the next record may differ only in its timestamp. Otherwise sizes vary, and looking costs time.
+                until = if count > 0 { index.saturating_add(1).min(end) } else { end };
             }
             (self.rest, self.next_index, self.offset_delta_min) = (rest, index, index);
         }
@@ -159,6 +171,34 @@ fn after_simple_record(bytes: &[u8], offset_delta: usize, keys_required: bool) -
     let (record, rest) = bytes.split_at_checked(body + length / 2)?;
     let fits = (length | value | timestamp) & 1 == 0 && at + value / 2 + 1 == record.len();
     (fits && offset == 2 * offset_delta && record.last() == Some(&0)).then_some((rest, timestamp))
+}
+
+/// The offset deltas whose varint has two bytes.
+const TWO_BYTE_DELTAS: std::ops::RangeInclusive<i32> = 64..=8191;
+
+/// How many records at the start of `rest` have these offset deltas, and the lengths and the timestamp of `record`, which is
+/// simple and valid. Records of one size are checked in half the time: no position depends on the length read before.
+#[inline(never)]
+fn count_repeats(record: &[u8], rest: &[u8], deltas: std::ops::Range<i32>) -> Option<usize> {
+    let (_, attributes_at) = short_varint(record, 0)?;
+    let (_, offset_at) = short_varint(record, attributes_at + 1)?;
+    let (key, key_at) = short_varint(record, offset_at + 2)?;
+    let value_length_at = key_at + key / 2;
+    let (_, value_at) = short_varint(record, value_length_at)?;
+    let word = |bytes: &[u8]| bytes.first_chunk().map(|bytes| u64::from_le_bytes(*bytes));
+    // The first word must hold everything before the key.
+    let mask = u64::MAX >> (8 * size_of::<u64>().checked_sub(key_at)?);
+    let shift = 8 * offset_at;
+    let expected = word(record)? & mask & !(0xffff << shift);
+    let length_bytes = value_length_at..value_at;
+    let (first, last) = (*record.get(length_bytes.start)?, *record.get(length_bytes.end - 1)?);
+    let is_repeat = |(next, delta): &(&[u8], i32)| {
+        let zigzag = 2 * u64::from(delta.unsigned_abs());
+        let offset = (zigzag & 0x7f) | 0x80 | (zigzag >> 7 << 8);
+        word(next).is_some_and(|word| word & mask == expected | offset << shift)
+            && (next[length_bytes.start], next[length_bytes.end - 1], next.last()) == (first, last, Some(&0))
+    };
+    Some(rest.chunks_exact(record.len()).zip(deltas).take_while(is_repeat).count())
 }
 
 /// A varint of one or two bytes, and the position after it.
@@ -306,6 +346,28 @@ mod tests {
             let (mut fast, mut slow) = (RecordViews::new(&header, &payload), RecordViews::new(&header, &payload));
             assert!((0..fast.skip_simple(false).0).all(|_| slow.next().unwrap().is_ok()), "{byte} at {at}");
             assert!(fast.eq(slow), "{byte} at {at}");
+        }
+    }
+
+    #[test]
+    fn skipping_agrees_with_parsing_when_records_repeat_their_layout() {
+        for (key, size) in [(None, 100), (Some(&[1u8; 3][..]), 5)] {
+            let mut builder = BatchBuilder::new(Compression::None);
+            (0..68).for_each(|_| builder.push(WallMillis(0), key, Some(&vec![0; size]), &[]));
+            let batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
+            let (header, valid) = (BatchHeader::parse(&batch).unwrap(), &batch[HEADER_BYTES..]);
+            let mut views = RecordViews::new(&header, valid);
+            views.nth(63);
+            let (record, rest) = views.rest.split_at(views.rest.len() / 4);
+            assert_eq!(count_repeats(record, rest, 65..68), Some(3));
+            for (back, bit) in (1..=2 * record.len()).flat_map(|back| (0..8).map(move |bit| (back, bit))) {
+                let mut payload = valid.to_vec();
+                payload[valid.len() - back] ^= 1 << bit;
+                let (mut fast, mut slow) = (RecordViews::new(&header, &payload), RecordViews::new(&header, &payload));
+                let (skipped, latest) = fast.skip_simple(false);
+                assert_eq!((0..skipped).map(|_| slow.next().unwrap().unwrap().timestamp_delta).max(), Some(latest));
+                assert!(fast.eq(slow), "bit {bit}, {back} bytes before the end");
+            }
         }
     }
 }

@@ -86,7 +86,12 @@ impl ReadHalf {
         crate::descriptors::is_reserved(&*self.0)
     }
 
-    pub(super) async fn read(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
+    pub(super) async fn read(
+        &mut self,
+        buffer: &mut BytesMut,
+        wanted: Option<std::num::NonZero<usize>>,
+    ) -> io::Result<usize> {
+        let bytes_max = wanted.map_or(READ_BYTES_MAX, |wanted| wanted.get().min(READ_BYTES_MAX));
         // A socket that is always readable would keep its worker until the whole request has arrived.
         if buffer.len() >= READ_BYTES_MAX {
             tokio::task::yield_now().await;
@@ -97,10 +102,12 @@ impl ReadHalf {
             if buffer.capacity() == 0 {
                 *buffer = SPARE_BUFFER.take();
             }
-            if buffer.capacity() - buffer.len() < READ_BYTES / 4 {
+            if wanted.is_some() {
+                buffer.reserve(bytes_max.min(2 * READ_BYTES));
+            } else if buffer.capacity() - buffer.len() < READ_BYTES / 4 {
                 buffer.reserve(READ_BYTES);
             }
-            match self.0.try_read_buf(&mut (&mut *buffer).limit(READ_BYTES_MAX)) {
+            match self.0.try_read_buf(&mut (&mut *buffer).limit(bytes_max)) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     if buffer.is_empty() && buffer.capacity() <= READ_BYTES {
                         SPARE_BUFFER.set(std::mem::take(buffer));
