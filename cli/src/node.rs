@@ -113,17 +113,7 @@ impl Node {
             voters: &voters,
         }
         .validate()?;
-        let log_directories: Vec<PathBuf> = get("log.dirs")
-            .or_else(|| get("log.dir"))
-            .unwrap_or_else(|| "/tmp/kafka-logs".into())
-            .split(',')
-            .map(str::trim)
-            .filter(|directory| !directory.is_empty())
-            .map(PathBuf::from)
-            .collect();
-        if log_directories.is_empty() {
-            return Err(wrong("log.dirs", "names no directory: write /var/lib/gregor"));
-        }
+        let log_directories = log_directories(get("log.dirs").or_else(|| get("log.dir")).as_deref())?;
         let metadata_directory = get("metadata.log.dir").map_or_else(|| log_directories[0].clone(), PathBuf::from);
         let rack = get("broker.rack");
         Ok(Self {
@@ -422,6 +412,15 @@ pub fn random_cluster_id() -> String {
 
 fn name_variables(properties: &Properties, failure: Failure) -> Failure {
     Failure { what: properties.name_variables(&failure.what), code: failure.code }
+}
+
+fn log_directories(list: Option<&str>) -> Result<Vec<PathBuf>, Failure> {
+    let names = list.unwrap_or("/tmp/kafka-logs").split(',').map(str::trim);
+    let directories: Vec<PathBuf> = names.filter(|name| !name.is_empty()).map(PathBuf::from).collect();
+    if directories.is_empty() {
+        return Err(wrong("log.dirs", "names no directory: write /var/lib/gregor"));
+    }
+    Ok(directories)
 }
 
 fn wrong(key: &str, what: &str) -> Failure {

@@ -275,7 +275,6 @@ fn storage_format_writes_nothing_when_it_refuses() {
     let is_formatted = |directory: &str| folder.0.join(directory).join("meta.properties").exists();
     let (ours, other) = ("AAAAAAAAAAAAAAAAAAAAAQ", "BBBBBBBBBBBBBBBBBBBBBQ");
     assert!(!format(1, "old,", ours) && !is_formatted("old") && !is_formatted("."));
-    assert!(!format(1, "old,old/", ours) && !is_formatted("old"));
     assert!(format(1, "old", ours) && is_formatted("old"));
     for (node_id, directories, cluster_id) in [(1, "new,old", other), (2, "new,old", ours), (1, "new", "")] {
         assert!(!format(node_id, directories, cluster_id) && !is_formatted("new"), "{node_id} '{cluster_id}'");

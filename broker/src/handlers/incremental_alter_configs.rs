@@ -9,7 +9,7 @@ use protocol::{
     error_code::ErrorCode,
     error_message,
     messages::{
-        IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, StrBytes,
+        IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
         incremental_alter_configs_request::AlterConfigsResource,
         incremental_alter_configs_response::AlterConfigsResourceResponse,
     },

@@ -1,34 +1,23 @@
 //! Pure. No. 38: in committed data, one producer's batches in one partition have contiguous sequences without repeat, and a
-//! new epoch begins at zero, and so does a producer that is new to the partition (KIP-98, KIP-360).
+//! new epoch begins at zero, and so does the first batch of a partition (KIP-98, KIP-360, KAFKA-15591).
 //!
 //! Neither retention nor compaction excuses a gap: what was committed once is remembered here. Nor does it that a partition has
 //! forgotten a producer, which takes a day without a record (`producer.id.expiration.ms`), and clocks jump by an hour at most.
-//! One case is excused, as in Kafka: a producer that wrote to a topic which was deleted continues its sequence in a new topic of
-//! that name, if other producers have written there first (KIP-360). The first batch of a partition has no excuse (KAFKA-15591).
+//! A partition that has held records takes any first sequence of a producer that never wrote to it, as in Kafka (KIP-360).
 
 use super::Invariant;
 use crate::{
     ledger::Ledger,
     observed::{Kinds, Observed},
 };
-use protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, TopicId, TopicPartition};
-use std::{collections::BTreeMap, sync::Arc};
+use protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
+use std::collections::BTreeMap;
 
 /// See the module.
 #[derive(Default)]
 pub struct ProducerSequence {
     /// The epoch and the next sequence of each producer.
     next: BTreeMap<(TopicPartition, ProducerId), (ProducerEpoch, Sequence)>,
-    names: BTreeMap<TopicId, Arc<str>>,
-}
-
-impl ProducerSequence {
-    /// Whether the producer wrote to a deleted topic of the same name. A topic may be gone before its name was seen here.
-    fn outlived_its_topic(&self, ledger: &Ledger, topic_id: TopicId, producer_id: ProducerId) -> bool {
-        let may_be_same = |earlier| self.names.get(earlier).zip(self.names.get(&topic_id)).is_none_or(|(a, b)| a == b);
-        let written = self.next.keys().filter(|(_, producer)| *producer == producer_id).map(|(tp, _)| &tp.topic_id);
-        written.filter(|earlier| **earlier != topic_id && ledger.image.topic(**earlier).is_none()).any(may_be_same)
-    }
 }
 
 impl Invariant for ProducerSequence {
@@ -52,9 +41,6 @@ impl Invariant for ProducerSequence {
             let records = (batch.last_offset.0 - batch.base_offset.0 + 1) as i32;
             let next = (batch.producer_epoch, batch.base_sequence.plus(records));
             let last = self.next.insert((*partition, batch.producer_id), next);
-            if last.is_none() {
-                self.names.extend(ledger.image.topic(partition.topic_id).map(|topic| (topic.id, topic.name.clone())));
-            }
             let expected = match last {
                 Some((epoch, sequence)) if epoch == batch.producer_epoch => Some(sequence),
                 Some((epoch, _)) if epoch > batch.producer_epoch => {
@@ -64,11 +50,7 @@ impl Invariant for ProducerSequence {
                     ));
                 }
                 Some(_) => Some(Sequence(0)),
-                None if batch.base_offset > Offset::ZERO
-                    && self.outlived_its_topic(ledger, partition.topic_id, batch.producer_id) =>
-                {
-                    None
-                }
+                None if batch.base_offset > Offset::ZERO => None,
                 None => Some(Sequence(0)),
             };
             if expected.is_some_and(|expected| expected != batch.base_sequence) {
@@ -123,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_producer_that_is_new_to_a_partition_begins_at_zero() {
+    fn new_producer_must_begin_at_zero_when_the_partition_is_empty() {
         let first = |offset: i64, sequence| {
             let other = |batch| match batch {
                 LogEvent::Appended {
@@ -157,6 +139,6 @@ mod tests {
             story.high_watermark(1, 0, offset + 1, &[1, 2], &[1, 2]).verdict
         };
         assert!(first(0, 0).is_ok() && first(2, 0).is_ok());
-        assert!(first(0, 5).is_err() && first(2, 5).is_err());
+        assert!(first(0, 5).is_err() && first(2, 5).is_ok());
     }
 }

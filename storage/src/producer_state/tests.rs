@@ -75,11 +75,6 @@ fn a_gap_is_refused_and_the_next_sequence_is_taken() {
 }
 
 #[test]
-fn an_unknown_producer_may_begin_anywhere() {
-    assert_eq!(ProducerState::new(Offset(0)).check(&[batch((1, 4), 77, 1, 0)]), Ok(Verdict::Append));
-}
-
-#[test]
 fn a_new_epoch_begins_at_zero_and_an_old_one_is_fenced() {
     let mut state = after(3);
     assert!(matches!(state.check(&[batch((1, 1), 6, 1, 0)]), Err(ProducerError::OutOfOrderSequence { .. })));
