@@ -379,6 +379,9 @@ impl Loading {
         unsynced.into_iter().for_each(|(useful_from, file)| log.durability.to_sync(useful_from, file));
         log.note_truncation()?;
         let names_changed = log.restore_producers(now)? || self.names_changed;
+        if !self.is_clean {
+            log.include_last_rolls_in_next_flush(recovery_point)?;
+        }
         Ok(Loaded { log, names_changed, cut, cut_bytes: self.cut_bytes })
     }
 

@@ -10,6 +10,7 @@ use protocol::{
     ids::{Offset, WallMillis},
     record_batch::{BatchHeader, records},
 };
+use runtime::disk::Open;
 use std::{collections::BTreeSet, io};
 
 /// What a control batch may need to be decoded: it has one small record.
@@ -80,6 +81,18 @@ pub(crate) fn load_producers(log: &Log, now: WallMillis) -> Result<ProducerState
 }
 
 impl Log {
+    /// The process that crashed may have rolled after its last flush. The next flush must make the new segment's name durable,
+    /// or a power loss takes the segment with all that was synced into it; and the producer snapshots of such rolls too.
+    pub(super) fn include_last_rolls_in_next_flush(&self, recovery_point: Offset) -> Result<(), LogError> {
+        self.durability.names_changed();
+        for offset in self.snapshots.range(recovery_point..) {
+            let path = format!("{}.snapshot", stem(&self.directory, *offset));
+            let file = self.disk.open(&path, Open::Existing).map_err(|error| LogError::io("open", &path, error))?;
+            self.durability.to_sync(*offset, file);
+        }
+        Ok(())
+    }
+
     /// Loads the producers of a log that was just opened, and removes the snapshots that are of no use any more: those above
     /// the end, and those that are neither at a segment's beginning nor the newest. Answers whether files were removed.
     pub(super) fn restore_producers(&mut self, now: WallMillis) -> Result<bool, LogError> {

@@ -324,3 +324,22 @@ fn segments_that_retention_removed_come_back_in_order_or_not_at_all() {
         });
     }
 }
+
+#[test]
+fn flushed_records_survive_a_power_loss_when_a_crashed_process_created_their_segment() {
+    for seed in 0..40 {
+        simulated(seed, |disk, platter| async move {
+            let mut log = create(&disk, tiny()).await;
+            lead(&mut log, produced((7, 0, 0), 1, 0), 0).expect("a healthy disk");
+            log.flush().await.expect("a healthy disk");
+            let unclean = Recovery::Unclean { recovery_point: log.recovery_point() };
+            assert!(log.roll(NOW).expect("a healthy disk"));
+            drop(log);
+            let mut log = open(&disk, tiny(), unclean).await.expect("it opens");
+            lead(&mut log, anonymous(1, 0), 0).expect("a healthy disk");
+            log.flush().await.expect("a healthy disk");
+            platter.power_loss();
+            assert_eq!(open(&disk, tiny(), unclean).await.expect("it opens").log_end_offset(), Offset(2));
+        });
+    }
+}
