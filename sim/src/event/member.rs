@@ -103,6 +103,8 @@ pub enum MemberDid {
         /// The coordinator's error.
         why: String,
     },
+    /// It polls no more, because the run ends. Closing its consumer may take seconds.
+    StoppedPolling,
     /// It is over: it left, or was never heard of again.
     Ended,
 }
@@ -115,7 +117,11 @@ impl MemberDid {
                 partitions.iter().collect()
             }
             Self::CommitInvoked { offsets, .. } | Self::FetchAnswered { offsets, .. } => offsets.keys().collect(),
-            Self::CommitsFirst | Self::CommitAcknowledged { .. } | Self::Refused { .. } | Self::Ended => Vec::new(),
+            Self::CommitsFirst
+            | Self::CommitAcknowledged { .. }
+            | Self::Refused { .. }
+            | Self::StoppedPolling
+            | Self::Ended => Vec::new(),
         }
     }
 }
@@ -131,6 +137,7 @@ impl Event for MemberEvent {
             MemberDid::FetchInvoked { .. } => "committed-asked",
             MemberDid::FetchAnswered { .. } => "committed-told",
             MemberDid::Refused { .. } => "member-refused",
+            MemberDid::StoppedPolling => "member-stopped-polling",
             MemberDid::Ended => "member-ended",
         }
     }
@@ -158,7 +165,7 @@ impl Event for MemberEvent {
             }
             MemberDid::FetchInvoked { attempt, .. } => into.u64(*attempt),
             MemberDid::Refused { why } => into.str(why),
-            MemberDid::CommitsFirst | MemberDid::Ended => {}
+            MemberDid::CommitsFirst | MemberDid::StoppedPolling | MemberDid::Ended => {}
         }
     }
 }

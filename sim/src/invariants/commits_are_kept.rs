@@ -65,6 +65,7 @@ impl Invariant for CommitsAreKept {
             | MemberDid::Took { .. }
             | MemberDid::GaveUp { .. }
             | MemberDid::Refused { .. }
+            | MemberDid::StoppedPolling
             | MemberDid::Ended => Ok(()),
         }
     }

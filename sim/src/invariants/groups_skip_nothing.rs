@@ -6,7 +6,7 @@
 //! earlier topic of the same name: OffsetCommit and OffsetFetch name topics without their ids before version 10, so a member can
 //! carry an old position into the new topic. It may skip what is below that position, or wait for its leader epoch, as Kafka's
 //! consumer does; `offsets_belong_to_topic` judges the coordinator's part. And a request of a
-//! producer that was killed may arrive after the last owner has left: such a record was never acknowledged, and need not be read.
+//! producer that was killed may arrive after the last owner has stopped polling: such a record was never acknowledged, and need not be read.
 
 use super::{End, Invariant};
 use crate::{
@@ -65,6 +65,9 @@ impl Invariant for GroupsSkipNothing {
             }
         }
         match observed.fact {
+            Fact::Member(MemberEvent { member, what: MemberDid::StoppedPolling }) => {
+                self.owners.retain(|_, owner| owner != member);
+            }
             Fact::Log(LogEvent::Appended { partition, base_offset, origin: Origin::Leader, .. })
                 if !self.owners.contains_key(partition) =>
             {
@@ -169,6 +172,10 @@ mod tests {
         let late = || reads(began(), 0).member(left()).append(1, 1, 0, 7, Origin::Leader);
         assert!(ends(late()).is_ok(), "it arrived after the members had left");
         assert!(ends(late().acknowledged(1, 1)).is_err());
+        let stopped = || MemberEvent { member: member(1), what: MemberDid::StoppedPolling };
+        let closing = || reads(began(), 0).member(stopped()).append(1, 1, 0, 7, Origin::Leader);
+        assert!(ends(closing()).is_ok() && ends(closing().acknowledged(1, 1)).is_err());
+        assert!(ends(reads(began(), 0).append(1, 1, 0, 7, Origin::Leader).member(stopped())).is_err());
         let took = MemberDid::Took { id: "a".into(), generation: 2, partitions: vec![named()] };
         assert!(ends(late().member(MemberEvent { member: member(1), what: took })).is_err());
     }

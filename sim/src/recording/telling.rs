@@ -232,6 +232,7 @@ fn member(event: &MemberEvent) -> Telling {
             (false, format!("as {who} is told where its group is: {}", at.join(", ")))
         }
         MemberDid::Refused { why } => (true, format!("as {who} is refused: {why}")),
+        MemberDid::StoppedPolling => (true, format!("as {who} stops polling")),
         MemberDid::Ended => (true, format!("as {who} goes")),
     };
     Telling { event: event.kind(), partition: None, what, notable }

@@ -284,6 +284,9 @@ impl Reader {
         }
         // Whoever goes without a word is missed only once its session is over.
         let is_last = stopping.is_requested();
+        if is_last {
+            self.notes.tell(|| MemberDid::StoppedPolling);
+        }
         if is_last || rand::range(0..3) > 0 {
             self.consumer.close(ASKS_WITHIN).await;
         }
