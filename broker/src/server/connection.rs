@@ -51,8 +51,6 @@ const LONG: Duration = Duration::from_secs(3_600);
 const KEPT_BYTES_MAX: usize = 64 << 10;
 /// From this size on a request does not share its memory with what the connection reads next.
 const ALONE_BYTES_MIN: usize = 32 << 10;
-/// What is read first after such a request. The next one is likely large too, and these bytes are copied to its own memory.
-const FIRST_READ_BYTES: usize = 1 << 10;
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
@@ -96,8 +94,8 @@ pub(super) struct Connection {
     frames: FrameReader,
     /// What has arrived and was not handled.
     received: BytesMut,
-    /// Whether the last request had at least [`ALONE_BYTES_MIN`].
-    was_large: bool,
+    /// The size of the last request with its length, if it had at least [`ALONE_BYTES_MIN`]. The next one is likely as large.
+    last_large: Option<NonZero<usize>>,
     answers: Answers<Answer>,
     /// False once a request closes the connection: the answers before it are still sent.
     reading: bool,
@@ -168,7 +166,7 @@ impl Connection {
             writer,
             frames: FrameReader::new(limits.request_bytes_max),
             received: BytesMut::new(),
-            was_large: false,
+            last_large: None,
             answers: Answers::new(limits.queued_requests_max),
             reading: true,
             sending: BytesMut::new(),
@@ -252,10 +250,10 @@ impl Connection {
         let Some(frame) = self.frames.next(&mut self.received)? else { return Ok(false) };
         self.active = time::now();
         let (frame_bytes, turn) = (frame.len(), self.turn.take());
-        self.was_large = frame.len() >= ALONE_BYTES_MIN;
-        if self.was_large && self.received.is_empty() {
-            // A large request has its memory for itself, so that its records can be stamped in place.
-            self.received = BytesMut::new();
+        self.last_large = NonZero::new(size_of::<i32>() + frame.len()).filter(|_| frame.len() >= ALONE_BYTES_MIN);
+        if self.last_large.is_some() && self.received.len() < frame.len() {
+            // A large request has its memory for itself, so that its records can be stamped in place: the smaller part is copied.
+            self.received = BytesMut::from(&self.received[..]);
         }
         let head = parse_request_head(frame, self.info.plane)?;
         if head.is_unsupported_api_versions() {
@@ -393,7 +391,7 @@ impl Connection {
     /// How much to read, so that a large request ends where its buffer does.
     fn wanted_bytes(&self) -> Option<NonZero<usize>> {
         if self.received.is_empty() {
-            return NonZero::new(FIRST_READ_BYTES).filter(|_| self.was_large);
+            return self.last_large;
         }
         let missing = self.frames.missing(&self.received).ok()?;
         NonZero::new(missing).filter(|_| self.received.len() + missing >= ALONE_BYTES_MIN)
