@@ -96,8 +96,8 @@ impl FrameReader {
         Ok(Some(buffer.split_to(length).freeze()))
     }
 
-    /// How many bytes are wanted before [`FrameReader::next`] yields; zero if it would now. For a hint how much to read, never
-    /// how much to reserve.
+    /// How many bytes are wanted before [`FrameReader::next`] yields; zero if it would now. The peer chooses it, so a caller that reserves
+    /// memory by it must bound that.
     ///
     /// # Errors
     /// As [`FrameReader::next`].

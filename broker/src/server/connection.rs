@@ -388,8 +388,11 @@ impl Connection {
         }
     }
 
-    /// How much to read, so that a large request ends where its buffer does.
+    /// How much to read, so that a large request ends where its buffer does. With the budget spent, no length reserves memory.
     fn wanted_bytes(&self) -> Option<NonZero<usize>> {
+        if self.budget.is_spent() {
+            return None;
+        }
         if self.received.is_empty() {
             return self.last_large;
         }

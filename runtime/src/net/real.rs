@@ -109,8 +109,11 @@ impl ReadHalf {
             }
             match self.0.try_read_buf(&mut (&mut *buffer).limit(bytes_max)) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    if buffer.is_empty() && buffer.capacity() <= READ_BYTES {
-                        SPARE_BUFFER.set(std::mem::take(buffer));
+                    if buffer.is_empty() {
+                        let unused = std::mem::take(buffer);
+                        if unused.capacity() <= 2 * READ_BYTES {
+                            SPARE_BUFFER.set(unused);
+                        }
                     }
                 }
                 result => return result,
