@@ -56,5 +56,6 @@ impl Upgrade {
 
 /// Whether the command line has `--bootstrap`. The parsed option does not distinguish it from `GREGOR_BOOTSTRAP`.
 fn has_bootstrap_argument() -> bool {
-    std::env::args().skip(1).any(|argument| argument.starts_with("--bootstrap") || argument.starts_with("-b"))
+    let is_bootstrap = |argument: &[u8]| argument.starts_with(b"--bootstrap") || argument.starts_with(b"-b");
+    std::env::args_os().skip(1).any(|argument| is_bootstrap(argument.as_encoded_bytes()))
 }
