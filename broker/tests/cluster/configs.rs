@@ -37,7 +37,7 @@ async fn set(connection: &Connection, kind: i8, name: &str, key: &str, value: Op
 }
 
 /// The value of a key, and the number of its source.
-async fn told(connection: &Connection, kind: i8, name: &str, key: &str) -> Option<(String, i8)> {
+async fn described_value(connection: &Connection, kind: i8, name: &str, key: &str) -> Option<(String, i8)> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(kind)
         .with_resource_name(text(name))
@@ -76,8 +76,11 @@ fn a_changed_setting_holds_without_a_restart() {
         let leads = leader(&connection, "orders", 0).await.to_string();
         assert_eq!(set(&to_leader, BROKER, &leads, "message.max.bytes", Some("5000")).await, ErrorCode::None);
         eventually("the broker's own limit", async || produced(&to_leader, &large).await == ErrorCode::None).await;
-        assert_eq!(told(&to_leader, TOPIC, "orders", "max.message.bytes").await, Some(("5000".to_owned(), 2)));
-        assert_eq!(told(&to_leader, BROKER, "", "message.max.bytes").await, Some(("1500".to_owned(), 3)));
+        assert_eq!(
+            described_value(&to_leader, TOPIC, "orders", "max.message.bytes").await,
+            Some(("5000".to_owned(), 2))
+        );
+        assert_eq!(described_value(&to_leader, BROKER, "", "message.max.bytes").await, Some(("1500".to_owned(), 3)));
     });
 }
 
@@ -91,7 +94,7 @@ fn more_replicas_that_must_be_in_sync_are_asked_for_at_once() {
         let to_leader = connect_to_leader(&connection, "orders").await;
         assert_eq!(set(&connection, TOPIC, "orders", "min.insync.replicas", Some("2")).await, ErrorCode::None);
         eventually("two asked for", async || {
-            told(&to_leader, TOPIC, "orders", "min.insync.replicas").await == Some(("2".to_owned(), 1))
+            described_value(&to_leader, TOPIC, "orders", "min.insync.replicas").await == Some(("2".to_owned(), 1))
         })
         .await;
         assert_eq!(produced(&to_leader, "one").await, ErrorCode::None, "no more than there are replicas");
@@ -124,10 +127,10 @@ fn another_brokers_settings_are_refused_and_the_older_way_is_served() {
             assert_eq!(response.responses[0].error_code, 0);
         }
         eventually("what was not named is taken back", async || {
-            told(&connection, TOPIC, "orders", "segment.ms").await == Some(("604800000".to_owned(), 5))
+            described_value(&connection, TOPIC, "orders", "segment.ms").await == Some(("604800000".to_owned(), 5))
         })
         .await;
-        assert_eq!(told(&connection, TOPIC, "orders", "retention.ms").await, Some(("7000".to_owned(), 1)));
+        assert_eq!(described_value(&connection, TOPIC, "orders", "retention.ms").await, Some(("7000".to_owned(), 1)));
     });
 }
 
@@ -153,7 +156,7 @@ fn coordinator_applies_the_heartbeat_interval_of_a_group_when_it_loads_and_when_
         assert_eq!(set(&connection, GROUP, "g", key, Some("7000")).await, ErrorCode::None);
         let (_, coordinator) = crate::groups::coordinator(1, "g", None).await;
         assert_eq!(heartbeat_interval_ms(&coordinator).await, 7_000);
-        assert_eq!(told(&connection, GROUP, "g", key).await, Some(("7000".to_owned(), 8)));
+        assert_eq!(described_value(&connection, GROUP, "g", key).await, Some(("7000".to_owned(), 8)));
 
         for (value, expected) in [(Some("9000"), 9_000), (None, 5_000)] {
             assert_eq!(set(&connection, GROUP, "g", key, value).await, ErrorCode::None);

@@ -378,7 +378,7 @@ mod tests {
         let leader = |broker, epoch| Leader { broker: BrokerId(broker), leader_epoch: LeaderEpoch(epoch) };
         let topic_id = TopicId(Uuid::from_u128(1));
         assert!(!view.learn_leader(&partition(), topic_id, leader(2, 4), None));
-        assert!(!view.learn_leader(&partition(), topic_id, leader(7, 5), None), "nobody knows where broker 7 is");
+        assert!(!view.learn_leader(&partition(), topic_id, leader(7, 5), None), "broker 7 has no known address");
         assert!(view.learn_leader(&partition(), topic_id, leader(2, 5), None));
         assert_eq!(view.leader(&partition()), Some(leader(2, 5)));
     }

@@ -109,6 +109,7 @@ struct Queue<T> {
 }
 
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "few batches are in flight, and a box would cost an allocation for each")]
 enum Slot<T> {
     Waiting(Batch<T>),
     InFlight(Option<Stamp>),

@@ -98,6 +98,7 @@ fn all_offsets() -> Vec<i64> {
 
 #[test]
 fn read_reports_corruption_when_batch_moved_within_gap() {
+    #[allow(clippy::needless_range_loop, reason = "the number of the batch is used too")]
     for batch in 0..OFFSETS.len() {
         for is_cleaned in [false, true] {
             simulated(1, move |disk, platter| async move {
@@ -166,6 +167,7 @@ fn cleaner_reports_corruption_when_batch_moved_within_gap() {
 
 #[test]
 fn recovery_removes_only_moved_batch_when_it_scans_or_rebuilds_index() {
+    #[allow(clippy::needless_range_loop, reason = "the number of the batch is used too")]
     for batch in 0..OFFSETS.len() {
         for recovery in [CHECK_ALL, Recovery::Clean] {
             simulated(1, move |disk, platter| async move {
