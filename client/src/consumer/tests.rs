@@ -218,9 +218,11 @@ fn a_poll_that_is_dropped_loses_nothing() {
     in_both_worlds(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let consumer = consumer(&cluster, ConsumerOptions::default());
-        let _ = time::timeout(Duration::from_millis(30), consumer.poll(LONG)).await;
+        runtime::select! {
+            polled = consumer.poll(LONG) => panic!("the poll ended without a fetch: {:?}", polled.map(|records| records.len())),
+            () = until("the fetch is asked", || !cluster.versions_seen(api::FETCH).is_empty()) => {}
+        }
         append(&cluster, 0, 0..5);
-        until("the fetch is asked", || !cluster.versions_seen(api::FETCH).is_empty()).await;
         time::sleep(Duration::from_millis(30)).await;
         assert_eq!(read(&consumer, 5).await, (0..5).collect::<Vec<_>>());
     });
