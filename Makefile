@@ -40,10 +40,10 @@ image: ## A container image, gregor, from packaging/docker
 cluster: release ## Three real nodes on this machine, data under ./gregor-data; Ctrl-C stops them
 	target/gregor cluster start -n 3 --foreground
 
-# Each story's first seed is told in the tests too, and compared with what was told elsewhere: `make scenarios` runs all of them twice.
+# The tests run every seed of every scenario once: `make scenarios` runs them twice.
 test: ## Everything that needs only Rust: unit, property, golden, tidy, a real cluster, scenarios, determinism
 	$(CARGO) test --workspace --quiet
-	$(GREGOR) sim run
+	$(GREGOR) sim run --pins-only
 	$(GREGOR) sim sweep --seeds 10 --twice
 
 check: ## Format, lints and docs; changes nothing

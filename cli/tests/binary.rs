@@ -460,8 +460,8 @@ mod simulated {
 
     #[test]
     fn a_guided_search_is_the_same_on_any_number_of_cores_and_injects_every_fault() {
-        let folder = concat!(env!("CARGO_TARGET_TMPDIR"), "/guided");
         let search = |jobs: &str| {
+            let folder: &str = &format!("{}/search-{jobs}", env!("CARGO_TARGET_TMPDIR"));
             // One round, and two runs that it guides.
             let answer = gregor(&[
                 "sim", "sweep", "--from", "59", "--seeds", "34", "--guided", "--hashes", "--out", folder, "--jobs",
@@ -469,10 +469,13 @@ mod simulated {
             ]);
             let said = text(&answer.stdout);
             assert!(answer.status.success(), "{said}");
-            said
+            said.replace(folder, "")
         };
         let hashes = |said: &str| said.lines().filter(|line| line.contains('@')).map(str::to_owned).collect::<Vec<_>>();
-        let (said, again) = (search("1"), search("2"));
+        let (said, again) = std::thread::scope(|scope| {
+            let on_two_cores = scope.spawn(|| search("2"));
+            (search("1"), on_two_cores.join().expect("the search passes"))
+        });
         let found = hashes(&said);
         assert_eq!(found, hashes(&again));
         assert!(found.len() == 34 && found.iter().any(|line| line.contains("guided-")), "{found:?}");

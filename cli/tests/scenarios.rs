@@ -1,4 +1,4 @@
-//! Every kept scenario's first seed, told as a story: it moves when behaviour moves, and not otherwise.
+//! Every seed of every kept scenario passes, and the timeline of its first seed matches a snapshot.
 
 #![cfg(madsim)]
 
@@ -27,6 +27,10 @@ fn kept_stories_are_as_they_were() {
             let seed = scenario.seeds[0];
             let outcome = run::run(&scenario, seed, Options::default());
             assert!(outcome.failure.is_none(), "{name}: {:?}", outcome.failure);
+            for other in &scenario.seeds[1..] {
+                let failure = run::run(&scenario, *other, Options::default()).failure;
+                assert!(failure.is_none(), "{name}, seed {other}: {failure:?}");
+            }
             let story = format!("{name}  seed {seed}\n{}", outcome.story.join("\n"));
             stories.lock().expect("nobody panicked").insert(name, story);
         }

@@ -43,6 +43,9 @@ pub struct Run {
     /// Seeds for each, from 1, instead of the scenario's own
     #[arg(long)]
     seeds: Option<u64>,
+    /// Checks only that each scenario still catches the mutants that it pins
+    #[arg(long, conflicts_with_all = ["junit", "output", "twice", "hashes"])]
+    pins_only: bool,
     #[command(flatten)]
     how: How,
 }
@@ -130,7 +133,10 @@ impl Run {
 
     fn all(&self) -> Result<ExitCode, Failure> {
         let jobs = chosen(&self.names, self.seeds)?;
-        let code = many(plan(jobs.clone(), &self.how), &self.how, "scenarios", jobs.len() as u64, false)?;
+        let code = match self.pins_only {
+            true => ExitCode::SUCCESS,
+            false => many(plan(jobs.clone(), &self.how), &self.how, "scenarios", jobs.len() as u64, false)?,
+        };
         let stale = pins(&jobs, &self.how)?;
         Ok(if stale > 0 && code == ExitCode::SUCCESS { ExitCode::FAILURE } else { code })
     }
