@@ -378,9 +378,11 @@ impl Loading {
         };
         unsynced.into_iter().for_each(|(useful_from, file)| log.durability.to_sync(useful_from, file));
         log.note_truncation()?;
-        let names_changed = log.restore_producers(now)? || self.names_changed;
+        // A crashed process may have created or removed files without a sync of the directory. A power loss would then take a
+        // new segment with all that is flushed into it, or bring truncated segments back behind new records.
+        let names_changed = log.restore_producers(now)? || self.names_changed || !self.is_clean;
         if !self.is_clean {
-            log.include_last_rolls_in_next_flush(recovery_point)?;
+            log.include_last_snapshots_in_next_flush(recovery_point)?;
         }
         Ok(Loaded { log, names_changed, cut, cut_bytes: self.cut_bytes })
     }

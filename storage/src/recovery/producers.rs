@@ -81,10 +81,8 @@ pub(crate) fn load_producers(log: &Log, now: WallMillis) -> Result<ProducerState
 }
 
 impl Log {
-    /// The process that crashed may have rolled after its last flush. The next flush must make the new segment's name durable,
-    /// or a power loss takes the segment with all that was synced into it; and the producer snapshots of such rolls too.
-    pub(super) fn include_last_rolls_in_next_flush(&self, recovery_point: Offset) -> Result<(), LogError> {
-        self.durability.names_changed();
+    /// The process that crashed may have rolled after its last flush: the producer snapshots of such rolls are not durable yet.
+    pub(super) fn include_last_snapshots_in_next_flush(&self, recovery_point: Offset) -> Result<(), LogError> {
         for offset in self.snapshots.range(recovery_point..) {
             let path = format!("{}.snapshot", stem(&self.directory, *offset));
             let file = self.disk.open(&path, Open::Existing).map_err(|error| LogError::io("open", &path, error))?;

@@ -343,3 +343,24 @@ fn flushed_records_survive_a_power_loss_when_a_crashed_process_created_their_seg
         });
     }
 }
+
+#[test]
+fn truncated_segments_stay_removed_after_a_power_loss_when_a_crashed_process_removed_them() {
+    for seed in 0..40 {
+        simulated(seed, |disk, platter| async move {
+            let mut log = create(&disk, tiny()).await;
+            for _ in 0..3 {
+                lead(&mut log, anonymous(2, 0), 0).expect("a healthy disk");
+                assert!(log.roll(NOW).expect("a healthy disk"));
+            }
+            log.flush().await.expect("a healthy disk");
+            let unclean = Recovery::Unclean { recovery_point: Offset::ZERO };
+            drop(log.truncate_to(Offset(2)).expect("a healthy disk"));
+            drop(log);
+            let end = open(&disk, tiny(), unclean).await.expect("it opens").log_end_offset();
+            assert!(end < Offset(6));
+            platter.power_loss();
+            assert_eq!(open(&disk, tiny(), unclean).await.expect("it opens").log_end_offset(), end);
+        });
+    }
+}
