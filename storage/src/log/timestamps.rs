@@ -220,6 +220,13 @@ impl TimestampLookup {
         check_crc(header, &bytes).map_err(|error| corrupt(&segment.stem, position, error))?;
         let gap_entries = segment.gap_index.entries(&segment.stem, position..position + 1)?;
         gap_entries.check(header, position).map_err(|what| corrupt(&segment.stem, position, what))?;
+        // The gap index does not report a base offset that has flipped past the next batch's.
+        if let Some((next, _)) = segment.headers(position + header.size() as u64).next()?
+            && next.base_offset < header.next_offset()
+        {
+            let what = format!("offset {} before a batch at offset {}", header.last_offset(), next.base_offset);
+            return Err(corrupt(&segment.stem, position, what));
+        }
         let unpacked = Unpacked::checked(&bytes, DECOMPRESSED_BYTES_MAX).inspect_err(|error| {
             let offset = header.base_offset.0;
             if self.undecodable_logged.fetch_max(offset, Ordering::Relaxed) < offset {
