@@ -1,22 +1,45 @@
-//! Pure. Compiles the regular expression of a subscription at a bounded cost (KIP-848).
+//! Pure. Compiles and matches the regular expression of a subscription at a bounded cost (KIP-848).
 //!
 //! Topic names are ASCII, so Unicode mode stays off. With it, case folding takes seconds for a hostile expression, before any
 //! size limit applies.
 
 use groups::consumer::InvalidRegex;
-use regex::bytes::{Regex, RegexBuilder};
+use regex_automata::{
+    Anchored, Input,
+    hybrid::dfa::{Cache, DFA},
+    nfa::thompson::{self, WhichCaptures},
+    util::syntax,
+};
 use regex_syntax::{
     ast::{self, Ast, ClassSetItem, Flag, Span, Visitor, parse::Parser},
     hir::{Class, HirKind},
 };
+use std::error::Error;
 
-/// How large a compiled expression may be, in bytes. Matching takes time linear in the name, as with Kafka's RE2/J.
+/// How large a compiled expression may be, in bytes.
 const REGEX_BYTES_MAX: usize = 1 << 20;
+/// How much memory the states of the lazy DFA may take for all names together. Only a new state or transition costs more than
+/// a table lookup, so this also bounds the time for which matching holds the shard's lock.
+const STATES_BYTES_MAX: usize = 8 << 20;
 /// How many classes such as `\pL` an expression may have: each one copies a Unicode table.
 const UNICODE_CLASSES_MAX: usize = 64;
 
-/// Returns an expression that matches whole names only. Fails if `regex` is invalid or exceeds a limit.
-pub(super) fn compile(regex: &str) -> Result<Regex, InvalidRegex> {
+/// An expression that matches whole names only.
+pub(super) struct TopicRegex {
+    dfa: DFA,
+    states: Cache,
+}
+
+impl TopicRegex {
+    /// Fails once the names so far have needed more than [`STATES_BYTES_MAX`].
+    pub(super) fn is_match(&mut self, name: &str) -> Result<bool, InvalidRegex> {
+        let found = self.dfa.try_search_fwd(&mut self.states, &Input::new(name).anchored(Anchored::Yes));
+        found.map(|found| found.is_some()).map_err(|_| invalid("it is too complex to match against all topic names"))
+    }
+}
+
+/// Fails if `regex` is invalid or exceeds a limit.
+pub(super) fn compile(regex: &str) -> Result<TopicRegex, InvalidRegex> {
     // Parsed by itself first: an unbalanced `)` would escape the anchors.
     let parsed = Parser::new().parse(regex).map_err(|error| invalid(error.kind()))?;
     let classes = ast::visit(&parsed, UnicodeClasses(Vec::new()))?;
@@ -25,7 +48,18 @@ pub(super) fn compile(regex: &str) -> Result<Regex, InvalidRegex> {
         let range = span.start.offset..span.end.offset;
         ascii.replace_range(range.clone(), &ascii_class(&regex[range])?);
     }
-    RegexBuilder::new(&format!("^(?:{ascii})$")).unicode(false).size_limit(REGEX_BYTES_MAX).build().map_err(invalid)
+    let nfa = thompson::Config::new().utf8(false).which_captures(WhichCaptures::None);
+    let dfa = DFA::builder()
+        .syntax(syntax::Config::new().unicode(false).utf8(false))
+        .thompson(nfa.nfa_size_limit(Some(REGEX_BYTES_MAX)))
+        .configure(DFA::config().cache_capacity(STATES_BYTES_MAX).minimum_cache_clear_count(Some(0)))
+        .build(&format!("^(?:{ascii})$"))
+        .map_err(|error| invalid(root_cause(&error)))?;
+    Ok(TopicRegex { states: dfa.create_cache(), dfa })
+}
+
+fn root_cause(error: &dyn Error) -> String {
+    error.source().map_or_else(|| error.to_string(), root_cause)
 }
 
 fn invalid(reason: impl std::fmt::Display) -> InvalidRegex {
@@ -92,9 +126,27 @@ mod tests {
         let alternation = names.join("|");
         for regex in [".+", r"\w+-\d", "[^x]*", "(?i)ORDERS-1", r"\pL+\PL\p{N}", r"[\p{Ll}\d-]+", alternation.as_str()]
         {
-            assert!(compile(regex).is_ok_and(|whole| whole.is_match(b"orders-1")), "{regex}");
+            assert!(compile(regex).is_ok_and(|mut whole| whole.is_match("orders-1").unwrap()), "{regex}");
         }
-        assert!(compile(r"\p{Greek}+").is_ok_and(|whole| !whole.is_match(b"orders")));
+        assert!(compile(r"\p{Greek}+").is_ok_and(|mut whole| !whole.is_match("orders").unwrap()));
+    }
+
+    #[test]
+    fn regex_needs_little_memory_when_it_has_many_groups() {
+        let mut whole = compile(&("()".repeat(10_000) + ".*")).unwrap();
+        assert!(whole.is_match("orders").unwrap());
+        assert!(whole.states.memory_usage() < REGEX_BYTES_MAX);
+    }
+
+    #[test]
+    fn matching_fails_only_when_the_names_keep_needing_new_states() {
+        let names = || (0..20_000_u64).map(|number| format!("{:b}", number.wrapping_mul(0x9E37_79B9_7F4A_7C15)));
+        let matches_all = |regex: &str| {
+            let mut whole = compile(regex).unwrap();
+            names().all(|name| whole.is_match(&name).is_ok())
+        };
+        assert!(matches_all(&names().take(200).collect::<Vec<_>>().join("|")));
+        assert!(!matches_all(".*1.{40}"));
     }
 
     #[test]

@@ -45,9 +45,13 @@ impl Topics for ClusterTopics<'_> {
 
     /// The whole name must match.
     fn matching(&self, regex: &str) -> Result<BTreeSet<TopicName>, InvalidRegex> {
-        let whole = topic_regex::compile(regex)?;
-        let names = self.image().topics().map(|topic| &*topic.name);
-        Ok(names.filter(|name| whole.is_match(name.as_bytes())).map(TopicName::from).collect())
+        let (mut whole, mut matching) = (topic_regex::compile(regex)?, BTreeSet::new());
+        for topic in self.image().topics() {
+            if whole.is_match(&topic.name)? {
+                matching.insert(TopicName::from(&*topic.name));
+            }
+        }
+        Ok(matching)
     }
 
     fn version(&self) -> MetadataOffset {

@@ -30,8 +30,8 @@ pub(super) fn update(draft: &mut Draft<'_>, around: &Surroundings<'_>) -> Result
     for regex in due {
         let topics = match around.topics.matching(&regex) {
             Ok(topics) => topics,
-            // It was one when it was first resolved; what it was resolved to then stands.
-            Err(_) if draft.regexes().contains_key(&regex) => continue,
+            // It was valid when it was first resolved. It keeps its topics, and gets a new time so that the refresh ends.
+            Err(_) if draft.regexes().contains_key(&regex) => draft.regexes()[&regex].topics.clone(),
             Err(invalid) => return Err(HeartbeatError::InvalidRegex { regex, reason: invalid.reason }),
         };
         let before = draft.regexes().get(&regex).map_or(&NONE, |resolved| &resolved.topics);
