@@ -30,9 +30,9 @@ const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 /// The longest value that a setting may have, in bytes (`ConfigurationControlManager`).
 const VALUE_BYTES_MAX: usize = i16::MAX as usize;
-/// The most bytes of config records that one request may write. They all go into one Raft entry.
-const REQUEST_BYTES_MAX: usize = 8 << 20;
-/// What a record counts besides its strings, so that [`REQUEST_BYTES_MAX`] also bounds the number of records.
+/// The most bytes of config records that one slice of a request may write. They all go into one Raft entry.
+const SLICE_RECORD_BYTES_MAX: usize = 8 << 20;
+/// What a record counts besides its strings, so that [`SLICE_RECORD_BYTES_MAX`] also bounds the number of records.
 const RECORD_OVERHEAD_BYTES: usize = 16;
 /// The setting that says which replicas are eligible.
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
@@ -67,7 +67,7 @@ enum Fault {
 ///
 /// A resource's refusal is one of INVALID_REQUEST (42), INVALID_TOPIC_EXCEPTION (17), INVALID_CONFIG (40),
 /// UNKNOWN_TOPIC_OR_PARTITION (3), BROKER_ID_NOT_REGISTERED (102), UNSUPPORTED_VERSION (35), or POLICY_VIOLATION (44)
-/// if its records would take the request beyond [`REQUEST_BYTES_MAX`].
+/// if its records would take the request's slice beyond [`SLICE_RECORD_BYTES_MAX`].
 pub(super) fn replace(draft: &mut Draft<'_>, request: &AlterConfigsRequest) -> AlterConfigsResponse {
     let asked: Vec<Asked<'_>> = request.resources.iter().map(asked_to_replace).collect();
     let response = |asked: &Asked<'_>, code: ErrorCode, message: Option<StrBytes>| {
@@ -135,7 +135,7 @@ fn alter_all<T>(
     for asked in asked {
         *times.entry(identity(asked)).or_default() += 1;
     }
-    let mut remaining_bytes = REQUEST_BYTES_MAX;
+    let mut remaining_bytes = SLICE_RECORD_BYTES_MAX;
     let mut alter = |asked: &Asked<'_>, is_duplicate: bool| {
         if is_duplicate {
             return Err((ErrorCode::InvalidRequest, "Each resource must appear at most once.".to_owned()));
@@ -293,13 +293,20 @@ fn changed(
         return Err((ErrorCode::InvalidConfig, why));
     };
     let mut parts: Vec<&str> = parse_list(current.or(key.default).unwrap_or_default()).collect();
-    for part in parse_list(given) {
-        let at = parts.iter().position(|known| *known == part);
-        match (change, at) {
-            (Change::Append(_), None) => parts.push(part),
-            (Change::Subtract(_), Some(at)) => drop(parts.remove(at)),
-            (Change::Append(_) | Change::Subtract(_) | Change::Set(_) | Change::Delete, _) => {}
-        }
+    if matches!(change, Change::Append(_)) {
+        let mut present: BTreeSet<&str> = parts.iter().copied().collect();
+        parts.extend(parse_list(given).filter(|part| present.insert(part)));
+    } else {
+        // Each given item removes one occurrence, as Java's `List.remove` does.
+        let mut to_remove = BTreeMap::<&str, usize>::new();
+        parse_list(given).for_each(|part| *to_remove.entry(part).or_default() += 1);
+        parts.retain(|part| match to_remove.get_mut(part) {
+            Some(count @ 1..) => {
+                *count -= 1;
+                false
+            }
+            _ => true,
+        });
     }
     fits(parts.join(",")).map(Some)
 }

@@ -32,11 +32,11 @@ impl ControlRequest {
                 slices.into_iter().map(create).collect()
             }
             Self::AlterConfigs(mut request) => {
-                let slices = slice(request.resources.drain(..), |one| (one.resource_name.to_string(), size(one, 1)));
+                let slices = slice(request.resources.drain(..), |one| (resource_key(&one.resource_name), size(one, 1)));
                 slices.into_iter().map(|slice| Self::AlterConfigs(request.clone().with_resources(slice))).collect()
             }
             Self::IncrementalAlterConfigs(mut request) => {
-                let slices = slice(request.resources.drain(..), |one| (one.resource_name.to_string(), size(one, 1)));
+                let slices = slice(request.resources.drain(..), |one| (resource_key(&one.resource_name), size(one, 1)));
                 slices
                     .into_iter()
                     .map(|slice| Self::IncrementalAlterConfigs(request.clone().with_resources(slice)))
@@ -85,6 +85,11 @@ fn slice<T>(elements: impl Iterator<Item = T>, describe: impl Fn(&T) -> (String,
         slices[at].push(element);
     }
     slices
+}
+
+/// Equal for two spellings of one broker id, such as `1` and `01`: the check for duplicates must see both in one slice.
+fn resource_key(name: &str) -> String {
+    name.parse::<i32>().map_or_else(|_| name.to_owned(), |id| id.to_string())
 }
 
 #[cfg(test)]
