@@ -221,8 +221,9 @@ impl Partition {
         let done = match cut {
             Cut::Nowhere => return Ok(Copied { current: true, ..Copied::default() }),
             Cut::To(offset) => replica.log.truncate_to(offset),
-            // It may be elected before its leader has sent the producers, and those of committed batches are certain.
-            Cut::RestartAt(offset) if offset <= high_watermark => {
+            // It may be elected before its leader has sent the producers, and those of committed batches are certain,
+            // except after an unclean election: then the leader may have had other batches at these offsets.
+            Cut::RestartAt(offset) if offset <= high_watermark && !self.may_be_last_copy(&replica) => {
                 let producers = replica.log.producers().below(offset);
                 replica.log.truncate_fully_with_producers(producers)
             }

@@ -477,3 +477,44 @@ fn pipelined_requests_wait_only_once_when_their_topic_does_not_exist() {
         assert!(time::now() - begun < Duration::from_millis(500), "virtual time: {:?}", time::now() - begun);
     });
 }
+
+#[test]
+fn follower_takes_the_leaders_producers_when_it_restarts_its_log_after_an_unclean_election() {
+    use protocol::messages::{DeleteRecordsRequest, delete_records_request as delete};
+    run(35, || async {
+        let mut cluster = Cluster::start(5);
+        cluster.whole().await;
+        let configs = [("min.insync.replicas", "1"), ("unclean.leader.election.enable", "true")];
+        let connection = Cluster::connect(1).await;
+        create_topic(&connection, "orders", 1, 2, &configs).await;
+        let connection = connect_to_leader(&connection, "orders").await;
+        let replicas = metadata(&connection, &["orders"]).await.topics[0].partitions[0].replica_nodes.clone();
+        let (first, second) = (replicas[0].0, replicas[1].0);
+        let of = |producer_id| batch_of(&["a", "b"], ProducerId(producer_id), ProducerEpoch(0), Sequence(0));
+        cluster.stop(second).await;
+        for producer_id in [6, 7] {
+            assert_eq!(produce(&connection, "orders", 0, of(producer_id), -1).await.error_code, 0);
+        }
+        cluster.stop(first).await;
+        cluster.boot(second);
+        time::sleep(Duration::from_secs(10)).await;
+        let connection = Cluster::connect(second).await;
+        eventually("the unclean leader", async || list_offset(&connection, "orders", -1, 7).await == (0, 0)).await;
+        for producer_id in [8, 9] {
+            assert_eq!(produce(&connection, "orders", 0, of(producer_id), -1).await.error_code, 0);
+        }
+        let partition = delete::DeleteRecordsPartition::default().with_offset(2);
+        let topic =
+            delete::DeleteRecordsTopic::default().with_name(topic_name("orders")).with_partitions(vec![partition]);
+        let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(5_000);
+        assert_eq!(connection.call(&request).await.unwrap().topics[0].partitions[0].error_code, 0);
+        cluster.boot(first);
+        let in_sync = async || metadata(&connection, &["orders"]).await.topics[0].partitions[0].isr_nodes.len();
+        eventually("the follower in sync", async || in_sync().await == 2).await;
+        cluster.stop(second).await;
+        let connection = Cluster::connect(first).await;
+        eventually("the new leader", async || list_offset(&connection, "orders", -1, 7).await == (0, 4)).await;
+        let retried = produce(&connection, "orders", 0, of(8), -1).await;
+        assert_eq!((retried.error_code, retried.base_offset), (0, 0));
+    });
+}
