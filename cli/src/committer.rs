@@ -1,18 +1,15 @@
 //! Commits the progress of a console consumer in a group. It never commits past a record that was not printed.
 
 use client::consumer::{Consumer, ConsumerRecord, OffsetAndMetadata, group::committing::Offsets};
-use runtime::time::{self, Instant};
 use std::time::Duration;
 
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the remembered offsets count: the default of `auto.commit.interval.ms`.
-const REMEMBER_FOR: Duration = Duration::from_secs(5);
 
 /// Remembers the committed offsets, so that an idle consumer sends few commits.
 #[derive(Default)]
 pub struct Committer {
     committed: Offsets,
-    cleared_at: Option<Instant>,
+    position_reloads: u64,
 }
 
 impl Committer {
@@ -20,7 +17,7 @@ impl Committer {
     /// records count too: otherwise the next member would reset them to the end again, and skip the records produced meanwhile.
     pub async fn commit(&mut self, consumer: &Consumer, printed: &[ConsumerRecord], unprinted: &[ConsumerRecord]) {
         let mut offsets = consumer.consumed();
-        self.forget_stale(&offsets, printed);
+        self.forget_stale(consumer.position_reloads(), &offsets, printed);
         for record in unprinted.iter().rev() {
             let (partition, next) = record.processed();
             offsets.insert(partition, OffsetAndMetadata { offset: record.offset, ..next });
@@ -37,11 +34,11 @@ impl Committer {
     }
 
     /// Forgets offsets that the group may no longer have: another member owned the partition, or its topic was recreated.
-    fn forget_stale(&mut self, positions: &Offsets, printed: &[ConsumerRecord]) {
-        // A partition can lose its position and get it back within one poll.
-        if self.cleared_at.is_none_or(|cleared_at| cleared_at.elapsed() >= REMEMBER_FOR) {
+    fn forget_stale(&mut self, position_reloads: u64, positions: &Offsets, printed: &[ConsumerRecord]) {
+        // A partition can lose its position and get it back within one poll. A timer would be wrong here: it would commit the
+        // offset of a deleted topic, and the retries of that commit could reach a new topic of the same name.
+        if std::mem::replace(&mut self.position_reloads, position_reloads) != position_reloads {
             self.committed.clear();
-            self.cleared_at = Some(time::now());
         }
         self.committed.retain(|partition, _| positions.contains_key(partition));
         for record in printed {

@@ -139,6 +139,7 @@ pub struct Positions {
     topic_ids: BTreeMap<Arc<str>, TopicId>,
     fetching: BTreeSet<BrokerId>,
     ticket_next: u64,
+    reloads: u64,
     failures: Vec<(PartitionName, PositionError)>,
 }
 
@@ -151,6 +152,7 @@ impl Positions {
             topic_ids: BTreeMap::new(),
             fetching: BTreeSet::new(),
             ticket_next: 0,
+            reloads: 0,
             failures: Vec::new(),
         }
     }
@@ -275,6 +277,7 @@ impl Positions {
 
     fn set(&mut self, partition: &PartitionName, state: State) {
         self.ticket_next += 1;
+        self.reloads += u64::from(state == State::Awaiting);
         let kept = self.partitions.remove(partition).map(|tracked| (tracked.is_paused, tracked.former));
         let (is_paused, former) = kept.unwrap_or_default();
         let tracked = Tracked {
@@ -323,6 +326,11 @@ impl Positions {
     /// The paused partitions, in order.
     pub fn paused(&self) -> impl Iterator<Item = &PartitionName> {
         self.partitions.iter().filter(|(_, tracked)| tracked.is_paused).map(|(partition, _)| partition)
+    }
+
+    /// How many times a partition has begun again from the group's committed offset.
+    pub fn reloads(&self) -> u64 {
+        self.reloads
     }
 
     /// What to commit: where each partition is that is known to be somewhere.

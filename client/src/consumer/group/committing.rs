@@ -166,6 +166,12 @@ impl Consumer {
     pub fn consumed(&self) -> Offsets {
         self.shared.consumed(None)
     }
+
+    /// A counter that rises when a partition is newly assigned or its topic is recreated. After that, the group may no longer
+    /// have what this consumer committed earlier.
+    pub fn position_reloads(&self) -> u64 {
+        self.shared.state.lock().positions.reloads()
+    }
 }
 
 /// Starts a commit if polls are to make one now. Returns when the next one is due.
