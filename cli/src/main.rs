@@ -31,7 +31,7 @@ fn main() -> ExitCode {
 
 fn run() -> ExitCode {
     output::end_when_nobody_reads();
-    let mut called = std::env::args();
+    let mut called = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
     let name = called.next().unwrap_or_default();
     if let Some(code) = kafka_tools::run(&name, called) {
         return code;
