@@ -63,7 +63,7 @@ pub(super) fn when_ready<R: ForLeaders>(
         for tp in starting {
             services.partitions.wait_until_started(tp, deadline).await;
         }
-        if !was_found || time::now() >= deadline {
+        if request.timeout_ms() > 0 && (!was_found || time::now() >= deadline) {
             context.connection.no_wait_before_ms.store((time::now() + BACKOFF).as_millis(), Ordering::Relaxed);
         }
         match handle(&services, &context, request) {
