@@ -114,15 +114,20 @@ pub async fn yield_now() {
 }
 
 /// Called between the expensive steps of a task. Such tasks take turns, one for each processor, so that a cheap request waits for one
-/// step and not for one of each. The caller must poll it to its end or drop it. A simulated node has no CPU time to share.
+/// step and not for one of each. A simulated node has no CPU time to share.
 pub async fn yield_to_cheap_work() {
     static TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(parallelism()));
     #[cfg(madsim)]
     if crate::simulation::here().is_some() {
         return;
     }
-    let _turn = TURNS.acquire().await;
-    tokio::task::yield_now().await;
+    // A separate task holds the turn: a caller that is not polled for a while must not keep it from the others.
+    let turn = tokio::spawn(async {
+        let _turn = TURNS.acquire().await;
+        tokio::task::yield_now().await;
+    });
+    // It fails only when the runtime shuts down.
+    let _ = turn.await;
 }
 
 /// How long [`paced`] work holds its turn. Work that takes longer is waiting for a device, and needs no processor.

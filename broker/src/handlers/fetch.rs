@@ -53,6 +53,8 @@ const REPLICA_STATE_SINCE: i16 = 15;
 const BUSY_PAUSE: Duration = Duration::from_millis(1);
 /// How many partitions of one fetch wait for the device at once.
 const PREFETCHES_AT_ONCE: usize = 4;
+/// How many bytes a consumer's fetch verifies before it lets cheap requests pass. Hundreds of such fetches can be ready at once.
+const UNPACED_CHECK_BYTES_MAX: u64 = 128 << 10;
 
 /// A fetch, as long as it goes on.
 struct Fetch {
@@ -407,7 +409,7 @@ impl Fetch {
         if reading.is_uncached {
             reading = Box::pin(self.prefetch(reading)).await;
         }
-        let mut checked_bytes = 0;
+        let (mut checked_bytes, mut unpaced_bytes) = (0, 0);
         for (wanted, result) in self.wanted().zip(&mut reading.partitions) {
             let (Ok(replica), Ok(fetched)) = (&wanted.replica, &mut *result) else { continue };
             let Some(records) = &fetched.records else { continue };
@@ -416,6 +418,11 @@ impl Fetch {
                 task::yield_now().await;
             }
             checked_bytes += records.bytes_to_check();
+            unpaced_bytes += records.bytes_to_check();
+            if self.follower.is_none() && unpaced_bytes > UNPACED_CHECK_BYTES_MAX {
+                unpaced_bytes = 0;
+                task::yield_to_cheap_work().await;
+            }
             if let Err(error) = replica.verify(self.disk_work(), fetched).await {
                 *result = Err(error.error_code());
             }

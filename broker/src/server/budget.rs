@@ -10,6 +10,9 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
+/// With this many bytes held, many large requests are arriving at once. Copying a piece of each would delay small requests.
+const BUSY_BYTES: usize = 4 << 20;
+
 /// One budget for all connections of a listener.
 pub(super) struct RequestBudget {
     limit: usize,
@@ -40,6 +43,11 @@ impl RequestBudget {
     /// Whether connections hold as much as they may.
     pub(super) fn is_spent(&self) -> bool {
         self.held.load(Ordering::Relaxed) >= self.limit
+    }
+
+    /// Whether reads of large requests should let small requests pass.
+    pub(super) fn is_busy(&self) -> bool {
+        self.held.load(Ordering::Relaxed) >= BUSY_BYTES
     }
 
     /// Waits until no other connection has the turn. First come, first served.

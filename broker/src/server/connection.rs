@@ -19,7 +19,7 @@ use protocol::{
     ids::MonotonicMillis,
 };
 use runtime::{
-    net::{ReadHalf, Slice, Stream, WriteHalf},
+    net::{ReadHalf, ReadHints, Slice, Stream, WriteHalf},
     sync::Notify,
     task,
     time::{self, Instant, Sleep},
@@ -365,7 +365,9 @@ impl Connection {
         let may_read = self.takes_requests();
         let owes = !self.answers.is_empty();
         let needs_turn = self.turn.is_none() && self.has_large_request() && self.budget.is_spent();
-        let wanted = self.wanted_bytes();
+        let wanted_bytes = self.wanted_bytes();
+        let is_in_large_request = self.has_large_request() || (wanted_bytes.is_some() && !self.received.is_empty());
+        let hints = ReadHints { wanted_bytes, is_low_priority: is_in_large_request && self.budget.is_busy() };
         let Self { answers, reader, received, budget, timer, running, .. } = self;
         let running = async {
             let Some(running) = running else { return std::future::pending().await };
@@ -376,7 +378,7 @@ impl Connection {
             if needs_turn {
                 Ok(Woken::Turn(budget.turn().await))
             } else {
-                reader.read_wanted(received, wanted).await.map(Woken::Received)
+                reader.read_with(received, hints).await.map(Woken::Received)
             }
         };
         runtime::select! {
