@@ -14,7 +14,7 @@ use protocol::{
     record_batch::{BatchHeader, TimestampType, Unpacked, check_crc},
 };
 use runtime::disk::{File, FileSlice};
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::{
     Arc,
     atomic::{AtomicI64, Ordering},
@@ -67,6 +67,7 @@ struct SegmentView {
     file: File,
     stem: Arc<str>,
     size: u64,
+    offsets: Range<Offset>,
     largest: WallMillis,
     gap_index: GapIndex,
 }
@@ -115,6 +116,7 @@ impl Log {
             file: segment.file.clone(),
             stem: segment.stem().clone(),
             size: segment.size,
+            offsets: segment.base_offset..segment.end_offset,
             largest: segment.largest.timestamp,
             gap_index: segment.gap_index.clone(),
         };
@@ -166,7 +168,7 @@ impl TimestampLookup {
             (self.target, self.next) = (Target::LargestOfBatch, best);
             return Ok(ControlFlow::Continue(()));
         };
-        let mut headers = segment.headers(position);
+        let (mut headers, mut previous_end) = (segment.headers(position), segment.offsets.start);
         for _ in 0..STEP_BATCHES {
             let is_beaten =
                 matches!(self.target, Target::Largest { best: Some((largest, _)) } if largest >= segment.largest);
@@ -174,7 +176,11 @@ impl TimestampLookup {
                 self.next = (index + 1, 0);
                 break;
             };
-            self.next = (index, position + header.size() as u64);
+            // The CRC does not cover the base offset.
+            if header.base_offset < previous_end || header.next_offset() > segment.offsets.end {
+                return Err(corrupt(&segment.stem, position, format!("offset {} is out of order", header.base_offset)));
+            }
+            (self.next, previous_end) = ((index, position + header.size() as u64), header.next_offset());
             let is_live = header.record_count > 0 && header.last_offset() >= self.log_start_offset;
             match self.target {
                 Target::AtLeast(_) if header.base_offset >= self.bound => return Ok(ControlFlow::Break(None)),

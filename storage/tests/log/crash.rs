@@ -354,7 +354,7 @@ fn truncated_segments_stay_removed_after_a_power_loss_when_a_crashed_process_rem
                 assert!(log.roll(NOW).expect("a healthy disk"));
             }
             log.flush().await.expect("a healthy disk");
-            let unclean = Recovery::Unclean { recovery_point: Offset::ZERO };
+            let unclean = Recovery::Unclean { recovery_point: Offset(2) };
             drop(log.truncate_to(Offset(2)).expect("a healthy disk"));
             drop(log);
             let end = open(&disk, tiny(), unclean).await.expect("it opens").log_end_offset();

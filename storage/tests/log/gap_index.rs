@@ -156,15 +156,17 @@ fn timestamp_lookup_reports_corruption_when_batch_moved_within_gap() {
 }
 
 #[test]
-fn timestamp_lookup_reports_corruption_when_batch_moved_past_its_successor() {
-    simulated(1, |disk, platter| async move {
-        let log = replicated(&disk).await;
-        // Offset 4 becomes 12, and the next batch is at 8.
-        let position = (2 * keyed(0).len() + 7) as u64;
-        assert!(platter.damage(&path("log"), Damage::FlipBit { position, bit: 3 }));
-        let found = log.timestamp_lookup(WallMillis(4), log.log_end_offset()).run();
-        assert!(found.is_err_and(|error| error.is_damage()));
-    });
+fn timestamp_lookup_reports_corruption_when_batch_moved_past_a_neighbour() {
+    // Offset 4, between 3 and 8, becomes 0, 12 and 36. The log ends at 17.
+    for bit in [2, 3, 5] {
+        simulated(1, move |disk, platter| async move {
+            let log = replicated(&disk).await;
+            let position = (2 * keyed(0).len() + 7) as u64;
+            assert!(platter.damage(&path("log"), Damage::FlipBit { position, bit }));
+            let found = log.timestamp_lookup(WallMillis(4), log.log_end_offset()).run();
+            assert!(found.is_err_and(|error| error.is_damage()), "bit {bit}");
+        });
+    }
 }
 
 #[test]
