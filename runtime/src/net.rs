@@ -191,15 +191,6 @@ impl Stream {
     }
 }
 
-/// How a real socket reads. A simulated socket ignores these.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct ReadHints {
-    /// Make room for this many bytes, within a bound, and read no more, so that a message need not be copied out of a shared buffer.
-    pub wanted_bytes: Option<std::num::NonZero<usize>>,
-    /// When bytes have arrived, let cheap work run before copying them: see [`crate::task::yield_to_cheap_work`].
-    pub is_low_priority: bool,
-}
-
 impl ReadHalf {
     /// Waits until something has arrived, appends some of it to the buffer, and returns how many bytes; 0 is the end.
     /// The buffer grows only by what arrived. A cancelled call loses nothing.
@@ -207,15 +198,22 @@ impl ReadHalf {
     /// # Errors
     /// `ConnectionReset` when the peer or its machine broke off; bytes that arrived before are then lost.
     pub async fn read(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
-        self.read_with(buffer, ReadHints::default()).await
+        self.read_wanted(buffer, None, || false).await
     }
 
-    /// As [`Self::read`], with hints for a real socket.
+    /// As [`Self::read`]. A real socket makes room for `wanted` bytes, within a bound, and reads no more, so that a message
+    /// need not be copied out of a buffer that it shares. It calls `is_low_priority` when bytes have arrived, and on `true` lets
+    /// cheap work run before it copies them. Both are only hints: a simulated socket ignores them.
     ///
     /// # Errors
     /// As there.
-    pub async fn read_with(&mut self, buffer: &mut BytesMut, hints: ReadHints) -> io::Result<usize> {
-        either!(&mut self.0, Reading, half => half.read(buffer, hints).await, half => half.read(buffer).await)
+    pub async fn read_wanted(
+        &mut self,
+        buffer: &mut BytesMut,
+        wanted: Option<std::num::NonZero<usize>>,
+        is_low_priority: impl Fn() -> bool,
+    ) -> io::Result<usize> {
+        either!(&mut self.0, Reading, half => half.read(buffer, wanted, is_low_priority).await, half => half.read(buffer).await)
     }
 
     /// The other end's address.

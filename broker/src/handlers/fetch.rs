@@ -412,13 +412,12 @@ impl Fetch {
         let (mut checked_bytes, mut unpaced_bytes) = (0, 0);
         for (wanted, result) in self.wanted().zip(&mut reading.partitions) {
             let (Ok(replica), Ok(fetched)) = (&wanted.replica, &mut *result) else { continue };
-            let Some(records) = &fetched.records else { continue };
+            let Some(bytes) = fetched.records.as_ref().map(storage::LogSlice::bytes_to_check) else { continue };
             if checked_bytes > INLINE_CHECK_BYTES_MAX {
                 checked_bytes = 0;
                 task::yield_now().await;
             }
-            checked_bytes += records.bytes_to_check();
-            unpaced_bytes += records.bytes_to_check();
+            (checked_bytes, unpaced_bytes) = (checked_bytes + bytes, unpaced_bytes + bytes);
             if self.follower.is_none() && unpaced_bytes > UNPACED_CHECK_BYTES_MAX {
                 unpaced_bytes = 0;
                 task::yield_to_cheap_work().await;

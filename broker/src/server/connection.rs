@@ -19,7 +19,7 @@ use protocol::{
     ids::MonotonicMillis,
 };
 use runtime::{
-    net::{ReadHalf, ReadHints, Slice, Stream, WriteHalf},
+    net::{ReadHalf, Slice, Stream, WriteHalf},
     sync::Notify,
     task,
     time::{self, Instant, Sleep},
@@ -367,7 +367,6 @@ impl Connection {
         let needs_turn = self.turn.is_none() && self.has_large_request() && self.budget.is_spent();
         let wanted_bytes = self.wanted_bytes();
         let is_in_large_request = self.has_large_request() || (wanted_bytes.is_some() && !self.received.is_empty());
-        let hints = ReadHints { wanted_bytes, is_low_priority: is_in_large_request && self.budget.is_busy() };
         let Self { answers, reader, received, budget, timer, running, .. } = self;
         let running = async {
             let Some(running) = running else { return std::future::pending().await };
@@ -378,7 +377,8 @@ impl Connection {
             if needs_turn {
                 Ok(Woken::Turn(budget.turn().await))
             } else {
-                reader.read_with(received, hints).await.map(Woken::Received)
+                let is_low_priority = || is_in_large_request && budget.is_busy();
+                reader.read_wanted(received, wanted_bytes, is_low_priority).await.map(Woken::Received)
             }
         };
         runtime::select! {

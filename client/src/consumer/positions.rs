@@ -196,9 +196,8 @@ impl Positions {
         self.set(&partition, state);
     }
 
-    /// Resets the positions in every topic that was deleted and created again: an old position would skip records of the
-    /// new topic. With a group it asks for the committed offsets again. `current` returns the id that a name has now, zero if it is unknown.
-    /// When a name returns to an earlier id, its partitions continue at the positions that they had under that id.
+    /// Resets the positions in recreated topics, where they would skip records; with a group it asks for the committed offsets again.
+    /// `current` returns a name's id, zero if it is unknown. When a name returns to an earlier id, its earlier positions return too.
     pub fn reset_recreated(&mut self, has_group: bool, current: impl Fn(&str) -> TopicId) {
         let mut stale = Vec::new();
         for (topic, known) in &mut self.topic_ids {

@@ -86,8 +86,12 @@ impl ReadHalf {
         crate::descriptors::is_reserved(&*self.0)
     }
 
-    pub(super) async fn read(&mut self, buffer: &mut BytesMut, hints: super::ReadHints) -> io::Result<usize> {
-        let super::ReadHints { wanted_bytes: wanted, is_low_priority } = hints;
+    pub(super) async fn read(
+        &mut self,
+        buffer: &mut BytesMut,
+        wanted: Option<std::num::NonZero<usize>>,
+        is_low_priority: impl Fn() -> bool,
+    ) -> io::Result<usize> {
         let bytes_max = wanted.map_or(READ_BYTES_MAX, |wanted| wanted.get().min(READ_BYTES_MAX));
         // A socket that is always readable would keep its worker until the whole request has arrived.
         if buffer.len() >= READ_BYTES_MAX {
@@ -96,7 +100,7 @@ impl ReadHalf {
         loop {
             // Room is made only when there is something to put in it: an idle connection holds no buffer.
             self.0.readable().await?;
-            if is_low_priority {
+            if is_low_priority() {
                 crate::task::yield_to_cheap_work().await;
             }
             if buffer.capacity() == 0 {
