@@ -151,6 +151,8 @@ pub struct Replica {
     pub missing: Vec<(Offset, Offset)>,
     /// The same, of a log that is about to be opened.
     pub found_missing: Vec<(Offset, Offset)>,
+    /// The CRCs of the batches that were in a missing range. The log keeps the sound ones between two corrupt ones of a segment.
+    pub in_missing: BTreeMap<Offset, u32>,
     /// What a recovery under way has gone through.
     recovered: Vec<Batch>,
     /// Its log equals what is committed up to here.

@@ -1,7 +1,7 @@
 //! Pure. What cleaners took out of logs. The ledger keeps every log as it was written: what a cleaner took out was there, and is
 //! put back wherever a log is told of without it. Whether it might be taken out is for claims 63 and 65 to judge.
 
-use super::{Batch, Batches, Ledger};
+use super::{Batch, Ledger, Replica};
 use crate::event::NamedPartition;
 use protocol::ids::{Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +23,8 @@ pub struct Cleaned {
 impl Cleaned {
     /// A replica was cleaned from one offset to another. What was gone there of an older log, which an unclean election has ended,
     /// was never in this one.
-    pub(super) fn observe(&mut self, log: &Batches, (from, to): (Offset, Offset), batches: &[CleanedBatch]) {
+    pub(super) fn observe(&mut self, replica: &Replica, (from, to): (Offset, Offset), batches: &[CleanedBatch]) {
+        let log = &replica.log;
         let is_older = |batch: &Batch| log.holding(batch.base_offset).is_some_and(|held| held != batch);
         let older: Vec<Offset> = self.gone_between(from, to).filter(is_older).map(|batch| batch.base_offset).collect();
         for base_offset in older {
@@ -31,7 +32,12 @@ impl Cleaned {
         }
         for cleaned in batches {
             self.removed.extend(&cleaned.removed);
-            let Some(batch) = log.at(cleaned.base_offset) else { continue };
+            let Some(batch) = log.at(cleaned.base_offset) else {
+                if let Some((crc, written)) = cleaned.crc.zip(replica.in_missing.get(&cleaned.base_offset)) {
+                    self.written.insert((cleaned.base_offset, crc), *written);
+                }
+                continue;
+            };
             match cleaned.crc {
                 Some(crc) => drop(self.written.insert((batch.base_offset, crc), batch.crc)),
                 None => {
@@ -140,6 +146,16 @@ mod tests {
         assert!(copy(&[(0, 0), (2, 77), (3, 3)]));
         assert!(!copy(&[(0, 0), (2, 78), (3, 3)]));
         assert!(!copy(&[(0, 0), (3, 3)]));
+    }
+
+    #[test]
+    fn ledger_knows_the_written_crc_when_a_batch_inside_a_missing_range_is_cleaned() {
+        let (partition, from, to) = (orders(), Offset(3), Offset(4));
+        let opened = LogEvent::Opened { partition, log_start_offset: Offset(0), log_end_offset: to, cut_bytes: 0 };
+        let batches = vec![CleanedBatch { base_offset: from, last_offset: from, crc: Some(88), removed: vec![] }];
+        let missing = story().log(1, LogEvent::Missing { partition, from, to }).log(1, opened);
+        let ledger = missing.log(1, LogEvent::Cleaned { partition, from, to, batches }).ledger;
+        assert_eq!([88, 89].map(|crc| ledger.written_crc(partition, from, crc)), [3, 89]);
     }
 
     #[test]

@@ -105,6 +105,7 @@ impl Replica {
         }
         let earlier = std::mem::replace(&mut self.missing, std::mem::take(&mut self.found_missing));
         for (from, to) in &self.missing {
+            self.in_missing.extend(self.log.between(*from, *to).iter().map(|batch| (batch.base_offset, batch.crc)));
             self.log.remove(*from, *to);
         }
         // Where the leader lacks the records too, the log says no more that they are missing.
@@ -148,7 +149,7 @@ impl Replica {
                 }
                 self.log_end_offset = last_offset.plus(1);
             }
-            LogEvent::Cleaned { from, to, batches, .. } => cleaned.observe(&self.log, (*from, *to), batches),
+            LogEvent::Cleaned { from, to, batches, .. } => cleaned.observe(self, (*from, *to), batches),
             LogEvent::Truncated { to, from, .. } => {
                 let (lowest, highest) = self.cut_from.unwrap_or((*to, *from));
                 self.cut_from = Some((lowest.min(*to), highest.max(*from)));
