@@ -130,6 +130,19 @@ pub async fn yield_to_cheap_work() {
     let _ = turn.await;
 }
 
+/// Called before a step that keeps its thread for milliseconds. Tokio's idle threads sleep without watching the sockets while the
+/// thread that watched them runs a task, so no other request would be noticed until the step ends. A simulated node has one thread.
+pub fn before_long_step() {
+    #[cfg(madsim)]
+    if crate::simulation::here().is_some() {
+        return;
+    }
+    // The second task moves the first from this thread's private slot to its queue, which wakes an idle thread.
+    for _ in 0..2 {
+        tokio::spawn(async {});
+    }
+}
+
 /// How long [`paced`] work holds its turn. Work that takes longer is waiting for a device, and needs no processor.
 const PACED_TURN_MAX: std::time::Duration = std::time::Duration::from_millis(3);
 

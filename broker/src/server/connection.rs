@@ -14,7 +14,7 @@ use crate::handlers::{
 };
 use bytes::BytesMut;
 use protocol::{
-    api::{ApiKey, JOIN_GROUP, SYNC_GROUP},
+    api::{ApiKey, JOIN_GROUP, PRODUCE, SYNC_GROUP},
     frame::{FrameError, FrameReader, encode_unsupported_api_versions, parse_request_head},
     ids::MonotonicMillis,
 };
@@ -266,6 +266,10 @@ impl Connection {
             self.client_id = head.client_id.as_deref().map(Arc::from);
         }
         let context = RequestContext::new(self.info.clone(), &head, self.client_id.clone(), deadline);
+        // A large Produce is mostly records, which are cheap. Any other large request names thousands of groups or partitions.
+        if frame_bytes > SMALL_REQUEST_BYTES && head.api_key != PRODUCE {
+            task::before_long_step();
+        }
         let outcome = handlers::handle(&self.services, context, head)?;
         self.push_outcome(outcome, deadline, frame_bytes, turn);
         Ok(true)
