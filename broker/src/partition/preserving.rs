@@ -84,7 +84,9 @@ impl Partition {
     /// Whether acknowledged records may be here alone: a leader was elected uncleanly, and this log has nothing of that leader epoch, nor
     /// of a later one, and was not found to be as its leader's since.
     pub(super) fn may_be_last_copy(&self, replica: &Replica) -> bool {
-        replica.log.latest_epoch().max(replica.agreed_epoch) < self.unclean_epoch()
+        // The CRC does not cover a batch's leader epoch. One that the partition has not reached is corrupt, and proves nothing.
+        let latest_epoch = replica.log.latest_epoch().filter(|epoch| *epoch <= replica.state.leader_epoch());
+        latest_epoch.max(replica.agreed_epoch) < self.unclean_epoch()
     }
 
     /// Whether the log is to be kept when the replica leaves its partition: it has records from before an unclean election. Having
