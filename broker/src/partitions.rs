@@ -403,7 +403,9 @@ impl Partitions {
             }
             None => {
                 let (partitions, topic) = (self.clone(), topic.name.clone());
-                task::spawn(async move { task::paced(Box::pin(partitions.create(of, topic, creation))).await });
+                // The inner future is large, and thousands may wait: it is allocated when its turn has come.
+                let job = async move { Box::pin(partitions.create(of, topic, creation)).await };
+                task::spawn(task::paced(Box::pin(job)));
             }
         }
     }
