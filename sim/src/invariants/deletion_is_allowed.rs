@@ -34,6 +34,8 @@ pub struct DeletionIsAllowed {
     sent_at: BTreeMap<Tag, u64>,
     /// When each record was sent that was acknowledged with acks=all and not deleted since.
     kept: BTreeMap<TopicPartition, BTreeMap<Offset, u64>>,
+    /// Up to where a broker with an unknown clock has deleted. An acknowledgement from below may still arrive.
+    deleted_by_unknown_clock: BTreeMap<TopicPartition, Offset>,
     /// Where each log begins, in this life of its broker.
     starts: BTreeMap<(BrokerId, TopicPartition), Offset>,
     /// Where each replica that lived through acknowledged deletions must begin if it leads.
@@ -163,12 +165,17 @@ impl DeletionIsAllowed {
     fn youngest_deleted(&mut self, ledger: &Ledger, broker: BrokerId, of: TopicPartition, to: Offset) -> Option<u64> {
         let kept = self.kept.entry(of).or_default();
         let rest = kept.split_off(&to);
-        let sent_at = std::mem::replace(kept, rest).into_values().max()?;
+        let deleted = std::mem::replace(kept, rest);
         let were_set = ledger.faults.contains_key("clock-jump");
         let is_unknown = ledger.faults.contains_key("clock-skew")
             || self.misled.contains(&broker.0)
             || (were_set && is_stamped_by_leaders(ledger, of));
-        (!is_unknown).then(|| ledger.now.saturating_sub(sent_at) / 1_000_000)
+        let excused = self.deleted_by_unknown_clock.entry(of).or_default();
+        if is_unknown {
+            *excused = to.max(*excused);
+        }
+        let sent_at = deleted.range(*excused..).map(|(_, sent_at)| *sent_at).max()?;
+        Some(ledger.now.saturating_sub(sent_at) / 1_000_000)
     }
 
     /// Records before an offset may be deleted from now on.
@@ -511,5 +518,18 @@ mod tests {
         };
         assert!(deletes(false).is_err());
         assert!(deletes(true).is_ok(), "it cannot know that its clock is wrong");
+    }
+
+    #[test]
+    fn follower_may_delete_a_young_record_when_a_leader_with_a_wrong_clock_did_before_the_acknowledgement() {
+        let follower_deletes = |up_to| {
+            let kind = "clock-jump";
+            let jump = WorldEvent::FaultBegan { id: 1, kind, what: String::new(), impairs: Impairs::Nodes(vec![]) };
+            let fixture = story().record(retention("retention.ms", "5000")).invoked(1).invoked(2).world(jump);
+            let fixture = fixture.world(WorldEvent::Started { broker: 1 }).log(1, to(1));
+            fixture.acknowledged(1, 0).acknowledged(2, 1).log(2, to(up_to)).verdict
+        };
+        assert!(follower_deletes(1).is_ok());
+        assert!(follower_deletes(2).is_err());
     }
 }
