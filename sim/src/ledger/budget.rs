@@ -90,12 +90,23 @@ impl Ledger {
         its.all(others_do)
     }
 
+    /// Whether the `min.insync.replicas` of a topic requires every replica of a partition that this broker has.
+    pub fn is_required_by_min_isr(&self, broker: BrokerId) -> bool {
+        self.image
+            .partitions()
+            .filter(|(_, state)| state.replicas.contains(&broker))
+            .any(|(of, state)| self.configured_min_isr(of).is_some_and(|min_isr| min_isr >= state.replicas.len()))
+    }
+
+    fn configured_min_isr(&self, of: TopicPartition) -> Option<usize> {
+        let resource = ConfigResource::Topic(self.image.topic(of.topic_id)?.name.to_string());
+        self.image.configs.get(&resource, "min.insync.replicas")?.parse().ok()
+    }
+
     /// How many in sync a partition's topic asks for at the moment: by its settings, else as its leaders last said.
     fn asked_in_sync(&self, of: TopicPartition) -> Option<usize> {
-        let topic = self.image.topic(of.topic_id)?;
-        let resource = ConfigResource::Topic(topic.name.to_string());
-        let set = self.image.configs.get(&resource, "min.insync.replicas").and_then(|value| value.parse().ok());
-        set.or_else(|| self.min_isr.get(&of).copied())
+        self.image.topic(of.topic_id)?;
+        self.configured_min_isr(of).or_else(|| self.min_isr.get(&of).copied())
     }
 
     /// Whether a replica may rot: it counts as one more that lost something, and another must be in sync that did not.

@@ -67,10 +67,23 @@ impl Play {
         self.goes_on(running, "").await?;
         let Some(spare) = self.world.spare() else { return Ok(()) };
         emit(|| WorldEvent::Operated { what: format!("kill {spare}") });
+        let was_required = self.is_required_by_min_isr(spare);
         self.world.crash(spare, false);
-        self.goes_on(running, &format!(" after {spare} was killed")).await?;
+        let without_spare = self.goes_on(running, &format!(" after {spare} was killed")).await;
+        // A request that an operator gave up on can arrive after the kill, and raise `min.insync.replicas`.
+        let became_required = !was_required && self.is_required_by_min_isr(spare);
+        let must_repeat = match without_spare {
+            Ok(()) => false,
+            Err(Some(_)) if became_required => true,
+            Err(stopped) => return Err(stopped),
+        };
         self.world.start(spare);
-        self.becomes_whole(0).await
+        self.becomes_whole(0).await?;
+        if must_repeat { self.goes_on(running, &format!(" after {spare} returned")).await } else { Ok(()) }
+    }
+
+    fn is_required_by_min_isr(&self, node: i32) -> bool {
+        self.world.shared().borrow().judge.ledger.is_required_by_min_isr(BrokerId(node))
     }
 
     /// Waits until the cluster is whole again.
