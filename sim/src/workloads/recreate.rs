@@ -20,8 +20,9 @@ const LIFE: Duration = Duration::from_secs(3);
 const ARRIVES_WITHIN: Duration = Duration::from_secs(11);
 /// What is not written by then is given up, with the topic.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(2);
-/// A deletion that took longer may have been sent twice, and the first request may still be on its way.
-const DELETED_AT_ONCE: Duration = Duration::from_millis(100);
+/// A deletion that took longer may have been sent twice, and the first request may still be on its way. It is the admin
+/// client's shortest backoff.
+const DELETED_AT_ONCE: Duration = Duration::from_millis(40);
 
 pub(super) async fn run(cluster: Cluster, workload: &Workload, topic: &Topic, stopping: Shutdown) {
     let admin = Admin::new(cluster.clone(), ADMIN_TIMEOUT);
