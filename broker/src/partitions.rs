@@ -403,9 +403,11 @@ impl Partitions {
             }
             None => {
                 let (partitions, topic) = (self.clone(), topic.name.clone());
-                // The inner future is large, and thousands may wait: it is allocated when its turn has come.
-                let job = async move { Box::pin(partitions.create(of, topic, creation)).await };
-                task::spawn(task::paced(Box::pin(job)));
+                task::spawn(async move {
+                    // The inner future is large, and thousands may wait: it is allocated when its turn has come.
+                    let job = async move { Box::pin(partitions.create(of, topic, creation)).await };
+                    task::paced(Box::pin(job)).await;
+                });
             }
         }
     }
