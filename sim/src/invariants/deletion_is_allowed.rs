@@ -371,27 +371,28 @@ mod tests {
     }
 
     /// Three records, of which two are committed.
-    fn story() -> Story<DeletionIsAllowed> {
-        let story = Story::new(DeletionIsAllowed::default()).cluster();
-        let story = (0..3).fold(story, |story, offset| story.append(1, offset, 0, 9, Origin::Leader));
-        story.high_watermark(1, 0, 2, &[1, 2], &[1, 2])
+    fn three_records() -> Story<DeletionIsAllowed> {
+        let fixture = Story::new(DeletionIsAllowed::default()).cluster();
+        let fixture = (0..3).fold(fixture, |fixture, offset| fixture.append(1, offset, 0, 9, Origin::Leader));
+        fixture.high_watermark(1, 0, 2, &[1, 2], &[1, 2])
     }
 
     fn asked(before: Option<i64>) -> Story<DeletionIsAllowed> {
-        story().client(ClientEvent::DeletionInvoked { of: named(), before: before.map(Offset) })
+        three_records().client(ClientEvent::DeletionInvoked { of: named(), before: before.map(Offset) })
     }
 
     #[test]
     fn a_deletion_that_nobody_asked_for_is_found() {
         assert!(asked(Some(2)).log(1, to(2)).verdict.is_ok());
         assert!(asked(Some(1)).log(1, to(2)).verdict.is_err());
-        assert!(story().log(1, to(1)).verdict.is_err());
-        assert!(story().record(retention("retention.ms", "100")).log(1, to(1)).verdict.is_ok());
+        assert!(three_records().log(1, to(1)).verdict.is_err());
+        assert!(three_records().record(retention("retention.ms", "100")).log(1, to(1)).verdict.is_ok());
     }
 
     #[test]
     fn deletion_that_leaves_less_than_retention_bytes_is_found() {
-        let deletes = |kept_bytes| story().record(retention("retention.bytes", "1000")).log(1, leaves(1, kept_bytes));
+        let deletes =
+            |kept_bytes| three_records().record(retention("retention.bytes", "1000")).log(1, leaves(1, kept_bytes));
         assert!(deletes(1000).verdict.is_ok());
         assert!(deletes(999).verdict.is_err());
         // The segments of a follower begin elsewhere.
@@ -401,7 +402,7 @@ mod tests {
 
     /// Everyone knows who is in sync when a deletion is asked for, which broker 1 carries out.
     fn awaited() -> Story<DeletionIsAllowed> {
-        let fixture = story();
+        let fixture = three_records();
         let next = fixture.ledger.image.offset();
         let knows = |fixture: Story<_>, id| fixture.replica(id, ReplicaEvent::MetadataSnapshot { next, digest: 0 });
         let fixture = (1..=3).fold(fixture, knows);
@@ -451,7 +452,7 @@ mod tests {
     #[test]
     fn deletion_of_records_younger_than_the_retention_is_found() {
         let deletes = |after_s| {
-            story()
+            three_records()
                 .record(retention("retention.ms", "5000"))
                 .invoked(1)
                 .acknowledged(1, 0)
@@ -466,7 +467,7 @@ mod tests {
     #[test]
     fn topic_has_the_retention_of_its_brokers() {
         let deletes = |property: &str| {
-            let mut fixture = story();
+            let mut fixture = three_records();
             fixture.ledger.server_properties.insert(property.into());
             fixture.log(1, to(1)).verdict
         };
@@ -495,8 +496,8 @@ mod tests {
     #[test]
     fn a_leader_that_still_has_what_was_deleted_is_found() {
         let acknowledged = ClientEvent::DeletionAcknowledged { of: named(), low_watermark: Offset(2) };
-        let story = asked(Some(2)).log(1, to(2)).client(acknowledged);
-        assert!(story.lead(2, 1, 3).verdict.is_err());
+        let fixture = asked(Some(2)).log(1, to(2)).client(acknowledged);
+        assert!(fixture.lead(2, 1, 3).verdict.is_err());
         let acknowledged = ClientEvent::DeletionAcknowledged { of: named(), low_watermark: Offset(2) };
         assert!(asked(Some(2)).log(1, to(2)).log(2, to(2)).client(acknowledged).lead(2, 1, 3).verdict.is_ok());
         let acknowledged = ClientEvent::DeletionAcknowledged { of: named(), low_watermark: Offset(2) };
@@ -512,7 +513,8 @@ mod tests {
         let deletes = |restarts: bool| {
             let kind = "clock-jump";
             let jump = WorldEvent::FaultBegan { id: 1, kind, what: String::new(), impairs: Impairs::Nodes(vec![]) };
-            let fixture = story().record(retention("retention.ms", "5000")).invoked(1).acknowledged(1, 0).world(jump);
+            let fixture =
+                three_records().record(retention("retention.ms", "5000")).invoked(1).acknowledged(1, 0).world(jump);
             let fixture = if restarts { fixture.world(WorldEvent::Started { broker: 1 }) } else { fixture };
             fixture.wait(1).log(1, to(1)).verdict
         };
@@ -525,7 +527,7 @@ mod tests {
         let follower_deletes = |up_to| {
             let kind = "clock-jump";
             let jump = WorldEvent::FaultBegan { id: 1, kind, what: String::new(), impairs: Impairs::Nodes(vec![]) };
-            let fixture = story().record(retention("retention.ms", "5000")).invoked(1).invoked(2).world(jump);
+            let fixture = three_records().record(retention("retention.ms", "5000")).invoked(1).invoked(2).world(jump);
             let fixture = fixture.world(WorldEvent::Started { broker: 1 }).log(1, to(1));
             fixture.acknowledged(1, 0).acknowledged(2, 1).log(2, to(up_to)).verdict
         };

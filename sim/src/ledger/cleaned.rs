@@ -122,26 +122,26 @@ mod tests {
     use storage::event::{CleanedBatch, LogEvent, Origin};
 
     /// A leader with four batches, of which a cleaner took out the second and changed the third.
-    fn story() -> Story<Nothing> {
-        let story = Story::new(Nothing).cluster().lead(1, 1, 0);
-        let story = (0..4).fold(story, |story, at| story.append(1, at, 1, at as u32, Origin::Leader));
-        let story = story.high_watermark(1, 1, 4, &[1, 2, 3], &[1, 2, 3]);
+    fn cleaned_leader() -> Story<Nothing> {
+        let fixture = Story::new(Nothing).cluster().lead(1, 1, 0);
+        let fixture = (0..4).fold(fixture, |fixture, at| fixture.append(1, at, 1, at as u32, Origin::Leader));
+        let fixture = fixture.high_watermark(1, 1, 4, &[1, 2, 3], &[1, 2, 3]);
         let batch = |at, crc| CleanedBatch { base_offset: Offset(at), last_offset: Offset(at), crc, removed: vec![] };
         let batches = vec![batch(1, None), batch(2, Some(77))];
-        story.log(1, LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(3), batches })
+        fixture.log(1, LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(3), batches })
     }
 
-    fn agrees(mut story: Story<Nothing>, broker: i32) -> bool {
-        story.ledger.agrees(BrokerId(broker), orders(), Offset(4)).is_ok()
+    fn agrees(mut fixture: Story<Nothing>, broker: i32) -> bool {
+        fixture.ledger.agrees(BrokerId(broker), orders(), Offset(4)).is_ok()
     }
 
     #[test]
     fn a_copy_of_a_cleaned_log_is_what_was_written() {
         let copy = |batches: &[(i64, u32)]| {
-            let append = |story: Story<_>, (at, crc): &(i64, u32)| story.append(2, *at, 1, *crc, Origin::Follower);
-            agrees(batches.iter().fold(story(), append), 2)
+            let append = |fixture: Story<_>, (at, crc): &(i64, u32)| fixture.append(2, *at, 1, *crc, Origin::Follower);
+            agrees(batches.iter().fold(cleaned_leader(), append), 2)
         };
-        assert!(agrees(story(), 1));
+        assert!(agrees(cleaned_leader(), 1));
         assert!(copy(&[(0, 0), (1, 1), (2, 2), (3, 3)]));
         assert!(copy(&[(0, 0), (2, 77), (3, 3)]));
         assert!(!copy(&[(0, 0), (2, 78), (3, 3)]));
@@ -153,7 +153,7 @@ mod tests {
         let (partition, from, to) = (orders(), Offset(3), Offset(4));
         let opened = LogEvent::Opened { partition, log_start_offset: Offset(0), log_end_offset: to, cut_bytes: 0 };
         let batches = vec![CleanedBatch { base_offset: from, last_offset: from, crc: Some(88), removed: vec![] }];
-        let missing = story().log(1, LogEvent::Missing { partition, from, to }).log(1, opened);
+        let missing = cleaned_leader().log(1, LogEvent::Missing { partition, from, to }).log(1, opened);
         let ledger = missing.log(1, LogEvent::Cleaned { partition, from, to, batches }).ledger;
         assert_eq!([88, 89].map(|crc| ledger.written_crc(partition, from, crc)), [3, 89]);
     }
@@ -163,12 +163,12 @@ mod tests {
         let removed = vec![Offset(1), Offset(3)];
         let batch = CleanedBatch { base_offset: Offset(1), last_offset: Offset(1), crc: None, removed };
         let event = LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(4), batches: vec![batch] };
-        let story = story().log(1, event);
-        let has = |story: &Story<Nothing>, from, to| story.ledger.has_records(orders(), Offset(from), Offset(to));
-        assert!(has(&story, 0, 4) && has(&story, 1, 3) && has(&story, 2, 4));
-        assert!(!has(&story, 1, 2) && !has(&story, 3, 4) && !has(&story, 4, 4));
-        let story = story.log(1, LogEvent::StartAdvanced { partition: orders(), to: Offset(3), kept_bytes: 0 });
-        assert!(!has(&story, 0, 4));
+        let fixture = cleaned_leader().log(1, event);
+        let has = |fixture: &Story<Nothing>, from, to| fixture.ledger.has_records(orders(), Offset(from), Offset(to));
+        assert!(has(&fixture, 0, 4) && has(&fixture, 1, 3) && has(&fixture, 2, 4));
+        assert!(!has(&fixture, 1, 2) && !has(&fixture, 3, 4) && !has(&fixture, 4, 4));
+        let fixture = fixture.log(1, LogEvent::StartAdvanced { partition: orders(), to: Offset(3), kept_bytes: 0 });
+        assert!(!has(&fixture, 0, 4));
     }
 
     #[test]
@@ -189,11 +189,12 @@ mod tests {
             let batches = vec![CleanedBatch { base_offset, last_offset, crc: None, removed: vec![] }];
             LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(3), batches }
         };
-        let story = (0..4).fold(Story::new(Nothing).cluster(), |story, at| story.append(1, at, 1, 0, Origin::Leader));
-        let story =
-            story.log(1, is_gone(2, 2)).truncate(1, 4, 1).log(1, two_records).append(1, 3, 2, 9, Origin::Leader);
-        let story = story.log(1, is_gone(1, 2));
-        let gone = story.ledger.cleaned(orders()).map(|cleaned| cleaned.gone_between(Offset(0), Offset(3)).collect());
+        let fixture =
+            (0..4).fold(Story::new(Nothing).cluster(), |fixture, at| fixture.append(1, at, 1, 0, Origin::Leader));
+        let fixture =
+            fixture.log(1, is_gone(2, 2)).truncate(1, 4, 1).log(1, two_records).append(1, 3, 2, 9, Origin::Leader);
+        let fixture = fixture.log(1, is_gone(1, 2));
+        let gone = fixture.ledger.cleaned(orders()).map(|cleaned| cleaned.gone_between(Offset(0), Offset(3)).collect());
         let gone: Vec<_> = gone.expect("something was cleaned");
         assert_eq!(
             gone.iter().map(|batch| (batch.base_offset, batch.leader_epoch.0)).collect::<Vec<_>>(),
