@@ -33,7 +33,7 @@ impl Invariant for AcknowledgedIsReplicated {
             last_offset,
             acks,
             high_watermark,
-            ..
+            duplicate,
         }) = observed.fact
         else {
             return Ok(());
@@ -42,7 +42,12 @@ impl Invariant for AcknowledgedIsReplicated {
         let told = |why: String| Err(format!("{partition}: leader {leader} acknowledged offset {base_offset}, {why}"));
         let Some(replica) = ledger.replica(leader, *partition) else { return told("and has no log".into()) };
         // A coordinator waits for its last record, which may be anywhere in a batch.
-        let Some(batch) = replica.log.holding(*base_offset) else { return told("which is not in its log".into()) };
+        let batch = replica.log.holding(*base_offset);
+        // Producer state outlives retention: a leader recognizes the retry of a batch that was deleted before it copied the log.
+        let is_deleted = ledger.deleted.get(partition).is_some_and(|deleted| deleted > last_offset);
+        if batch.is_none() && !(*duplicate && is_deleted && replica.log_start_offset > *last_offset) {
+            return told("which is not in its log".into());
+        }
         if *acks != -1 {
             return Ok(());
         }
@@ -57,9 +62,7 @@ impl Invariant for AcknowledgedIsReplicated {
             return Ok(());
         }
         // A retry may be answered long after: what was deleted meanwhile, whoever has come since does not have.
-        if ledger.deleted.get(partition).is_some_and(|deleted| deleted > last_offset) {
-            return Ok(());
-        }
+        let Some(batch) = batch.filter(|_| !is_deleted) else { return Ok(()) };
         // A replica that lost what it held after the leader had counted it is within the fault budget, and counts: by a power
         // loss, or because recovery cut its log at a corrupt batch.
         let holds = |(id, other): &(&BrokerId, &Replica)| {
@@ -86,7 +89,7 @@ mod tests {
     use crate::event::WorldEvent;
     use metadata::record::Record;
     use protocol::ids::{LeaderEpoch, Offset};
-    use storage::event::Origin;
+    use storage::event::{LogEvent, Origin};
 
     fn acknowledge(leader_epoch: i32, high_watermark: i64) -> ReplicaEvent {
         ReplicaEvent::Acknowledged {
@@ -133,6 +136,26 @@ mod tests {
         // The leader has not heard of it.
         let moved = moved.high_watermark(1, 0, 1, &[1, 2], &[1, 2]);
         assert!(moved.replica(1, acknowledge(0, 1)).verdict.is_ok());
+    }
+
+    #[test]
+    fn leader_may_lack_an_acknowledged_batch_only_when_it_is_a_deleted_duplicate() {
+        let verdict = |deleted_by: i32, duplicate: bool| {
+            let deletion = LogEvent::StartAdvanced { partition: orders(), to: Offset(1), kept_bytes: 0 };
+            let acknowledged = ReplicaEvent::Acknowledged {
+                partition: orders(),
+                leader_epoch: LeaderEpoch(0),
+                base_offset: Offset(0),
+                last_offset: Offset(0),
+                acks: -1,
+                high_watermark: Offset(1),
+                duplicate,
+            };
+            story().truncate(1, 1, 0).log(deleted_by, deletion).replica(1, acknowledged).verdict
+        };
+        assert_eq!(verdict(1, true), Ok(()));
+        assert!(verdict(1, false).is_err());
+        assert!(verdict(2, true).is_err());
     }
 
     #[test]
