@@ -332,7 +332,11 @@ impl Invariant for DeletionIsAllowed {
                 self.owed.remove(&(broker, *partition));
                 Ok(())
             }
-            Fact::Replica(ReplicaEvent::BecameLeader { partition, .. }) => {
+            Fact::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch_start_offset, .. }) => {
+                // After an unclean election, new records take the offsets of deleted ones.
+                if let Some(excused) = self.deleted_by_unknown_clock.get_mut(partition) {
+                    *excused = (*excused).min(*leader_epoch_start_offset);
+                }
                 let start = ledger.replica(broker, *partition).map_or(Offset::ZERO, |replica| replica.log_start_offset);
                 match self.owed.get(&(broker, *partition)) {
                     Some(owed) if start < *owed => Err(format!(
