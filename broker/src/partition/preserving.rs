@@ -94,6 +94,7 @@ impl Partition {
     pub fn is_worth_keeping(&self) -> bool {
         let replica = self.replica.lock();
         let oldest_epoch = replica.log.epoch_for(replica.log.log_start_offset());
+        let oldest_epoch = oldest_epoch.filter(|epoch| *epoch <= replica.state.leader_epoch());
         replica.log.size() > 0 && oldest_epoch < self.unclean_epoch()
     }
 

@@ -81,6 +81,20 @@ fn after_an_unclean_election_every_record_may_have_been_acknowledged() {
 }
 
 #[test]
+fn follower_sets_records_aside_after_an_unclean_election_when_its_last_leader_epoch_is_corrupt() {
+    run(|| async {
+        let bench = follower().await;
+        // As after a recovery that read a flipped bit: the log ends in an epoch that the partition has not reached.
+        drop(bench.partition.replica.lock().log.assign_epoch(LeaderEpoch(64), Offset(4)));
+        assert_eq!(bench.partition.latest_epoch(), Some(LeaderEpoch(64)));
+        elect_uncleanly(&bench);
+        assert_eq!(truncate(&bench, 3), 4, "the last record is being copied");
+        a_while().await;
+        assert_eq!((truncate(&bench, 3), strays(&bench)), (3, 1));
+    });
+}
+
+#[test]
 fn leaving_replica_keeps_records_from_before_an_unclean_election_although_it_followed_the_new_leader() {
     run(|| async {
         let bench = follower().await;
