@@ -109,4 +109,20 @@ mod tests {
         let result = retry_while_busy(|| errors.next().map_or(Ok(()), |errno| Err(errno.into())));
         assert_eq!(Errno::from_io_error(&result.unwrap_err()), Some(Errno::IO));
     }
+
+    #[test]
+    fn operation_is_repeated_when_the_process_or_the_system_lacks_descriptors() {
+        const NAME: &str = "descriptors::tests::operation_is_repeated_when_the_process_or_the_system_lacks_descriptors";
+        const IS_ALONE: &str = "DESCRIPTORS_TEST_IS_ALONE";
+        if std::env::var_os(IS_ALONE).is_none() {
+            // These errors close idle files, those of other tests too, so this test runs in a process of its own.
+            let mut command = std::process::Command::new(std::env::current_exe().unwrap());
+            let output = command.args(["--exact", NAME]).env(IS_ALONE, "1").output().unwrap();
+            let report = String::from_utf8_lossy(&output.stdout);
+            assert!(output.status.success() && report.contains(" 1 passed"), "{report}");
+            return;
+        }
+        let mut errors = [Errno::MFILE, Errno::NFILE].into_iter();
+        retry_while_busy(|| errors.next().map_or(Ok(()), |errno| Err(errno.into()))).unwrap();
+    }
 }

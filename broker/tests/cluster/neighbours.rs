@@ -15,15 +15,19 @@ use protocol::{
     ids::{TopicId, WallMillis},
     messages::{
         ConsumerGroupHeartbeatRequest, CreatePartitionsRequest, DeleteTopicsRequest, FindCoordinatorRequest, GroupId,
-        ListOffsetsRequest, ProduceRequest, StrBytes,
+        ListOffsetsRequest, OffsetCommitRequest, ProduceRequest, Request, StrBytes,
         create_partitions_request::CreatePartitionsTopic,
         list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+        offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
         topic_name,
     },
     record_batch::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD, crc32c, patch_max_timestamp},
 };
-use runtime::{simulation::disk::Faults, time};
-use std::time::Duration;
+use runtime::{
+    simulation::{self, disk::Faults},
+    time,
+};
+use std::{cell::Cell, rc::Rc, time::Duration};
 
 /// One node with the topic `orders`.
 async fn single_node(settings: &[(&str, &str)]) -> (Cluster, Connection) {
@@ -142,21 +146,67 @@ fn find_coordinator_takes_more_than_ten_thousand_groups() {
 }
 
 #[test]
+fn broker_responds_when_a_request_names_more_than_ten_thousand_topics_or_partitions() {
+    const COUNT: usize = 12_000;
+    run(20, || async {
+        let (_cluster, connection) = single_node(&[]).await;
+        let names: Vec<String> = (0..COUNT).map(|topic| format!("t{topic}")).collect();
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        assert_eq!(metadata(&connection, &names).await.topics.len(), COUNT);
+        let latest = ListOffsetsPartition::default().with_timestamp(-1).with_current_leader_epoch(-1);
+        let partitions = (0..COUNT as i32).map(|index| latest.clone().with_partition_index(index)).collect();
+        let topic = ListOffsetsTopic::default().with_name(topic_name("orders")).with_partitions(partitions);
+        let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+        let response = connection.call_at(7, &request).await.unwrap();
+        let found = &response.topics[0].partitions;
+        assert_eq!((found.len(), found[0].error_code, found[0].offset), (COUNT, 0, 0));
+    });
+}
+
+/// A request in which each `~` is a Latin-1 letter, also in its client id.
+fn latin1<R: Request>(version: i16, request: &R) -> Vec<u8> {
+    let frame = encode_request(1, Some("caf~"), version, request).unwrap();
+    frame.iter().map(|byte| if *byte == b'~' { 0xe9 } else { *byte }).collect()
+}
+
+#[test]
 fn invalid_utf8_is_replaced() {
     run(7, || async {
         let _cluster = cluster(1).await;
         let mut raw = Raw::connect(&Cluster::address(1)).await;
-        let latin1 = |version, request: FindCoordinatorRequest| -> Vec<u8> {
-            let frame = encode_request(1, Some("caf~"), version, &request).unwrap();
-            frame.iter().map(|byte| if *byte == b'~' { 0xe9 } else { *byte }).collect()
-        };
-        raw.send(&latin1(2, FindCoordinatorRequest::default().with_key("~t~".into()))).await;
+        raw.send(&latin1(2, &FindCoordinatorRequest::default().with_key("~t~".into()))).await;
         assert!(raw.next().await.is_some());
         let keys = ["~t~", "plain", "caf~"].map(StrBytes::from_static_str).into();
-        raw.send(&latin1(4, FindCoordinatorRequest::default().with_coordinator_keys(keys))).await;
+        raw.send(&latin1(4, &FindCoordinatorRequest::default().with_coordinator_keys(keys))).await;
         let response = decode_response::<FindCoordinatorRequest>(4, raw.next().await.unwrap()).unwrap();
         let keys: Vec<_> = response.coordinators.iter().map(|found| found.key.as_str()).collect();
         assert_eq!(keys, ["\u{fffd}t\u{fffd}", "plain", "caf\u{fffd}"]);
+    });
+}
+
+#[test]
+fn coordinator_stores_replacement_characters_when_commit_metadata_is_not_utf8() {
+    run(21, || async {
+        let _cluster = cluster(1).await;
+        let (_, connection) = coordinator(1, "g", None).await;
+        let mut raw = Raw::connect(&Cluster::address(1)).await;
+        // Strings are compact from version 8 on.
+        for version in [7_i16, 9] {
+            let offset = i64::from(version);
+            let partition = OffsetCommitRequestPartition::default()
+                .with_committed_offset(offset)
+                .with_committed_metadata(Some(StrBytes::from_static_str("caf~")));
+            let topic =
+                OffsetCommitRequestTopic::default().with_name(topic_name("orders")).with_partitions(vec![partition]);
+            let request = OffsetCommitRequest::default()
+                .with_group_id(GroupId("g".into()))
+                .with_generation_id_or_member_epoch(-1)
+                .with_topics(vec![topic]);
+            raw.send(&latin1(version, &request)).await;
+            let response = decode_response::<OffsetCommitRequest>(version, raw.next().await.unwrap()).unwrap();
+            assert_eq!(response.topics[0].partitions[0].error_code, 0, "version {version}");
+            assert_eq!(fetch(&connection, "g", 0).await, Ok((offset, "caf\u{fffd}".to_owned())));
+        }
     });
 }
 
@@ -211,6 +261,44 @@ fn offsets_are_removed_when_their_topic_is_recreated_while_the_coordinator_is_do
 }
 
 #[test]
+fn coordinator_removes_offsets_when_their_topic_is_recreated_while_the_shard_loads() {
+    run(22, || async {
+        let settings = [
+            ("offsets.topic.num.partitions", "1"),
+            ("offsets.topic.replication.factor", "1"),
+            ("offsets.load.buffer.size", "1"),
+        ];
+        let mut cluster = Cluster::start_on(1, 2, &settings);
+        cluster.whole().await;
+        create_topic(&Cluster::connect(1).await, "orders", 1, 1, &[]).await;
+        let (_, connection) = coordinator(1, "g", None).await;
+        // A segment keeps the positions of its last 128 batches in memory; only the others miss the page cache.
+        for offset in 1..=150 {
+            assert_eq!(commit(&connection, "g", ("", -1), offset, "").await.0, ErrorCode::None);
+        }
+        cluster.stop(1).await;
+        // The shard loads one batch at a time from the second disk, and waits more than a second for each miss.
+        assert!(!cluster.has(1, "__consumer_offsets-0"));
+        cluster.set_second_disk_faults(1, Faults { slow_read: 1_000, ..Faults::default() });
+        cluster.boot(1);
+        let connection = Cluster::connect(1).await;
+        let is_loading = async || fetch(&connection, "g", 0).await == Err(ErrorCode::CoordinatorLoadInProgress);
+        eventually("a shard that loads", async || is_loading().await).await;
+        time::sleep(Duration::from_secs(3)).await;
+        let deletion =
+            DeleteTopicsRequest::default().with_topic_names(vec![topic_name("orders")]).with_timeout_ms(20_000);
+        assert_eq!(connection.call_at(4, &deletion).await.unwrap().responses[0].error_code, 0);
+        let recreated = create_topic(&connection, "orders", 1, 1, &[]).await;
+        let topic_id = async || TopicId(metadata(&connection, &["orders"]).await.topics[0].topic_id);
+        eventually("the new topic", async || topic_id().await == recreated).await;
+        assert!(is_loading().await, "the shard was loaded before the topic was recreated");
+        cluster.set_second_disk_faults(1, Faults::default());
+        let (_, connection) = coordinator(1, "g", None).await;
+        assert_eq!(fetch(&connection, "g", 0).await, Ok((-1, String::new())));
+    });
+}
+
+#[test]
 fn pipelined_batches_keep_their_order_when_some_are_validated_off_the_connection() {
     run(11, || async {
         let (_cluster, _) = single_node(&[]).await;
@@ -245,8 +333,14 @@ fn member_stays_while_the_offsets_partition_is_below_min_isr() {
             .with_subscribed_topic_names(Some(vec![topic_name("orders")]))
             .with_topic_partitions(Some(Vec::new()));
         let heartbeat = join.clone().with_member_epoch(connection.call(&join).await.unwrap().member_epoch);
+        let loads = Rc::new(Cell::new(0));
+        let counted = loads.clone();
+        simulation::subscribe(Box::new(move |_, event| {
+            counted.set(counted.get() + u32::from(event.kind() == "coordinator-loaded"));
+        }));
         cluster.stop(id % 3 + 1).await;
         time::sleep(Duration::from_secs(50)).await;
+        assert_eq!(loads.get(), 0, "the session timeout reloaded the shard");
         assert_eq!(connection.call(&heartbeat).await.unwrap().error_code, ErrorCode::CoordinatorNotAvailable.code());
         cluster.boot(id % 3 + 1);
         time::sleep(Duration::from_secs(10)).await;
@@ -376,5 +470,25 @@ fn inter_broker_listener_reads_a_large_request_when_clients_have_spent_their_bud
         let begun = time::now();
         assert_eq!(follower.call_at(12, &request).await.unwrap().responses[0].partitions.len(), 9_000);
         assert!(begun.elapsed() < Duration::from_secs(2), "{:?}", begun.elapsed());
+    });
+}
+
+#[test]
+fn node_creates_topics_and_leads_on_a_healthy_directory_while_the_syncs_of_another_hang() {
+    run(23, || async {
+        let cluster = Cluster::start_on(1, 2, &[]);
+        cluster.whole().await;
+        let connection = Cluster::connect(1).await;
+        cluster.set_second_disk_faults(1, Faults { stalled_sync: true, ..Faults::default() });
+        // Half of them go to the second directory: more than the 64 logs that a directory creates at once.
+        create_topic(&connection, "audit", 140, 1, &[]).await;
+        time::sleep(Duration::from_millis(500)).await;
+        create_topic(&connection, "orders", 10, 1, &[]).await;
+        time::sleep(Duration::from_millis(500)).await;
+        let healthy: Vec<i32> = (0..10).filter(|index| cluster.has(1, &format!("orders-{index}"))).collect();
+        assert!(!healthy.is_empty(), "the healthy directory has no new log");
+        for index in healthy {
+            assert_eq!(produce(&connection, "orders", index, batch(&["a"]), 1).await.error_code, 0, "orders-{index}");
+        }
     });
 }

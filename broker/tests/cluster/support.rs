@@ -152,6 +152,11 @@ impl Cluster {
         self.machines[&id].disk.set_faults(faults);
     }
 
+    /// Sets the faults of a node's second log directory, which does not hold the metadata log.
+    pub fn set_second_disk_faults(&self, id: i32, faults: disk::Faults) {
+        self.machines[&id].others[0].set_faults(faults);
+    }
+
     /// Whether there are files in a directory of a node's disk.
     pub fn has(&self, id: i32, directory: &str) -> bool {
         let files = self.machines[&id].disk.files();

@@ -16,6 +16,7 @@ use protocol::{
     },
     record_batch::{BatchBuilder, BatchHeader, batches, crc32c},
 };
+use rustix::process::{Pid, Signal, kill_process};
 use std::process::Stdio;
 
 /// The attribute bit of a control batch.
@@ -97,14 +98,21 @@ fn consume_exits_when_the_log_ends_in_a_transaction_marker() {
 #[test]
 fn timestamp_lookup_skips_an_undecodable_batch_that_recovery_kept() {
     let nodes = node_with_a_record("undecodable");
-    let (_node, timestamp) = recover_with(&nodes, "orders-0", vec![undecodable()]);
+    let (mut node, timestamp) = recover_with(&nodes, "orders-0", vec![undecodable()]);
     assert_eq!(write_lines(&nodes, "c\n"), "");
     let partition = ListOffsetsPartition::default().with_timestamp(timestamp.0).with_current_leader_epoch(-1);
     let topic = ListOffsetsTopic::default().with_name(topic_name("orders")).with_partitions(vec![partition]);
     let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
-    let response = ask(&mut connect(nodes.base_port), "test", 7, &request).expect("a response");
-    let found = &response.topics[0].partitions[0];
-    assert_eq!((found.error_code, found.offset), (0, 2));
+    for _ in 0..3 {
+        let response = ask(&mut connect(nodes.base_port), "test", 7, &request).expect("a response");
+        let found = &response.topics[0].partitions[0];
+        assert_eq!((found.error_code, found.offset), (0, 2));
+    }
+    // A graceful shutdown writes all queued log lines.
+    kill_process(Pid::from_child(&node.0), Signal::TERM).expect("the node runs");
+    let log: Vec<String> = lines_of(node.0.stderr.take().expect("a pipe")).collect();
+    let warnings = log.iter().filter(|line| line.contains("offset lookup skips an undecodable batch")).count();
+    assert_eq!(warnings, 1, "the batch is logged once: {log:?}");
 }
 
 #[test]

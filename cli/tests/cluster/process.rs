@@ -102,8 +102,31 @@ fn node_serves_when_its_log_pipe_is_full_or_closed() {
     };
     (0..1_000).for_each(|_| send_bad_request());
     drop(node.0.stderr.take());
+    assert_serves_and_drops_log_lines(&nodes);
+}
+
+#[test]
+fn node_serves_when_the_disk_of_its_log_output_is_full() {
+    let nodes = Nodes::start("log-disk", 1);
+    let mut node = spawn_after(&nodes, "exec >/dev/full 2>&1");
+    let is_ready = || {
+        TcpStream::connect(("127.0.0.1", nodes.base_port + 552)).is_ok()
+            && http_get(&nodes, "/readyz").ends_with("ok\n")
+    };
+    let pause = Duration::from_millis(20);
+    let mut waited = Duration::ZERO;
+    while !is_ready() {
+        assert_eq!(node.0.try_wait().expect("a status"), None, "the node exited");
+        assert!(waited < PATIENCE, "the node did not start");
+        std::thread::sleep(pause);
+        waited += pause;
+    }
+    assert_serves_and_drops_log_lines(&nodes);
+}
+
+fn assert_serves_and_drops_log_lines(nodes: &Nodes) {
     nodes.ok("topic create orders");
-    let metrics = http_get(&nodes, "/metrics");
+    let metrics = http_get(nodes, "/metrics");
     let dropped = metrics.lines().find_map(|line| line.strip_prefix("gregor_log_lines_dropped_total "));
     assert!(dropped.is_some_and(|count| count != "0"), "{dropped:?}");
 }
