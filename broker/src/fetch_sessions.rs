@@ -5,7 +5,7 @@
 
 use protocol::{
     error_code::ErrorCode,
-    ids::{MonotonicMillis, Offset, PartitionIndex, TopicId},
+    ids::{BrokerId, MonotonicMillis, Offset, PartitionIndex, TopicId},
 };
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -19,6 +19,8 @@ const EVICTION_MS: u64 = 120_000;
 /// Partitions in all sessions together. Kafka sets no limit; without one, a client that goes on naming partitions takes all
 /// memory.
 const PARTITIONS_MAX: usize = 500_000;
+/// Abandoned sessions up to this size wait for the limit on slots. Larger ones would reach [`PARTITIONS_MAX`] long before.
+const SMALL_SESSION_PARTITIONS_MAX: usize = 200;
 
 /// A topic as a session names it: one of both ways for all of its life (KIP-516).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,8 +88,8 @@ struct Cached {
 
 #[derive(Debug)]
 struct Session {
-    /// Whether it is a follower's: it never makes room for a consumer's.
-    privileged: bool,
+    /// The follower that owns it. A consumer's session never evicts an active follower's.
+    follower: Option<BrokerId>,
     by_id: bool,
     epoch: i32,
     created: MonotonicMillis,
@@ -109,6 +111,10 @@ pub struct FetchSessions {
 }
 
 impl Session {
+    fn is_privileged(&self) -> bool {
+        self.follower.is_some()
+    }
+
     fn put(&mut self, of: SessionPartition, asked: Asked, told: Option<(Offset, Offset)>) {
         let place = *self.places.entry(of.clone()).or_insert(self.next_place);
         self.next_place = self.next_place.max(place + 1);
@@ -211,13 +217,13 @@ impl FetchSessions {
         forgotten.iter().for_each(|of| session.forget(of));
         session.last_used = now;
         session.epoch = epoch.checked_add(1).unwrap_or(1);
-        let (epoch, after) = (session.epoch, session.places.len());
+        let (epoch, after, privileged) = (session.epoch, session.places.len(), session.is_privileged());
         self.partitions = self.partitions - before + after;
         if after == 0 {
             self.remove(session_id);
             return Ok(Turn::Sessionless);
         }
-        if self.partitions > self.partitions_max {
+        if !self.make_room_for_partitions(privileged, 0, now) {
             self.remove(session_id);
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
@@ -230,14 +236,14 @@ impl FetchSessions {
     /// or 0 if there is no room (`FetchSessionCache.maybeCreateSession`).
     pub fn open(
         &mut self,
-        privileged: bool,
+        follower: Option<BrokerId>,
         by_id: bool,
         asked: impl IntoIterator<Item = (SessionPartition, Asked, Result<Told, ErrorCode>)>,
         now: MonotonicMillis,
         mut ids: impl FnMut() -> i32,
     ) -> i32 {
         let mut session = Session {
-            privileged,
+            follower,
             by_id,
             epoch: INITIAL_EPOCH + 1,
             created: now,
@@ -250,8 +256,12 @@ impl FetchSessions {
             let told = told.ok().map(|told| (told.high_watermark, told.log_start_offset));
             session.put(of, asked, told);
         }
-        let size = session.places.len();
-        if size == 0 || self.partitions + size > self.partitions_max || !self.make_room(privileged, size, now) {
+        let (size, privileged) = (session.places.len(), session.is_privileged());
+        if let Some(follower) = follower.filter(|_| size > SMALL_SESSION_PARTITIONS_MAX) {
+            self.remove_abandoned(follower);
+        }
+        if size == 0 || !self.make_room_for_partitions(privileged, size, now) || !self.make_room(privileged, size, now)
+        {
             return 0;
         }
         let mut id = ids();
@@ -282,6 +292,42 @@ impl FetchSessions {
         }
     }
 
+    /// Removes a follower's sessions except the last used: a follower has one fetcher for each leader, and abandons a session with
+    /// each connection. The last used may be live, because an abandoned request also opens a session when its wait ends.
+    fn remove_abandoned(&mut self, follower: BrokerId) {
+        let owned = self.sessions.iter().filter(|(_, session)| session.follower == Some(follower));
+        let mut owned: Vec<_> = owned.map(|(id, session)| (session.last_used, *id)).collect();
+        owned.sort_unstable();
+        owned.pop();
+        owned.into_iter().for_each(|(_, id)| self.remove(id));
+    }
+
+    /// Whether `size` more partitions fit, after evicting idle sessions and, for a follower, those of consumers. The least recently
+    /// used go first, and none goes in vain.
+    fn make_room_for_partitions(&mut self, privileged: bool, size: usize, now: MonotonicMillis) -> bool {
+        let excess = (self.partitions + size).saturating_sub(self.partitions_max);
+        if excess == 0 {
+            return true;
+        }
+        let evictable = self.sessions.iter().filter(|(_, session)| {
+            now.since(session.last_used) > EVICTION_MS || (privileged && !session.is_privileged())
+        });
+        let mut evictable: Vec<_> =
+            evictable.map(|(id, session)| (session.last_used, *id, session.places.len())).collect();
+        if evictable.iter().map(|(.., partitions)| partitions).sum::<usize>() < excess {
+            return false;
+        }
+        evictable.sort_unstable();
+        for (_, id, _) in evictable {
+            if self.partitions + size <= self.partitions_max {
+                break;
+            }
+            self.remove(id);
+            self.evictions += 1;
+        }
+        true
+    }
+
     /// Whether there is a free slot, or one can be freed: of a session that has been idle for long; else of the least worth
     /// one, if the new one is worth more. A follower's is worth more than a consumer's, then one with more partitions; one
     /// that is young stays, but a consumer's for a follower's (`FetchSessionCache.tryEvict`).
@@ -292,8 +338,8 @@ impl FetchSessions {
         let older = |since: MonotonicMillis| now.since(since) > EVICTION_MS;
         let stalest = self.sessions.iter().min_by_key(|(id, session)| (session.last_used, **id));
         let stale = stalest.filter(|(_, session)| older(session.last_used)).map(|(id, _)| *id);
-        let evictable = |session: &Session| older(session.created) || (privileged && !session.privileged);
-        let worth = |(id, session): (&i32, &Session)| (session.privileged, session.places.len(), *id);
+        let evictable = |session: &Session| older(session.created) || (privileged && !session.is_privileged());
+        let worth = |(id, session): (&i32, &Session)| (session.is_privileged(), session.places.len(), *id);
         let least = || self.sessions.iter().filter(|(_, session)| evictable(session)).map(worth).min();
         let lesser =
             || least().filter(|(its_privileged, its_size, _)| (*its_privileged, *its_size) < (privileged, size));

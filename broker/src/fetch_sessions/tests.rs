@@ -35,7 +35,13 @@ fn opened(sessions: &mut FetchSessions, privileged: bool, partitions: i32, now: 
         next += 1;
         next
     };
-    sessions.open(privileged, BY_NAME, (0..partitions).map(|index| (of(index), from(0), at(0))), now, ids)
+    sessions.open(
+        privileged.then_some(BrokerId(2)),
+        BY_NAME,
+        (0..partitions).map(|index| (of(index), from(0), at(0))),
+        now,
+        ids,
+    )
 }
 
 /// What an incremental request asks for in the end: partition and offset.
@@ -102,7 +108,7 @@ fn an_error_is_told_each_time_and_so_is_its_end() {
 fn a_follower_that_lost_its_high_watermark_is_told_again() {
     let mut sessions = FetchSessions::new(10);
     let known = |high_watermark| Asked { high_watermark, ..from(9) };
-    let id = sessions.open(true, BY_NAME, [(of(0), known(9), at(9))], NOW, || 7);
+    let id = sessions.open(Some(BrokerId(2)), BY_NAME, [(of(0), known(9), at(9))], NOW, || 7);
     let mut named = vec![(of(0), known(5))];
     sessions.begin((id, 1), BY_NAME, &mut named, &[], NOW).expect("the epoch is next");
     assert_eq!(sessions.select(id, 2, [(of(0), at(9))]), Some(vec![true]));
@@ -204,7 +210,37 @@ fn ids_are_positive_and_taken_once() {
     let mut sessions = FetchSessions::new(10);
     let mut ids = [0, -4, 8, 8, 9].into_iter();
     let mut open = |sessions: &mut FetchSessions| {
-        sessions.open(false, BY_NAME, [(of(0), from(0), at(0))], NOW, || ids.next().expect("enough ids"))
+        sessions.open(None, BY_NAME, [(of(0), from(0), at(0))], NOW, || ids.next().expect("enough ids"))
     };
     assert_eq!((open(&mut sessions), open(&mut sessions)), (8, 9));
+}
+
+#[test]
+fn cache_evicts_idle_sessions_or_consumers_for_a_follower_when_partitions_are_at_their_limit() {
+    for (privileged, now, evictions) in [(false, NOW, 0), (false, LATER, 1), (true, NOW, 1)] {
+        let mut sessions = FetchSessions { partitions_max: 4, ..FetchSessions::new(10) };
+        opened(&mut sessions, false, 2, NOW);
+        opened(&mut sessions, false, 2, NOW);
+        assert_eq!((opened(&mut sessions, privileged, 5, now), sessions.len()), (0, 2), "it can never fit");
+        assert_eq!(opened(&mut sessions, privileged, 2, now) != 0, evictions > 0);
+        assert_eq!((sessions.evictions(), sessions.partitions()), (evictions, 4));
+    }
+}
+
+#[test]
+fn follower_session_evicts_a_consumer_when_it_grows_past_the_partition_limit() {
+    let mut sessions = FetchSessions { partitions_max: 4, ..FetchSessions::new(10) };
+    opened(&mut sessions, false, 2, NOW);
+    let id = opened(&mut sessions, true, 2, NOW);
+    assert_eq!(go_on(&mut sessions, (id, 1), &[(2, 0)], &[]).map(|partitions| partitions.len()), Ok(3));
+    assert_eq!((sessions.len(), sessions.partitions()), (1, 3));
+}
+
+#[test]
+fn cache_keeps_two_large_sessions_of_a_follower_when_it_reconnects_repeatedly() {
+    let mut sessions = FetchSessions::new(100);
+    opened(&mut sessions, false, 300, NOW);
+    let ids: Vec<i32> = (0..10).map(|at| opened(&mut sessions, true, 300, MonotonicMillis(at))).collect();
+    assert_eq!((sessions.len(), sessions.partitions()), (3, 900));
+    assert!(go_on(&mut sessions, (ids[8], 1), &[], &[]).is_ok());
 }

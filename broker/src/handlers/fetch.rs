@@ -511,7 +511,7 @@ impl Fetch {
                 let by_id = self.context.api_version >= TOPIC_IDS_SINCE;
                 let mut sessions = self.services.fetch_sessions.lock();
                 let ids = || i32::try_from(rand::range(1..1 << 31)).expect("the range holds 31 bits");
-                let id = sessions.open(self.follower.is_some(), by_id, told, monotonic_now(), ids);
+                let id = sessions.open(self.follower.map(|(id, _)| id), by_id, told, monotonic_now(), ids);
                 Some((id, vec![true; reading.partitions.len()]))
             }
             Turn::Incremental { session_id, epoch } => {
