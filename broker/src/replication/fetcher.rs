@@ -9,6 +9,7 @@
 //!                      a partition is new here and the leader has nothing to say: the poll is dropped, and begun anew
 //! ```
 
+mod batching;
 mod producers;
 
 use super::session::{FetchSession, SessionRequest};
@@ -54,13 +55,6 @@ const POLL_GRACE: Duration = Duration::from_millis(5);
 /// Polls are dropped no more often than this.
 const POLL_DROP_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The least time between fetches that only add or retry partitions, among `partitions` in all. A fetch costs both sides time for
-/// every partition: one fetch for each of thousands of new partitions would take the processors from the creation of their logs.
-fn batching_interval(partitions: usize) -> Duration {
-    let interval = Duration::from_micros(250) * u32::try_from(partitions).unwrap_or(u32::MAX);
-    if interval > POLL_DROP_INTERVAL { interval.min(Duration::from_millis(500)) } else { Duration::ZERO }
-}
-
 /// How a broker fetches from leaders.
 #[derive(Clone, Debug)]
 pub struct FetcherConfig {
@@ -86,6 +80,7 @@ pub struct FetcherConfig {
 pub struct Followed {
     partitions: Lock<BTreeMap<TopicPartition, Following>>,
     changed: Notify,
+    additions: batching::Additions,
 }
 
 #[derive(Clone)]
@@ -101,15 +96,18 @@ struct Following {
 
 impl Default for Followed {
     fn default() -> Self {
-        Self { partitions: Lock::new(RANK, BTreeMap::new()), changed: Notify::new() }
+        Self { partitions: Lock::new(RANK, BTreeMap::new()), changed: Notify::new(), additions: Default::default() }
     }
 }
 
 impl Followed {
     /// Copies a partition from now on, in this leader epoch.
     pub fn add(&self, partition: Arc<Partition>, leader_epoch: LeaderEpoch) {
-        let following = Following { partition, leader_epoch, failures: 0, not_before: None, caught_up: false };
-        self.partitions.lock().insert(following.partition.id(), following);
+        let mut partitions = self.partitions.lock();
+        let not_before = self.additions.first_fetch(time::now(), leader_epoch, partitions.len());
+        let following = Following { partition, leader_epoch, failures: 0, not_before, caught_up: false };
+        partitions.insert(following.partition.id(), following);
+        drop(partitions);
         self.changed.notify_one();
     }
 
@@ -309,8 +307,7 @@ impl Fetcher {
         while !self.followed.has_newcomer(&self.session) {
             self.followed.changed.notified().await;
         }
-        let interval = batching_interval(self.followed.partitions.lock().len()).max(POLL_DROP_INTERVAL);
-        let again = self.poll_dropped_at.map_or(Instant::from_nanos(0), |at| at + interval);
+        let again = self.poll_dropped_at.map_or(Instant::from_nanos(0), |at| at + POLL_DROP_INTERVAL);
         time::sleep_until(again.max(time::now() + POLL_GRACE)).await;
     }
 
@@ -475,10 +472,10 @@ impl Fetcher {
         tracing::debug!(partition = %of, leader = self.leader.0, %error, "a partition's fetch is refused");
         sometimes!(error == ErrorCode::FencedLeaderEpoch, "a follower was fenced by its leader");
         sometimes!(error == ErrorCode::UnknownLeaderEpoch, "a follower knew a leader epoch before its leader did");
-        let interval = batching_interval(self.followed.partitions.lock().len());
+        let partitions = self.followed.partitions.lock().len();
         self.followed.change(of, leader_epoch, |following| {
-            following.not_before =
-                Some(round_up(time::now() + pause(following.failures, self.config.pause_max), interval));
+            let due = time::now() + pause(following.failures, self.config.pause_max);
+            following.not_before = Some(batching::retry(due, leader_epoch, partitions));
             following.failures = following.failures.saturating_add(1);
         });
     }
@@ -555,12 +552,6 @@ fn pause(failures: u32, max: Duration) -> Duration {
     (PAUSE_MIN * 2u32.saturating_pow(failures.min(16))).min(max)
 }
 
-/// Moves retries onto common instants, at most `interval` later. Powers of two keep those the same while the interval grows.
-fn round_up(instant: Instant, interval: Duration) -> Instant {
-    let step = u64::try_from(interval.as_nanos()).unwrap_or(u64::MAX).checked_ilog2().map_or(1, |bits| 1 << bits);
-    Instant::from_nanos(instant.as_nanos().next_multiple_of(step))
-}
-
 fn topics(named: &[(TopicPartition, FollowerPosition)], partition_bytes_max: i32) -> Vec<FetchTopic> {
     let mut topics: Vec<FetchTopic> = Vec::new();
     for (of, position) in named {
@@ -590,21 +581,4 @@ fn forgotten(forgotten: &[TopicPartition]) -> Vec<ForgottenTopic> {
         }
     }
     topics
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn retries_share_a_fetch_only_when_a_fetcher_has_many_partitions() {
-        let fetches = |partitions: usize| {
-            let retries = (0..1_000).map(|ms| Instant::from_nanos(ms * 1_000_000));
-            let rounded = retries.map(|at| (at, round_up(at, batching_interval(partitions))));
-            let checked =
-                rounded.inspect(|(at, rounded)| assert!(at <= rounded && *rounded - *at <= Duration::from_millis(500)));
-            checked.map(|(_, rounded)| rounded).collect::<std::collections::BTreeSet<_>>().len()
-        };
-        assert_eq!((fetches(200), fetches(2_000), fetches(usize::MAX)), (1_000, 5, 5));
-    }
 }
