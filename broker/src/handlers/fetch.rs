@@ -508,10 +508,10 @@ impl Fetch {
         match self.turn {
             Turn::Sessionless => Some((0, vec![true; reading.partitions.len()])),
             Turn::Opening => {
-                let by_id = self.context.api_version >= TOPIC_IDS_SINCE;
+                let owner = self.follower.filter(|_| !self.is_foreign_follower()).map(|(id, _)| id);
                 let mut sessions = self.services.fetch_sessions.lock();
                 let ids = || i32::try_from(rand::range(1..1 << 31)).expect("the range holds 31 bits");
-                let id = sessions.open(self.follower.map(|(id, _)| id), by_id, told, monotonic_now(), ids);
+                let id = sessions.open(owner, self.context.api_version >= TOPIC_IDS_SINCE, told, monotonic_now(), ids);
                 Some((id, vec![true; reading.partitions.len()]))
             }
             Turn::Incremental { session_id, epoch } => {

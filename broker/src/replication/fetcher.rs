@@ -90,6 +90,8 @@ struct Following {
     /// Errors in a row.
     failures: u32,
     not_before: Option<Instant>,
+    /// The first value of `not_before`, which only [`batching`] sets.
+    batched_until: Option<Instant>,
     /// Whether the last answer left nothing of what is committed to be copied.
     caught_up: bool,
 }
@@ -103,11 +105,11 @@ impl Default for Followed {
 impl Followed {
     /// Copies a partition from now on, in this leader epoch.
     pub fn add(&self, partition: Arc<Partition>, leader_epoch: LeaderEpoch) {
-        let mut partitions = self.partitions.lock();
-        let not_before = self.additions.first_fetch(time::now(), leader_epoch, partitions.len());
-        let following = Following { partition, leader_epoch, failures: 0, not_before, caught_up: false };
-        partitions.insert(following.partition.id(), following);
-        drop(partitions);
+        let partitions = self.partitions.lock().len();
+        let not_before = self.additions.first_fetch(time::now(), is_new(&partition, leader_epoch), partitions);
+        let following =
+            Following { partition, leader_epoch, failures: 0, not_before, batched_until: not_before, caught_up: false };
+        self.partitions.lock().insert(following.partition.id(), following);
         self.changed.notify_one();
     }
 
@@ -151,13 +153,15 @@ impl Followed {
         (positions, next)
     }
 
-    /// Whether a partition should be in the poll that is under way and is not.
-    fn has_newcomer(&self, session: &FetchSession) -> bool {
-        self.partitions.lock().iter().any(|(of, following)| {
+    /// When the first partition that the current poll lacks is due, which may be in the past.
+    fn newcomer_due(&self, session: &FetchSession) -> Option<Instant> {
+        let partitions = self.partitions.lock();
+        let newcomers = partitions.iter().filter(|(of, following)| {
             let asked = session.asked(of).map(|asked| asked.leader_epoch);
-            let is_new = following.not_before.is_none() && asked != Some(following.leader_epoch);
+            let is_new = following.not_before == following.batched_until && asked != Some(following.leader_epoch);
             is_new && following.partition.follower_position(following.leader_epoch).is_some()
-        })
+        });
+        newcomers.map(|(_, following)| following.batched_until.unwrap_or(Instant::from_nanos(0))).min()
     }
 
     /// The partition, while it is followed in this leader epoch.
@@ -304,8 +308,11 @@ impl Fetcher {
 
     /// Waits for a partition that should be in the poll and is not.
     async fn newcomer(&self) {
-        while !self.followed.has_newcomer(&self.session) {
-            self.followed.changed.notified().await;
+        loop {
+            match self.followed.newcomer_due(&self.session) {
+                Some(due) if due <= time::now() => break,
+                due => self.rest_until(due).await,
+            }
         }
         let again = self.poll_dropped_at.map_or(Instant::from_nanos(0), |at| at + POLL_DROP_INTERVAL);
         time::sleep_until(again.max(time::now() + POLL_GRACE)).await;
@@ -475,7 +482,7 @@ impl Fetcher {
         let partitions = self.followed.partitions.lock().len();
         self.followed.change(of, leader_epoch, |following| {
             let due = time::now() + pause(following.failures, self.config.pause_max);
-            following.not_before = Some(batching::retry(due, leader_epoch, partitions));
+            following.not_before = Some(batching::retry(due, is_new(&following.partition, leader_epoch), partitions));
             following.failures = following.failures.saturating_add(1);
         });
     }
@@ -545,6 +552,11 @@ fn take_partition(partition: &Arc<Partition>, asked: &FollowerPosition, data: &P
         })
     };
     done.map_or_else(Taken::Retry, Taken::Done)
+}
+
+/// Whether a partition is empty and in its first leader epoch.
+fn is_new(partition: &Partition, leader_epoch: LeaderEpoch) -> bool {
+    leader_epoch == LeaderEpoch(0) && partition.standing().log_end_offset == Offset::ZERO
 }
 
 /// How long to pause after this many errors before.

@@ -492,3 +492,22 @@ fn node_creates_topics_and_leads_on_a_healthy_directory_while_the_syncs_of_anoth
         }
     });
 }
+
+#[test]
+fn client_evicts_no_fetch_session_when_it_claims_to_be_a_follower() {
+    run(24, || async {
+        let (_cluster, connection) = single_node(&[]).await;
+        let mut request =
+            fetch_request("orders", TopicId::ZERO, 0, 0, 0).with_replica_id(2.into()).with_session_epoch(0);
+        let first = request.topics[0].partitions[0].clone();
+        request.topics[0].partitions = (0..300).map(|index| first.clone().with_partition(index)).collect();
+        let session_id = connection.call_at(12, &request).await.unwrap().session_id;
+        assert_ne!(session_id, 0);
+        for _ in 0..2 {
+            time::sleep(Duration::from_millis(10)).await;
+            connection.call_at(12, &request).await.unwrap();
+        }
+        let next = request.with_session_id(session_id).with_session_epoch(1);
+        assert_eq!(connection.call_at(12, &next).await.unwrap().error_code, 0);
+    });
+}

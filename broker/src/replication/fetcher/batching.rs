@@ -1,9 +1,8 @@
 //! Lets new partitions share fetches when a fetcher has many partitions.
 //!
 //! A fetch costs both brokers time for every partition in it. One fetch for each of thousands of new partitions would take the
-//! processors from the creation of their logs. Partitions past their first leader epoch are never delayed, nor is failover.
+//! processors from the creation of their logs. A partition with records, or past its first leader epoch, is never delayed.
 
-use protocol::ids::LeaderEpoch;
 use runtime::time::Instant;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -25,23 +24,23 @@ pub(super) struct Additions {
 
 impl Additions {
     /// When to fetch a partition that joins `partitions` others. `None` is at once, as for the first of a series.
-    pub(super) fn first_fetch(&self, now: Instant, leader_epoch: LeaderEpoch, partitions: usize) -> Option<Instant> {
-        let interval = interval_nanos(leader_epoch, partitions)?;
+    pub(super) fn first_fetch(&self, now: Instant, is_new: bool, partitions: usize) -> Option<Instant> {
+        let interval = interval_nanos(is_new, partitions)?;
         let series_end = self.series_end.swap(now.as_nanos() + interval, Ordering::Relaxed);
-        (now.as_nanos() < series_end).then(|| retry(now, leader_epoch, partitions))
+        (now.as_nanos() < series_end).then(|| retry(now, is_new, partitions))
     }
 }
 
 /// When to repeat a rejected fetch that is `due`. The leader rejects a new partition until it has created the log.
-pub(super) fn retry(due: Instant, leader_epoch: LeaderEpoch, partitions: usize) -> Instant {
-    let interval = interval_nanos(leader_epoch, partitions).unwrap_or(1);
+pub(super) fn retry(due: Instant, is_new: bool, partitions: usize) -> Instant {
+    let interval = interval_nanos(is_new, partitions).unwrap_or(1);
     Instant::from_nanos(due.as_nanos().next_multiple_of(interval))
 }
 
 /// A power of two, so that batches stay aligned while the interval grows.
-fn interval_nanos(leader_epoch: LeaderEpoch, partitions: usize) -> Option<u64> {
+fn interval_nanos(is_new: bool, partitions: usize) -> Option<u64> {
     let nanos = NANOS_PER_PARTITION.saturating_mul(partitions as u64).min(INTERVAL_NANOS_MAX);
-    (leader_epoch == LeaderEpoch(0) && partitions > UNBATCHED_PARTITIONS_MAX).then(|| 1 << nanos.ilog2())
+    (is_new && partitions > UNBATCHED_PARTITIONS_MAX).then(|| 1 << nanos.ilog2())
 }
 
 #[cfg(test)]
@@ -49,12 +48,12 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    /// At how many instants 1,000 partitions are first fetched that arrive `spacing_ms` apart.
-    fn fetches(spacing_ms: u64, leader_epoch: i32, partitions: usize) -> usize {
+    /// At how many instants 1,000 partitions are first fetched that arrive 1 ms apart.
+    fn fetches(is_new: bool, partitions: usize) -> usize {
         let additions = Additions::default();
-        let arrivals = (0..1_000).map(|index| Instant::from_nanos(1 + index * spacing_ms * 1_000_000));
+        let arrivals = (0..1_000).map(|index| Instant::from_nanos(1 + index * 1_000_000));
         let fetches = arrivals.map(|now| {
-            let at = additions.first_fetch(now, LeaderEpoch(leader_epoch), partitions).unwrap_or(now);
+            let at = additions.first_fetch(now, is_new, partitions).unwrap_or(now);
             assert!(now <= at && at.as_nanos() - now.as_nanos() < INTERVAL_NANOS_MAX);
             at
         });
@@ -63,14 +62,14 @@ mod tests {
 
     #[test]
     fn new_partitions_share_fetches_only_when_a_fetcher_has_many() {
-        assert_eq!((fetches(1, 0, 200), fetches(1, 0, 2_000), fetches(1, 0, usize::MAX)), (1_000, 5, 5));
+        assert_eq!((fetches(true, 200), fetches(true, 2_000), fetches(true, usize::MAX)), (1_000, 5, 5));
     }
 
     #[test]
     fn fetcher_delays_neither_a_failover_nor_a_single_new_partition() {
         let now = Instant::from_nanos(1);
-        assert_eq!(fetches(1, 1, 2_000), 1_000);
-        assert_eq!(retry(now, LeaderEpoch(1), 2_000), now);
-        assert_eq!(Additions::default().first_fetch(now, LeaderEpoch(0), 2_000), None);
+        assert_eq!(fetches(false, 2_000), 1_000);
+        assert_eq!(retry(now, false, 2_000), now);
+        assert_eq!(Additions::default().first_fetch(now, true, 2_000), None);
     }
 }
