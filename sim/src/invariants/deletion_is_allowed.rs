@@ -528,14 +528,15 @@ mod tests {
 
     #[test]
     fn follower_may_delete_a_young_record_when_a_leader_with_a_wrong_clock_did_before_the_acknowledgement() {
-        let follower_deletes = |up_to| {
+        let follower_deletes = |up_to, new_leader_end| {
             let kind = "clock-jump";
             let jump = WorldEvent::FaultBegan { id: 1, kind, what: String::new(), impairs: Impairs::Nodes(vec![]) };
             let fixture = three_records().record(retention("retention.ms", "5000")).invoked(1).invoked(2).world(jump);
-            let fixture = fixture.world(WorldEvent::Started { broker: 1 }).log(1, to(1));
+            let fixture = fixture.world(WorldEvent::Started { broker: 1 }).log(1, to(1)).lead(3, 1, new_leader_end);
             fixture.acknowledged(1, 0).acknowledged(2, 1).log(2, to(up_to)).verdict
         };
-        assert!(follower_deletes(1).is_ok());
-        assert!(follower_deletes(2).is_err());
+        assert!(follower_deletes(1, 2).is_ok());
+        assert!(follower_deletes(2, 2).is_err());
+        assert!(follower_deletes(1, 0).is_err(), "after an unclean election, offset 0 holds another record");
     }
 }
