@@ -135,7 +135,7 @@ fn nothing_acknowledged_is_lost_while_leaders_are_killed() {
 #[cfg(madsim)]
 const STORY: &str = r#"
 title = "A leader is killed, and its successor cut off"
-lasts = "5s"
+lasts = "9s"
 timeline = [
   { at = "1s", fault = "kill", node = "leader of orders-0", lasts = "1s" },
   { when = "leader_epoch(orders-0) >= 1", after = "2s", fault = "isolate", node = "leader of orders-0", lasts = "1s" },
