@@ -40,14 +40,14 @@ fn main() {
 }
 
 /// The files below a folder with this ending, in the order of their names.
-fn files(folder: &Path, ending: &str, into: &mut Vec<PathBuf>) {
-    let Ok(entries) = fs::read_dir(folder) else { return };
+fn files(dir: &Path, extension: &str, into: &mut Vec<PathBuf>) {
+    let Ok(entries) = fs::read_dir(dir) else { return };
     let mut paths: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
     paths.sort();
     for path in paths {
         if path.is_dir() {
-            files(&path, ending, into);
-        } else if path.extension().is_some_and(|found| found == ending) {
+            files(&path, extension, into);
+        } else if path.extension().is_some_and(|found| found == extension) {
             into.push(path);
         }
     }

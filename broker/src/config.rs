@@ -60,19 +60,19 @@ impl BrokerConfig {
             return (client.clone(), inter_broker.clone());
         }
         let host = client.bind.rsplit_once(':').map_or(client.bind.as_str(), |(host, _)| host);
-        let own = ListenerConfig {
+        let ephemeral = ListenerConfig {
             name: client.name.clone(),
             bind: format!("{host}:0"),
             advertised_host: client.advertised_host.clone(),
             advertised_port: 0,
         };
-        (ListenerConfig { name: CLIENT_LISTENER.to_owned(), ..client.clone() }, own)
+        (ListenerConfig { name: CLIENT_LISTENER.to_owned(), ..client.clone() }, ephemeral)
     }
 }
 
 /// The settings that the server and the handlers read, typed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Settings {
+pub struct ServerConfig {
     /// `max.connections`, over the clients' listener.
     pub connections_max: usize,
     /// `connections.max.idle.ms`; `None` where it is negative: never closed for idleness.
@@ -113,7 +113,7 @@ pub struct Settings {
     pub offsets_topic_segment_bytes: i32,
 }
 
-impl Settings {
+impl ServerConfig {
     /// Reads them.
     pub fn new(properties: &Properties) -> Self {
         let size = |name| usize::try_from(properties.long(name)).unwrap_or(usize::MAX);
@@ -169,24 +169,27 @@ mod tests {
     }
 
     #[test]
-    fn brokers_have_a_listener_of_their_own_even_where_none_is_given() {
-        let (client, own) = config(listener("PLAINTEXT", "[::]:9092")).listeners();
+    fn inter_broker_listener_is_separate_even_when_config_shares_one_listener() {
+        let (client, inter_broker) = config(listener("PLAINTEXT", "[::]:9092")).listeners();
         assert_eq!((client.name.as_str(), client.bind.as_str()), (CLIENT_LISTENER, "[::]:9092"));
-        assert_eq!((own.name.as_str(), own.bind.as_str(), own.advertised_port), ("PLAINTEXT", "[::]:0", 0));
-        assert_eq!(own.advertised_host, "broker-1.example");
-        let given = listener("INTERNAL", "10.0.0.1:9094");
-        let (client, own) = config(given.clone()).listeners();
-        assert_eq!((client.name.as_str(), own), ("PLAINTEXT", given));
+        assert_eq!(
+            (inter_broker.name.as_str(), inter_broker.bind.as_str(), inter_broker.advertised_port),
+            ("PLAINTEXT", "[::]:0", 0)
+        );
+        assert_eq!(inter_broker.advertised_host, "broker-1.example");
+        let configured = listener("INTERNAL", "10.0.0.1:9094");
+        let (client, inter_broker) = config(configured.clone()).listeners();
+        assert_eq!((client.name.as_str(), inter_broker), ("PLAINTEXT", configured));
     }
 
     #[test]
-    fn settings_that_nobody_gave_have_their_defaults() {
-        let settings = Settings::new(&Properties::new());
-        assert_eq!(settings.connections_idle_max, Some(Duration::from_secs(600)));
-        assert_eq!(settings.request_bytes_max, 104_857_600);
-        assert_eq!(settings.heartbeat_interval, Duration::from_millis(500));
-        assert_eq!(settings.queued_bytes_max, QUEUED_BYTES_MAX);
+    fn server_config_uses_defaults_when_keys_are_unset() {
+        let config = ServerConfig::new(&Properties::new());
+        assert_eq!(config.connections_idle_max, Some(Duration::from_secs(600)));
+        assert_eq!(config.request_bytes_max, 104_857_600);
+        assert_eq!(config.heartbeat_interval, Duration::from_millis(500));
+        assert_eq!(config.queued_bytes_max, QUEUED_BYTES_MAX);
         let properties = Properties::new().with("connections.max.idle.ms", "-1").expect("the value is in bounds");
-        assert_eq!(Settings::new(&properties).connections_idle_max, None);
+        assert_eq!(ServerConfig::new(&properties).connections_idle_max, None);
     }
 }

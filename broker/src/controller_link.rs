@@ -29,19 +29,19 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(2_000);
 
 /// How long to wait before the controllers are asked again, at first and at most.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_millis(200);
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_millis(200);
 
 /// An answer of the controller, as far as the link must understand it.
-pub trait ControllerAnswer {
+pub trait ControllerResponse {
     /// The error of the answer as a whole, as Kafka numbers it.
     fn error_code(&self) -> i16;
 }
 
 /// Answers whose error code is a field of that name.
-macro_rules! answers {
-    ($($answer:ty),* $(,)?) => {
-        $(impl ControllerAnswer for $answer {
+macro_rules! controller_responses {
+    ($($response:ty),* $(,)?) => {
+        $(impl ControllerResponse for $response {
             fn error_code(&self) -> i16 {
                 self.error_code
             }
@@ -49,7 +49,7 @@ macro_rules! answers {
     };
 }
 
-answers!(
+controller_responses!(
     AllocateProducerIdsResponse,
     AlterPartitionResponse,
     AssignReplicasToDirsResponse,
@@ -70,7 +70,7 @@ pub enum ControllerLinkError {
     },
     /// The active controller was found, and the call to it failed. What it asked for may have happened.
     #[error("the active controller {controller} gave no answer")]
-    NoAnswer {
+    NoResponse {
         /// The controller that was asked last.
         controller: BrokerId,
         /// What went wrong.
@@ -87,7 +87,7 @@ pub enum ControllerLinkError {
 
 /// Which calls may be sent again when it is not known whether the controller acted on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Repeat {
+enum RetryPolicy {
     /// Always: twice is as good as once.
     Always,
     /// Only when the controller has certainly not acted.
@@ -98,25 +98,25 @@ enum Repeat {
 pub struct ControllerLink {
     controllers: BTreeMap<BrokerId, String>,
     client_id: String,
-    state: Lock<State>,
+    state: Lock<LinkState>,
     /// Held by whoever is asking around, so that only one does.
-    searching: AsyncMutex<()>,
+    discovery: AsyncMutex<()>,
     /// Other links of the same broker, which hear of each controller that this one finds.
     siblings: Vec<Arc<ControllerLink>>,
     /// Rung when the link leaves a controller.
-    left: Notify,
+    abandoned: Notify,
 }
 
 #[derive(Default)]
-struct State {
-    active: Option<Active>,
+struct LinkState {
+    active: Option<ActiveConnection>,
     /// The controller that failed us last. Others may still name it out of habit: only its own word counts.
     suspect: Option<BrokerId>,
     round_trip: Duration,
 }
 
 #[derive(Clone)]
-struct Active {
+struct ActiveConnection {
     id: BrokerId,
     connection: Connection,
 }
@@ -131,15 +131,15 @@ impl ControllerLink {
         Self {
             controllers,
             client_id: client_id.into(),
-            state: Lock::new(RANK, State::default()),
-            searching: AsyncMutex::new(()),
+            state: Lock::new(RANK, LinkState::default()),
+            discovery: AsyncMutex::new(()),
             siblings: Vec::new(),
-            left: Notify::new(),
+            abandoned: Notify::new(),
         }
     }
 
     /// The same, and whatever it finds the other is told, which may be asked too seldom to notice by itself.
-    pub fn telling(mut self, sibling: Arc<ControllerLink>) -> Self {
+    pub fn notifying(mut self, sibling: Arc<ControllerLink>) -> Self {
         self.siblings.push(sibling);
         self
     }
@@ -160,7 +160,7 @@ impl ControllerLink {
     }
 
     /// Waits until the present connection breaks; for ever if there is none.
-    pub async fn broken(&self) {
+    pub async fn disconnected(&self) {
         let closed = self.state.lock().active.as_ref().map(|active| active.connection.closed());
         match closed {
             Some(closed) => drop(closed.await),
@@ -177,9 +177,9 @@ impl ControllerLink {
     pub async fn call<R>(&self, request: &R, deadline: Instant) -> Result<R::Response, ControllerLinkError>
     where
         R: Request,
-        R::Response: ControllerAnswer,
+        R::Response: ControllerResponse,
     {
-        self.call_repeating(request, deadline, Repeat::Always).await
+        self.call_with_retry(request, deadline, RetryPolicy::Always).await
     }
 
     /// As [`Self::call`], but asks again only when the controller has certainly not acted: it refused with
@@ -191,51 +191,51 @@ impl ControllerLink {
     pub async fn call_once<R>(&self, request: &R, deadline: Instant) -> Result<R::Response, ControllerLinkError>
     where
         R: Request,
-        R::Response: ControllerAnswer,
+        R::Response: ControllerResponse,
     {
-        self.call_repeating(request, deadline, Repeat::IfUnsent).await
+        self.call_with_retry(request, deadline, RetryPolicy::IfUnsent).await
     }
 
-    async fn call_repeating<R>(
+    async fn call_with_retry<R>(
         &self,
         request: &R,
         deadline: Instant,
-        repeat: Repeat,
+        retry: RetryPolicy,
     ) -> Result<R::Response, ControllerLinkError>
     where
         R: Request,
-        R::Response: ControllerAnswer,
+        R::Response: ControllerResponse,
     {
-        let mut pause = PAUSE_MIN;
+        let mut backoff = BACKOFF_MIN;
         loop {
             let active = self.active(deadline).await?;
             let sent_at = time::now();
-            let left = deadline - sent_at;
-            let attempt = if repeat == Repeat::Always { left.min(ATTEMPT_TIMEOUT) } else { left };
-            let answer = runtime::select! {
-                answer = active.connection.call_with_timeout(request, attempt) => answer,
-                () = self.is_left_and_silent() => {
+            let remaining = deadline - sent_at;
+            let attempt = if retry == RetryPolicy::Always { remaining.min(ATTEMPT_TIMEOUT) } else { remaining };
+            let response = runtime::select! {
+                response = active.connection.call_with_timeout(request, attempt) => response,
+                () = self.wait_until_abandoned() => {
                     return Err(ControllerLinkError::Replaced { controller: active.id });
                 }
             };
-            let cause = match answer {
-                Ok(answer) if answer.error_code() != ErrorCode::NotController.code() => {
+            let cause = match response {
+                Ok(response) if response.error_code() != ErrorCode::NotController.code() => {
                     let mut state = self.state.lock();
                     (state.suspect, state.round_trip) = (None, time::now() - sent_at);
-                    return Ok(answer);
+                    return Ok(response);
                 }
                 Ok(_) => None,
                 Err(cause) => Some(cause),
             };
-            self.leave(&active);
+            self.abandon(&active);
             if let Some(cause) = cause {
-                let again = repeat == Repeat::Always || cause.is_unsent();
-                if !again || time::now() + pause >= deadline {
-                    return Err(ControllerLinkError::NoAnswer { controller: active.id, cause });
+                let is_retriable = retry == RetryPolicy::Always || cause.is_unsent();
+                if !is_retriable || time::now() + backoff >= deadline {
+                    return Err(ControllerLinkError::NoResponse { controller: active.id, cause });
                 }
             }
-            time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            time::sleep(backoff).await;
+            backoff = (backoff * 2).min(BACKOFF_MAX);
         }
     }
 
@@ -250,43 +250,43 @@ impl ControllerLink {
 
     /// Says that this controller is not active, or not reachable: the next call looks for another. Harmless when the link
     /// has moved on.
-    pub fn not_active(&self, controller: BrokerId) {
+    pub fn mark_inactive(&self, controller: BrokerId) {
         let active = self.state.lock().active.clone();
         if let Some(active) = active.filter(|active| active.id == controller) {
-            self.leave(&active);
+            self.abandon(&active);
         }
     }
 
     /// Another link found this controller active. The one that this link is connected to may be gone without a word, and
     /// whoever waits for it may have no time to find out.
-    fn hear_of(&self, found: BrokerId) {
+    fn on_active_discovered(&self, found: BrokerId) {
         let active = self.state.lock().active.clone();
         if let Some(active) = active.filter(|active| active.id != found) {
             if runtime::mutant!("S26") {
                 runtime::mutant_diverged!("S26");
             } else {
-                self.leave(&active);
+                self.abandon(&active);
             }
         }
     }
 
     /// Ends when the link has left a controller for as long as one that lives takes to say that it is not the active one.
-    async fn is_left_and_silent(&self) {
-        self.left.notified().await;
+    async fn wait_until_abandoned(&self) {
+        self.abandoned.notified().await;
         time::sleep(ATTEMPT_TIMEOUT).await;
     }
 
-    fn leave(&self, left: &Active) {
+    fn abandon(&self, abandoned: &ActiveConnection) {
         let mut state = self.state.lock();
-        if state.active.as_ref().is_some_and(|active| active.connection.is_same(&left.connection)) {
+        if state.active.as_ref().is_some_and(|active| active.connection.is_same(&abandoned.connection)) {
             state.active = None;
-            state.suspect = Some(left.id);
+            state.suspect = Some(abandoned.id);
             drop(state);
-            self.left.notify_waiters();
+            self.abandoned.notify_waiters();
         }
     }
 
-    fn connected(&self) -> Option<Active> {
+    fn connected(&self) -> Option<ActiveConnection> {
         let mut state = self.state.lock();
         if state.active.as_ref().is_some_and(|active| active.connection.is_closed()) {
             state.suspect = state.active.take().map(|active| active.id);
@@ -294,64 +294,64 @@ impl ControllerLink {
         state.active.clone()
     }
 
-    async fn active(&self, deadline: Instant) -> Result<Active, ControllerLinkError> {
+    async fn active(&self, deadline: Instant) -> Result<ActiveConnection, ControllerLinkError> {
         if let Some(active) = self.connected() {
             return Ok(active);
         }
         let none = ControllerLinkError::NoActiveController { known: self.controllers.len() };
-        time::timeout_at(deadline, self.search()).await.map_err(|_| none)
+        time::timeout_at(deadline, self.discover()).await.map_err(|_| none)
     }
 
     /// Asks every controller at once who is active, until one names one that can be reached.
-    async fn search(&self) -> Active {
-        let _searching = self.searching.lock().await;
-        let mut pause = PAUSE_MIN;
+    async fn discover(&self) -> ActiveConnection {
+        let _discovery = self.discovery.lock().await;
+        let mut backoff = BACKOFF_MIN;
         loop {
             // Somebody else may have found it while we waited for our turn.
             if let Some(active) = self.connected() {
                 return active;
             }
             let suspect = self.state.lock().suspect;
-            if let Some(active) = self.ask_around(suspect).await {
+            if let Some(active) = self.query_all(suspect).await {
                 self.state.lock().active = Some(active.clone());
                 for sibling in &self.siblings {
-                    sibling.hear_of(active.id);
+                    sibling.on_active_discovered(active.id);
                 }
                 return active;
             }
-            time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            time::sleep(backoff).await;
+            backoff = (backoff * 2).min(BACKOFF_MAX);
         }
     }
 
-    async fn ask_around(&self, suspect: Option<BrokerId>) -> Option<Active> {
-        let mut asked: FuturesUnordered<_> = self.controllers.keys().map(|id| self.ask(*id)).collect();
-        while let Some((id, answer)) = asked.next().await {
-            let Some((connection, named)) = answer else { continue };
-            if named == id {
-                return Some(Active { id, connection });
+    async fn query_all(&self, suspect: Option<BrokerId>) -> Option<ActiveConnection> {
+        let mut queries: FuturesUnordered<_> = self.controllers.keys().map(|id| self.query(*id)).collect();
+        while let Some((id, response)) = queries.next().await {
+            let Some((connection, reported)) = response else { continue };
+            if reported == id {
+                return Some(ActiveConnection { id, connection });
             }
-            if suspect == Some(named) {
+            if suspect == Some(reported) {
                 continue;
             }
-            if let Some(connection) = self.connect(named).await {
-                return Some(Active { id: named, connection });
+            if let Some(connection) = self.connect(reported).await {
+                return Some(ActiveConnection { id: reported, connection });
             }
         }
         None
     }
 
     /// Whom this controller takes for active, with the connection on which it said so.
-    async fn ask(&self, id: BrokerId) -> (BrokerId, Option<(Connection, BrokerId)>) {
-        let answer = async {
+    async fn query(&self, id: BrokerId) -> (BrokerId, Option<(Connection, BrokerId)>) {
+        let response = async {
             let connection = self.connect(id).await?;
             // Endpoint type 2 asks a controller about controllers (KIP-919).
             let request = DescribeClusterRequest::default().with_endpoint_type(2);
-            let answer = connection.call_with_timeout(&request, CONNECT_TIMEOUT).await.ok()?;
-            let named = BrokerId::from_wire(answer.controller_id.0)?;
-            (answer.error_code == ErrorCode::None.code()).then_some((connection, named))
+            let response = connection.call_with_timeout(&request, CONNECT_TIMEOUT).await.ok()?;
+            let reported = BrokerId::from_wire(response.controller_id.0)?;
+            (response.error_code == ErrorCode::None.code()).then_some((connection, reported))
         };
-        (id, answer.await)
+        (id, response.await)
     }
 
     async fn connect(&self, id: BrokerId) -> Option<Connection> {

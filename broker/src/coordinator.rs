@@ -12,9 +12,9 @@ mod topics;
 mod transactions;
 
 pub use protocol::topic_name::OFFSETS_TOPIC;
-pub use shard::{Decided, Shard};
+pub use shard::{Shard, UncommittedResult};
 
-use crate::partitions::Partitions;
+use crate::partitions::ReplicaManager;
 use groups::{
     assignors::Assignor,
     classic,
@@ -22,11 +22,11 @@ use groups::{
     effects::Effects,
     ids::TopicName,
     migration::MigrationPolicy,
-    shard::{Answer, Clock, Config, GroupShard},
+    shard::{CoordinatorTime, DelayedResponse, GroupCoordinatorConfig, GroupShard},
 };
 use metadata::{
     config::Properties,
-    delta::Changes,
+    delta::MetadataChanges,
     image::{Image, TopicImage},
     record::ConfigResource,
 };
@@ -49,7 +49,7 @@ const RANK: u8 = 3;
 #[derive(Clone, Debug)]
 pub struct CoordinatorConfig {
     /// Of the groups themselves.
-    pub groups: Config,
+    pub groups: GroupCoordinatorConfig,
     /// Whether consumer groups (KIP-848) are served: `group.coordinator.rebalance.protocols`.
     pub consumer_groups: bool,
     /// How much is read at a time when they are loaded, in bytes: `offsets.load.buffer.size`.
@@ -61,14 +61,14 @@ impl CoordinatorConfig {
     /// Reads them.
     pub fn new(properties: &Properties) -> Self {
         let minutes = properties.int("offsets.retention.minutes");
-        let groups = Config {
-            classic: classic::Config {
+        let groups = GroupCoordinatorConfig {
+            classic: classic::ClassicGroupConfig {
                 initial_rebalance_delay_ms: properties.int("group.initial.rebalance.delay.ms"),
                 min_session_timeout_ms: properties.int("group.min.session.timeout.ms"),
                 max_session_timeout_ms: properties.int("group.max.session.timeout.ms"),
                 max_size: usize::try_from(properties.int("group.max.size")).unwrap_or(usize::MAX),
                 record_bytes_max: record_bytes_max(properties),
-                ..classic::Config::default()
+                ..classic::ClassicGroupConfig::default()
             },
             consumer: consumer_groups(properties),
             migration: properties
@@ -109,16 +109,16 @@ fn record_bytes_max(properties: &Properties) -> usize {
 }
 
 /// See the module.
-pub struct Coordinator {
+pub struct GroupCoordinator {
     node_id: BrokerId,
     config: CoordinatorConfig,
-    partitions: Arc<Partitions>,
+    partitions: Arc<ReplicaManager>,
     shards: Lock<BTreeMap<PartitionIndex, Arc<Shard>>>,
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// One that coordinates nothing yet.
-    pub fn new(node_id: BrokerId, config: CoordinatorConfig, partitions: Arc<Partitions>) -> Self {
+    pub fn new(node_id: BrokerId, config: CoordinatorConfig, partitions: Arc<ReplicaManager>) -> Self {
         Self { node_id, config, partitions, shards: Lock::new(RANK, BTreeMap::new()) }
     }
 
@@ -129,33 +129,34 @@ impl Coordinator {
 
     /// Takes the next image: which partitions of the topic this broker leads, which topics are gone, and which groups have
     /// other settings.
-    pub fn apply(&self, image: &Image, changes: &Changes) {
+    pub fn apply(&self, image: &Image, changes: &MetadataChanges) {
         let topic = image.topic_by_name(OFFSETS_TOPIC);
-        let is_ours = |of: &TopicPartition| topic.is_some_and(|topic| topic.id == of.topic_id);
-        let was_ours = |topic: &TopicImage| &*topic.name == OFFSETS_TOPIC;
-        if changes.partitions.iter().any(is_ours) || changes.topics_removed.values().any(was_ours) {
-            self.place(topic);
+        let is_offsets_partition = |tp: &TopicPartition| topic.is_some_and(|topic| topic.id == tp.topic_id);
+        let is_offsets_topic = |topic: &TopicImage| &*topic.name == OFFSETS_TOPIC;
+        if changes.partitions.iter().any(is_offsets_partition) || changes.topics_removed.values().any(is_offsets_topic)
+        {
+            self.reconcile_shards(topic);
         }
         for resource in &changes.configs {
             if let ConfigResource::Group(group) = resource
-                && let Ok(shard) = self.of_group(image, group)
+                && let Ok(shard) = self.shard_for(image, group)
             {
                 shard.on_group_configured(image, group);
             }
         }
         let name = |topic: &TopicImage| TopicName::from(&*topic.name);
-        let gone: BTreeSet<TopicName> = changes.topics_removed.values().map(name).collect();
-        let new = changes.topics_created.iter().copied().chain(changes.partitions.iter().map(|of| of.topic_id));
+        let deleted: BTreeSet<TopicName> = changes.topics_removed.values().map(name).collect();
+        let new = changes.topics_created.iter().copied().chain(changes.partitions.iter().map(|tp| tp.topic_id));
         let mut changed: BTreeSet<TopicName> = new.filter_map(|id| image.topic(id)).map(name).collect();
         changed.extend(changes.topics_removed.values().map(name));
         if !changed.is_empty() {
-            self.all().iter().for_each(|shard| shard.on_topics_changed(&changed, &gone));
+            self.all().iter().for_each(|shard| shard.on_topics_changed(&changed, &deleted));
         }
     }
 
     /// Starts and ends shards, so that there is one for each partition that this broker leads, in its leader epoch.
-    fn place(&self, topic: Option<&TopicImage>) {
-        let mut over = Vec::new();
+    fn reconcile_shards(&self, topic: Option<&TopicImage>) {
+        let mut closed = Vec::new();
         {
             let mut shards = self.shards.lock();
             let led: BTreeMap<PartitionIndex, _> = topic
@@ -167,27 +168,27 @@ impl Coordinator {
                 })
                 .collect();
             shards.retain(|partition, shard| {
-                let stays = led.get(partition) == Some(&(shard.partition(), shard.leader_epoch()));
-                if !stays {
-                    over.push(shard.clone());
+                let is_current = led.get(partition) == Some(&(shard.partition(), shard.leader_epoch()));
+                if !is_current {
+                    closed.push(shard.clone());
                 }
-                stays
+                is_current
             });
-            for (partition, (of, leader_epoch)) in led {
+            for (partition, (tp, leader_epoch)) in led {
                 shards.entry(partition).or_insert_with(|| {
-                    let shard = Arc::new(Shard::new(of, leader_epoch, self.config.clone(), self.partitions.clone()));
+                    let shard = Arc::new(Shard::new(tp, leader_epoch, self.config.clone(), self.partitions.clone()));
                     task::spawn_critical(shard.clone().run());
                     shard
                 });
             }
         }
-        over.iter().for_each(|shard| shard.end());
+        closed.iter().for_each(|shard| shard.close());
     }
 
     /// Every shard is over: the broker stops.
     pub fn stop(&self) {
         let all = std::mem::take(&mut *self.shards.lock());
-        all.values().for_each(|shard| shard.end());
+        all.values().for_each(|shard| shard.close());
     }
 
     /// Every shard, in the order of their partitions.
@@ -199,7 +200,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// `COORDINATOR_NOT_AVAILABLE` while the topic does not exist, `NOT_COORDINATOR` where another broker leads.
-    pub fn of_group(&self, image: &Image, group: &str) -> Result<Arc<Shard>, ErrorCode> {
+    pub fn shard_for(&self, image: &Image, group: &str) -> Result<Arc<Shard>, ErrorCode> {
         let topic = image.topic_by_name(OFFSETS_TOPIC).ok_or(ErrorCode::CoordinatorNotAvailable)?;
         let partition = partition_for(image, group, topic.partition_count());
         self.shards.lock().get(&partition).cloned().ok_or(ErrorCode::NotCoordinator)
@@ -217,12 +218,12 @@ pub fn partition_for(image: &Image, group: &str, partitions: usize) -> Partition
 }
 
 /// What a decision comes to: an answer for whoever asked, and what is to be done.
-pub type Decision<T> = (T, Effects<Answer>);
+pub type CoordinatorResult<T> = (T, Effects<DelayedResponse>);
 
 /// A decision about the groups of one shard, at one instant.
-pub trait Decide<T>: FnOnce(&mut GroupShard, Clock) -> Decision<T> {}
+pub trait WriteOperation<T>: FnOnce(&mut GroupShard, CoordinatorTime) -> CoordinatorResult<T> {}
 
-impl<T, F: FnOnce(&mut GroupShard, Clock) -> Decision<T>> Decide<T> for F {}
+impl<T, F: FnOnce(&mut GroupShard, CoordinatorTime) -> CoordinatorResult<T>> WriteOperation<T> for F {}
 
 #[cfg(test)]
 mod tests {
@@ -240,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_lives_where_kafka_puts_it() {
+    fn partition_for_matches_kafka_group_hash() {
         // The hash of "my-group" is negative, and that of "polygenelubricants" is Integer.MIN_VALUE.
         for (group, partition) in [
             ("", 0),
@@ -255,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn group_stays_in_its_partition_when_an_older_cluster_is_upgraded() {
+    fn partition_for_keeps_legacy_hash_when_older_cluster_is_upgraded() {
         for levels in [&[27][..], &[28], &[27, 29], &[28, 29, 29]] {
             assert_eq!(partition_for(&finalized(levels), "my-group", 50), PartitionIndex(36), "{levels:?}");
         }

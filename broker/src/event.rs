@@ -116,7 +116,7 @@ pub enum ReplicaEvent {
         isr: BTreeSet<BrokerId>,
     },
     /// A produce with acks=all begins to wait.
-    ProduceWaits {
+    ProduceDelayed {
         /// Which partition.
         partition: TopicPartition,
         /// For the high watermark to reach this.
@@ -125,7 +125,7 @@ pub enum ReplicaEvent {
         within_ms: u64,
     },
     /// A produce with acks=all waits no longer, for whatever reason.
-    ProduceWaited {
+    ProduceDelayEnded {
         /// Which partition.
         partition: TopicPartition,
         /// What it waited for.
@@ -167,19 +167,19 @@ pub enum ReplicaEvent {
         truncated_to: Offset,
     },
     /// Records that a follower is about to truncate are on the device under another name.
-    SetAside {
+    Quarantined {
         /// Which partition.
         partition: TopicPartition,
         /// All from this offset on.
         from: Offset,
     },
     /// Stored bytes of this replica were found not to be what was written.
-    Damaged {
+    CorruptionFound {
         /// Which partition.
         partition: TopicPartition,
     },
     /// A leader sent this replica what is no batch as it was written, and nothing of it was appended.
-    BrokenBatch {
+    CorruptBatch {
         /// Which partition.
         partition: TopicPartition,
     },
@@ -192,7 +192,7 @@ pub enum ReplicaEvent {
         /// Where the log ended when it began to read.
         end: Offset,
         /// What it made of what it read.
-        recorded: Arc<groups::shard::Recorded>,
+        recorded: Arc<groups::shard::ReplayedState>,
     },
     /// The coordinator of a partition's groups has appended what it decided.
     GroupsWritten {
@@ -226,15 +226,15 @@ impl Event for ReplicaEvent {
             Self::FollowerFetched { .. } => "follower-fetched",
             Self::IsrProposed { .. } => "isr-proposed",
             Self::IsrCommitted { .. } => "isr-committed",
-            Self::ProduceWaits { .. } => "produce-waits",
-            Self::ProduceWaited { .. } => "produce-waited",
+            Self::ProduceDelayed { .. } => "produce-waits",
+            Self::ProduceDelayEnded { .. } => "produce-waited",
             Self::Acknowledged { .. } => "acknowledged",
             Self::OutOfRange { .. } => "out-of-range",
             Self::MetadataImage { .. } => "metadata-image",
             Self::Diverged { .. } => "diverged",
-            Self::SetAside { .. } => "set-aside",
-            Self::Damaged { .. } => "damaged",
-            Self::BrokenBatch { .. } => "broken-batch",
+            Self::Quarantined { .. } => "quarantined",
+            Self::CorruptionFound { .. } => "corruption-detected",
+            Self::CorruptBatch { .. } => "corrupt-batch",
             Self::CoordinatorLoaded { .. } => "coordinator-loaded",
             Self::GroupsWritten { .. } => "groups-written",
             Self::Stopped { .. } => "stopped",
@@ -253,72 +253,72 @@ impl Event for ReplicaEvent {
                 into.u64(*digest);
             }
             Self::BecameLeader { partition, leader_epoch, partition_epoch, isr, high_watermark, .. } => {
-                place(into, partition, *leader_epoch);
+                partition_and_epoch(into, partition, *leader_epoch);
                 into.i64(i64::from(partition_epoch.0));
                 brokers(into, isr);
                 into.i64(high_watermark.0);
             }
             Self::BecameFollower { partition, leader_epoch, leader, log_end_offset, high_watermark } => {
-                place(into, partition, *leader_epoch);
+                partition_and_epoch(into, partition, *leader_epoch);
                 into.i64(leader.map_or(-1, |leader| i64::from(leader.0)));
                 into.i64(log_end_offset.0);
                 into.i64(high_watermark.0);
             }
             Self::HighWatermark { partition, leader_epoch, high_watermark, maximal_isr, .. } => {
-                place(into, partition, *leader_epoch);
+                partition_and_epoch(into, partition, *leader_epoch);
                 into.i64(high_watermark.0);
                 brokers(into, maximal_isr);
             }
             Self::FollowerFetched { partition, leader_epoch, follower, fetch_offset, .. } => {
-                place(into, partition, *leader_epoch);
+                partition_and_epoch(into, partition, *leader_epoch);
                 into.i64(i64::from(follower.0));
                 into.i64(fetch_offset.0);
             }
             Self::IsrProposed { partition, leader_epoch, proposed, .. } => {
-                place(into, partition, *leader_epoch);
+                partition_and_epoch(into, partition, *leader_epoch);
                 brokers(into, proposed);
             }
             Self::IsrCommitted { partition, leader_epoch, partition_epoch, isr } => {
-                place(into, partition, *leader_epoch);
+                partition_and_epoch(into, partition, *leader_epoch);
                 into.i64(i64::from(partition_epoch.0));
                 brokers(into, isr);
             }
             Self::Acknowledged { partition, leader_epoch, base_offset, last_offset, acks, .. } => {
-                place(into, partition, *leader_epoch);
+                partition_and_epoch(into, partition, *leader_epoch);
                 into.i64(base_offset.0);
                 into.i64(last_offset.0);
                 into.i64(i64::from(*acks));
             }
             Self::Diverged { partition, leader_epoch, truncated_to: offset }
             | Self::CoordinatorLoaded { partition, leader_epoch, end: offset, .. } => {
-                place(into, partition, *leader_epoch);
+                partition_and_epoch(into, partition, *leader_epoch);
                 into.i64(offset.0);
             }
             Self::GroupsWritten { partition, leader_epoch, base_offset, records, .. } => {
-                place(into, partition, *leader_epoch);
-                contents(into, *base_offset, records);
+                partition_and_epoch(into, partition, *leader_epoch);
+                group_records(into, *base_offset, records);
             }
-            Self::ProduceWaits { partition, required: offset, .. }
-            | Self::ProduceWaited { partition, required: offset }
-            | Self::SetAside { partition, from: offset }
+            Self::ProduceDelayed { partition, required: offset, .. }
+            | Self::ProduceDelayEnded { partition, required: offset }
+            | Self::Quarantined { partition, from: offset }
             | Self::OutOfRange { partition, offset, .. } => {
-                place(into, partition, LeaderEpoch::UNKNOWN);
+                partition_and_epoch(into, partition, LeaderEpoch::UNKNOWN);
                 into.i64(offset.0);
             }
-            Self::Damaged { partition } | Self::BrokenBatch { partition } | Self::Stopped { partition } => {
-                place(into, partition, LeaderEpoch::UNKNOWN);
+            Self::CorruptionFound { partition } | Self::CorruptBatch { partition } | Self::Stopped { partition } => {
+                partition_and_epoch(into, partition, LeaderEpoch::UNKNOWN);
             }
         }
     }
 }
 
-fn place(into: &mut Digest, partition: &TopicPartition, leader_epoch: LeaderEpoch) {
+fn partition_and_epoch(into: &mut Digest, partition: &TopicPartition, leader_epoch: LeaderEpoch) {
     into.bytes(partition.topic_id.0.as_bytes());
     into.i64(i64::from(partition.partition.0));
     into.i64(i64::from(leader_epoch.0));
 }
 
-fn contents(into: &mut Digest, base_offset: Offset, records: &[groups::record::Record]) {
+fn group_records(into: &mut Digest, base_offset: Offset, records: &[groups::record::Record]) {
     into.i64(base_offset.0);
     for (key, value) in records.iter().map(groups::record::Record::encode) {
         into.bytes(&key);

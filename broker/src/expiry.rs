@@ -8,7 +8,7 @@ use protocol::ids::{MonotonicMillis, WallMillis};
 /// What a clock gains on the other between two looks is a jump if it is more.
 const JUMP_MS: i64 = 1_000;
 /// For how long a clock must have been ahead before it is believed.
-const BELIEVED_AFTER_MS: u64 = 3_600_000;
+const ACCEPT_AFTER_MS: u64 = 3_600_000;
 
 /// Watches the wall clock beside the monotonic one, which never jumps.
 #[derive(Clone, Copy, Debug, Default)]
@@ -24,28 +24,28 @@ impl ExpiryClock {
     pub fn now(&mut self, wall: WallMillis, monotonic: MonotonicMillis) -> WallMillis {
         let since_start = i64::try_from(monotonic.0).unwrap_or(i64::MAX);
         let offset_ms = wall.0.saturating_sub(since_start);
-        let believed = *self.offset_ms.get_or_insert(offset_ms);
+        let accepted = *self.offset_ms.get_or_insert(offset_ms);
         let is_near = |other: i64| offset_ms.saturating_sub(other) <= JUMP_MS;
         // S42 of the bug zoo believes the clock, as Kafka does.
-        if !is_near(believed) && runtime::mutant!("S42") {
+        if !is_near(accepted) && runtime::mutant!("S42") {
             runtime::mutant_diverged!("S42");
             return wall;
         }
-        let is_believed = is_near(believed)
-            || self.jumped.is_some_and(|(to, at)| is_near(to) && monotonic.since(at) >= BELIEVED_AFTER_MS);
-        if is_believed {
+        let is_accepted = is_near(accepted)
+            || self.jumped.is_some_and(|(to, at)| is_near(to) && monotonic.since(at) >= ACCEPT_AFTER_MS);
+        if is_accepted {
             (self.offset_ms, self.jumped) = (Some(offset_ms), None);
             return wall;
         }
         if self.jumped.is_none_or(|(to, _)| !is_near(to)) {
             runtime::reachable!("a wall clock jumped ahead, and nothing expires for it");
             tracing::warn!(
-                ahead_ms = offset_ms.saturating_sub(believed),
+                ahead_ms = offset_ms.saturating_sub(accepted),
                 "the wall clock has jumped ahead: for an hour nothing is deleted on its account; set it right if it is wrong"
             );
             self.jumped = Some((offset_ms, monotonic));
         }
-        WallMillis(since_start.saturating_add(believed))
+        WallMillis(since_start.saturating_add(accepted))
     }
 }
 
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_ahead_counts_only_once_it_has_lasted() {
+    fn expiry_clock_accepts_forward_jump_only_after_one_hour() {
         let mut clock = ExpiryClock::default();
         assert_eq!(ahead(&mut clock, 1, 0), 0);
         assert_eq!(ahead(&mut clock, 2, 30 * DAY), 0);
@@ -72,23 +72,23 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_set_right_again_deleted_nothing() {
+    fn expiry_clock_ignores_forward_jump_when_it_is_reverted() {
         let mut clock = ExpiryClock::default();
-        let told = [(1, 0), (2, 30 * DAY), (10, 0), (11, 0)].map(|(at, by)| ahead(&mut clock, at, by));
-        assert_eq!(told, [0; 4]);
+        let readings = [(1, 0), (2, 30 * DAY), (10, 0), (11, 0)].map(|(at, by)| ahead(&mut clock, at, by));
+        assert_eq!(readings, [0; 4]);
         // Another jump has to last as long as the first.
         assert_eq!(ahead(&mut clock, 3_700, 30 * DAY), 0);
     }
 
     #[test]
-    fn a_clock_that_is_set_back_or_corrected_little_by_little_is_believed() {
+    fn expiry_clock_accepts_backward_jumps_and_gradual_corrections() {
         let mut clock = ExpiryClock::default();
-        let told = [(1, 0), (2, 900), (3, 1_800), (4, -DAY)].map(|(at, by)| ahead(&mut clock, at, by));
-        assert_eq!(told, [0, 900, 1_800, -DAY]);
+        let readings = [(1, 0), (2, 900), (3, 1_800), (4, -DAY)].map(|(at, by)| ahead(&mut clock, at, by));
+        assert_eq!(readings, [0, 900, 1_800, -DAY]);
     }
 
     #[test]
-    fn a_second_jump_begins_to_count_anew() {
+    fn expiry_clock_restarts_waiting_period_after_second_jump() {
         let mut clock = ExpiryClock::default();
         assert_eq!(ahead(&mut clock, 1, 0), 0);
         assert_eq!(ahead(&mut clock, 2, DAY), 0);

@@ -25,7 +25,7 @@ pub enum BrokerFailure {
     Panicked,
     /// The controller has refused the registration for two session timeouts.
     #[error("the controller refuses the registration of broker {broker_id} with {code}: {}", advice(*code))]
-    RegistrationRefused {
+    RegistrationRejected {
         /// `node.id`.
         broker_id: BrokerId,
         /// The last refusal.

@@ -36,7 +36,7 @@ pub type SessionPartition = (SessionTopic, PartitionIndex);
 
 /// What a fetcher asks of a partition, as the request says it (`FetchRequest.PartitionData`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Asked {
+pub struct PartitionFetchParams {
     /// The epoch in which it believes the leader to be; -1 for any.
     pub current_leader_epoch: i32,
     /// From which offset on.
@@ -53,7 +53,7 @@ pub struct Asked {
 
 /// What an answer says of a partition, as far as it matters for leaving it out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Told {
+pub struct LastSent {
     /// The high watermark.
     pub high_watermark: Offset,
     /// The first offset kept.
@@ -64,11 +64,11 @@ pub struct Told {
 
 /// What a request means.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Turn {
+pub enum FetchContext {
     /// It is whole, and nothing of it is kept.
     Sessionless,
     /// It is whole, and begins a session if there is room for one.
-    Opening,
+    Full,
     /// It goes on with a session, whose epoch is now this one.
     Incremental {
         /// The session.
@@ -79,11 +79,11 @@ pub enum Turn {
 }
 
 #[derive(Debug)]
-struct Cached {
-    of: SessionPartition,
-    asked: Asked,
+struct CachedPartition {
+    tp: SessionPartition,
+    params: PartitionFetchParams,
     /// What it was last told; nothing after an error, which is told each time, and so is its end.
-    told: Option<(Offset, Offset)>,
+    last_sent: Option<(Offset, Offset)>,
 }
 
 #[derive(Debug)]
@@ -95,14 +95,14 @@ struct Session {
     created: MonotonicMillis,
     last_used: MonotonicMillis,
     /// In the order in which they are read: what got records goes to the end, so that none starves (KIP-227).
-    partitions: BTreeMap<u64, Cached>,
-    places: BTreeMap<SessionPartition, u64>,
-    next_place: u64,
+    partitions: BTreeMap<u64, CachedPartition>,
+    positions: BTreeMap<SessionPartition, u64>,
+    next_position: u64,
 }
 
 /// All sessions of a broker (`FetchSessionCache`).
 #[derive(Debug)]
-pub struct FetchSessions {
+pub struct FetchSessionCache {
     slots: usize,
     partitions_max: usize,
     sessions: BTreeMap<i32, Session>,
@@ -115,51 +115,53 @@ impl Session {
         self.follower.is_some()
     }
 
-    fn put(&mut self, of: SessionPartition, asked: Asked, told: Option<(Offset, Offset)>) {
-        let place = *self.places.entry(of.clone()).or_insert(self.next_place);
-        self.next_place = self.next_place.max(place + 1);
-        let cached = self.partitions.entry(place).or_insert(Cached { of, asked, told });
-        cached.asked = asked;
-        if told.is_some() {
-            cached.told = told;
+    fn put(&mut self, tp: SessionPartition, params: PartitionFetchParams, last_sent: Option<(Offset, Offset)>) {
+        let position = *self.positions.entry(tp.clone()).or_insert(self.next_position);
+        self.next_position = self.next_position.max(position + 1);
+        let cached = self.partitions.entry(position).or_insert(CachedPartition { tp, params, last_sent });
+        cached.params = params;
+        if last_sent.is_some() {
+            cached.last_sent = last_sent;
         }
     }
 
-    fn forget(&mut self, of: &SessionPartition) {
-        if let Some(place) = self.places.remove(of) {
-            self.partitions.remove(&place);
+    fn forget(&mut self, tp: &SessionPartition) {
+        if let Some(position) = self.positions.remove(tp) {
+            self.partitions.remove(&position);
         }
     }
 
-    fn move_to_end(&mut self, of: &SessionPartition) {
-        let Some(place) = self.places.get_mut(of) else { return };
-        let cached = self.partitions.remove(place).expect("every place is taken by a partition");
-        *place = self.next_place;
-        self.next_place += 1;
-        self.partitions.insert(*place, cached);
+    fn move_to_end(&mut self, tp: &SessionPartition) {
+        let Some(position) = self.positions.get_mut(tp) else { return };
+        let cached = self.partitions.remove(position).expect("every place is taken by a partition");
+        *position = self.next_position;
+        self.next_position += 1;
+        self.partitions.insert(*position, cached);
     }
 
     /// Notes what is told of a partition. Returns whether it is told at all (`CachedPartition.maybeUpdateResponseData`).
     ///
     /// A follower whose high watermark is smaller is always told: what was sent earlier may not have been taken.
-    fn tell(&mut self, of: &SessionPartition, told: Result<Told, ErrorCode>) -> bool {
-        let Some(cached) = self.places.get(of).and_then(|place| self.partitions.get_mut(place)) else { return false };
-        let Ok(Told { high_watermark, log_start_offset, has_more }) = told else {
-            cached.told = None;
+    fn update_response(&mut self, tp: &SessionPartition, result: Result<LastSent, ErrorCode>) -> bool {
+        let Some(cached) = self.positions.get(tp).and_then(|position| self.partitions.get_mut(position)) else {
+            return false;
+        };
+        let Ok(LastSent { high_watermark, log_start_offset, has_more }) = result else {
+            cached.last_sent = None;
             return true;
         };
-        let now = Some((high_watermark, log_start_offset));
-        let is_behind = cached.asked.high_watermark < high_watermark.0;
-        let changed = cached.told != now;
-        cached.told = now;
+        let current = Some((high_watermark, log_start_offset));
+        let is_behind = cached.params.high_watermark < high_watermark.0;
+        let changed = cached.last_sent != current;
+        cached.last_sent = current;
         if has_more {
-            self.move_to_end(of);
+            self.move_to_end(tp);
         }
         has_more || changed || is_behind
     }
 }
 
-impl FetchSessions {
+impl FetchSessionCache {
     /// None yet, and room for so many (`max.incremental.fetch.session.cache.slots`).
     pub fn new(slots: usize) -> Self {
         Self { slots, partitions_max: PARTITIONS_MAX, sessions: BTreeMap::new(), partitions: 0, evictions: 0 }
@@ -191,17 +193,17 @@ impl FetchSessions {
     /// # Errors
     /// `FETCH_SESSION_ID_NOT_FOUND`, `INVALID_FETCH_SESSION_EPOCH`, and `FETCH_SESSION_TOPIC_ID_ERROR` when a session that
     /// began with names goes on with ids, or the other way round.
-    pub fn begin(
+    pub fn new_context(
         &mut self,
         (session_id, epoch): (i32, i32),
         by_id: bool,
-        named: &mut Vec<(SessionPartition, Asked)>,
+        requested: &mut Vec<(SessionPartition, PartitionFetchParams)>,
         forgotten: &[SessionPartition],
         now: MonotonicMillis,
-    ) -> Result<Turn, ErrorCode> {
+    ) -> Result<FetchContext, ErrorCode> {
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             self.remove(session_id);
-            return Ok(if epoch == INITIAL_EPOCH { Turn::Opening } else { Turn::Sessionless });
+            return Ok(if epoch == INITIAL_EPOCH { FetchContext::Full } else { FetchContext::Sessionless });
         }
         let session = self.sessions.get_mut(&session_id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         if session.epoch != epoch {
@@ -210,26 +212,27 @@ impl FetchSessions {
         if session.by_id != by_id {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
-        let before = session.places.len();
-        for (of, asked) in named.iter() {
-            session.put(of.clone(), *asked, None);
+        let before = session.positions.len();
+        for (tp, params) in requested.iter() {
+            session.put(tp.clone(), *params, None);
         }
-        forgotten.iter().for_each(|of| session.forget(of));
+        forgotten.iter().for_each(|tp| session.forget(tp));
         session.last_used = now;
         session.epoch = epoch.checked_add(1).unwrap_or(1);
-        let (epoch, after, privileged) = (session.epoch, session.places.len(), session.is_privileged());
+        let (epoch, after, privileged) = (session.epoch, session.positions.len(), session.is_privileged());
         self.partitions = self.partitions - before + after;
         if after == 0 {
             self.remove(session_id);
-            return Ok(Turn::Sessionless);
+            return Ok(FetchContext::Sessionless);
         }
         if !self.make_room_for_partitions(privileged, 0, now) {
             self.remove(session_id);
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
-        named.clear();
-        named.extend(self.sessions[&session_id].partitions.values().map(|cached| (cached.of.clone(), cached.asked)));
-        Ok(Turn::Incremental { session_id, epoch })
+        requested.clear();
+        requested
+            .extend(self.sessions[&session_id].partitions.values().map(|cached| (cached.tp.clone(), cached.params)));
+        Ok(FetchContext::Incremental { session_id, epoch })
     }
 
     /// Keeps what a whole request asked for and was told, under the first of `ids` that is free. Returns the session's id,
@@ -238,7 +241,7 @@ impl FetchSessions {
         &mut self,
         follower: Option<BrokerId>,
         by_id: bool,
-        asked: impl IntoIterator<Item = (SessionPartition, Asked, Result<Told, ErrorCode>)>,
+        params: impl IntoIterator<Item = (SessionPartition, PartitionFetchParams, Result<LastSent, ErrorCode>)>,
         now: MonotonicMillis,
         mut ids: impl FnMut() -> i32,
     ) -> i32 {
@@ -249,18 +252,20 @@ impl FetchSessions {
             created: now,
             last_used: now,
             partitions: BTreeMap::new(),
-            places: BTreeMap::new(),
-            next_place: 0,
+            positions: BTreeMap::new(),
+            next_position: 0,
         };
-        for (of, asked, told) in asked {
-            let told = told.ok().map(|told| (told.high_watermark, told.log_start_offset));
-            session.put(of, asked, told);
+        for (tp, params, last_sent) in params {
+            let last_sent = last_sent.ok().map(|last_sent| (last_sent.high_watermark, last_sent.log_start_offset));
+            session.put(tp, params, last_sent);
         }
-        let (size, privileged) = (session.places.len(), session.is_privileged());
+        let (size, privileged) = (session.positions.len(), session.is_privileged());
         if let Some(follower) = follower.filter(|_| size > SMALL_SESSION_PARTITIONS_MAX) {
             self.remove_abandoned(follower);
         }
-        if size == 0 || !self.make_room_for_partitions(privileged, size, now) || !self.make_room(privileged, size, now)
+        if size == 0
+            || !self.make_room_for_partitions(privileged, size, now)
+            || !self.make_room_for_session(privileged, size, now)
         {
             return 0;
         }
@@ -275,20 +280,20 @@ impl FetchSessions {
 
     /// What of an incremental answer is sent: of each partition, in the order given, whether. Nothing if the session is gone
     /// or has gone on (`IncrementalFetchContext.updateAndGenerateResponseData`).
-    pub fn select(
+    pub fn filter_response(
         &mut self,
         session_id: i32,
         epoch: i32,
-        told: impl IntoIterator<Item = (SessionPartition, Result<Told, ErrorCode>)>,
+        result: impl IntoIterator<Item = (SessionPartition, Result<LastSent, ErrorCode>)>,
     ) -> Option<Vec<bool>> {
         let session = self.sessions.get_mut(&session_id).filter(|session| session.epoch == epoch)?;
-        Some(told.into_iter().map(|(of, told)| session.tell(&of, told)).collect())
+        Some(result.into_iter().map(|(tp, result)| session.update_response(&tp, result)).collect())
     }
 
     /// Takes the session away, as if another had needed its place.
     pub fn remove(&mut self, session_id: i32) {
         if let Some(session) = self.sessions.remove(&session_id) {
-            self.partitions -= session.places.len();
+            self.partitions -= session.positions.len();
         }
     }
 
@@ -313,7 +318,7 @@ impl FetchSessions {
             now.since(session.last_used) > EVICTION_MS || (privileged && !session.is_privileged())
         });
         let mut evictable: Vec<_> =
-            evictable.map(|(id, session)| (session.last_used, *id, session.places.len())).collect();
+            evictable.map(|(id, session)| (session.last_used, *id, session.positions.len())).collect();
         if evictable.iter().map(|(.., partitions)| partitions).sum::<usize>() < excess {
             return false;
         }
@@ -331,7 +336,7 @@ impl FetchSessions {
     /// Whether there is a free slot, or one can be freed: of a session that has been idle for long; else of the least worth
     /// one, if the new one is worth more. A follower's is worth more than a consumer's, then one with more partitions; one
     /// that is young stays, but a consumer's for a follower's (`FetchSessionCache.tryEvict`).
-    fn make_room(&mut self, privileged: bool, size: usize, now: MonotonicMillis) -> bool {
+    fn make_room_for_session(&mut self, privileged: bool, size: usize, now: MonotonicMillis) -> bool {
         if self.sessions.len() < self.slots {
             return true;
         }
@@ -339,10 +344,11 @@ impl FetchSessions {
         let stalest = self.sessions.iter().min_by_key(|(id, session)| (session.last_used, **id));
         let stale = stalest.filter(|(_, session)| older(session.last_used)).map(|(id, _)| *id);
         let evictable = |session: &Session| older(session.created) || (privileged && !session.is_privileged());
-        let worth = |(id, session): (&i32, &Session)| (session.is_privileged(), session.places.len(), *id);
-        let least = || self.sessions.iter().filter(|(_, session)| evictable(session)).map(worth).min();
-        let lesser =
-            || least().filter(|(its_privileged, its_size, _)| (*its_privileged, *its_size) < (privileged, size));
+        let priority = |(id, session): (&i32, &Session)| (session.is_privileged(), session.positions.len(), *id);
+        let least = || self.sessions.iter().filter(|(_, session)| evictable(session)).map(priority).min();
+        let lesser = || {
+            least().filter(|(other_privileged, other_size, _)| (*other_privileged, *other_size) < (privileged, size))
+        };
         let evicted = stale.or_else(|| lesser().map(|(.., id)| id));
         let Some(evicted) = evicted else { return false };
         self.remove(evicted);

@@ -9,10 +9,10 @@ mod acls;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
-mod alteration;
 mod api_versions;
 mod auto_creation;
 mod broker_probe;
+mod config_validation;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
 mod coordination;
@@ -66,19 +66,19 @@ mod update_features;
 mod view;
 
 use crate::{
-    config::{BrokerConfig, Settings},
+    config::{BrokerConfig, ServerConfig},
     controller_link::ControllerLink,
-    coordinator::{Coordinator, CoordinatorConfig},
-    fetch_sessions::FetchSessions,
-    lifecycle::Lifecycle,
+    coordinator::{CoordinatorConfig, GroupCoordinator},
+    fetch_sessions::FetchSessionCache,
+    lifecycle::BrokerLifecycle,
     metadata_cache::MetadataCache,
-    metrics::Metrics,
-    partitions::Partitions,
+    metrics::BrokerMetrics,
+    partitions::ReplicaManager,
 };
-use ::metadata::config::effective::{Layers, broker_long};
-use auto_creation::AutoCreation;
-use context::{Answer, Outcome, RequestContext};
-use producer_ids::ProducerIds;
+use ::metadata::config::effective::{ConfigLayers, broker_long};
+use auto_creation::AutoTopicCreation;
+use context::{HandlerResult, RequestContext, ResponseAction};
+use producer_ids::ProducerIdManager;
 use protocol::{
     frame::{FrameError, RequestHead, decode_body},
     internal::{BrokerProbeRequest, ProducerSnapshotRequest},
@@ -98,7 +98,7 @@ use protocol::{
 };
 use runtime::sync::{Lock, Semaphore};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
-use topic_configs::TopicConfigs;
+use topic_configs::TopicConfigCache;
 use tracing::Instrument;
 
 /// The rank of the sessions' lock: nothing else is held with it.
@@ -109,27 +109,27 @@ pub struct Services {
     /// What the broker was started with.
     pub config: BrokerConfig,
     /// The settings that are read for each request.
-    pub settings: Settings,
+    pub server_config: ServerConfig,
     /// The cluster's metadata.
     pub metadata: MetadataCache,
     /// Every replica on this broker.
-    pub partitions: Arc<Partitions>,
+    pub partitions: Arc<ReplicaManager>,
     /// The groups that this broker coordinates.
-    pub coordinator: Arc<Coordinator>,
+    pub coordinator: Arc<GroupCoordinator>,
     /// The way to the active controller.
     pub controllers: Arc<ControllerLink>,
     /// The same for the requests of clients, which may be large.
     pub forwarding: Arc<ControllerLink>,
     /// What this broker is to the controller.
-    pub lifecycle: Lifecycle,
+    pub lifecycle: BrokerLifecycle,
     /// What it counts.
-    pub metrics: Metrics,
+    pub metrics: BrokerMetrics,
     /// The incremental fetch sessions of followers and consumers.
-    pub fetch_sessions: Lock<FetchSessions>,
-    producer_ids: ProducerIds,
-    topic_configs: TopicConfigs,
+    pub fetch_sessions: Lock<FetchSessionCache>,
+    producer_ids: ProducerIdManager,
+    topic_configs: TopicConfigCache,
     validation_slots: Arc<Semaphore>,
-    auto_creation: AutoCreation,
+    auto_creation: AutoTopicCreation,
 }
 
 /// The elements of a request without repeats: a client could otherwise multiply a large response by repeating one name.
@@ -143,17 +143,17 @@ impl Services {
     /// Puts them together; the metadata is still to be learned.
     pub fn new(
         config: BrokerConfig,
-        partitions: Arc<Partitions>,
+        partitions: Arc<ReplicaManager>,
         controllers: Arc<ControllerLink>,
         forwarding: Arc<ControllerLink>,
-        lifecycle: Lifecycle,
+        lifecycle: BrokerLifecycle,
     ) -> Self {
-        let settings = Settings::new(&config.properties);
+        let server_config = ServerConfig::new(&config.properties);
         Self {
-            fetch_sessions: Lock::new(SESSIONS_RANK, FetchSessions::new(settings.fetch_session_slots)),
-            settings,
+            fetch_sessions: Lock::new(SESSIONS_RANK, FetchSessionCache::new(server_config.fetch_session_slots)),
+            server_config,
             metadata: MetadataCache::new(),
-            coordinator: Arc::new(Coordinator::new(
+            coordinator: Arc::new(GroupCoordinator::new(
                 config.node_id,
                 CoordinatorConfig::new(&config.properties),
                 partitions.clone(),
@@ -162,11 +162,11 @@ impl Services {
             controllers,
             forwarding,
             lifecycle,
-            metrics: Metrics::default(),
-            producer_ids: ProducerIds::new(config.node_id),
+            metrics: BrokerMetrics::default(),
+            producer_ids: ProducerIdManager::new(config.node_id),
             validation_slots: Arc::new(Semaphore::new(produce::VALIDATION_THREADS)),
-            topic_configs: TopicConfigs::new(config.properties.clone()),
-            auto_creation: AutoCreation::new(),
+            topic_configs: TopicConfigCache::new(config.properties.clone()),
+            auto_creation: AutoTopicCreation::new(),
             config,
         }
     }
@@ -174,12 +174,12 @@ impl Services {
     /// `max.connections.per.ip`, as it is now: it may change while the broker runs.
     pub(crate) fn connections_per_ip_max(&self) -> usize {
         let (image, config) = (self.metadata.image(), &self.config);
-        let layers = Layers::of_broker(&image, &config.properties, Some(config.node_id));
+        let layers = ConfigLayers::for_broker(&image, &config.properties, Some(config.node_id));
         usize::try_from(broker_long(&layers, "max.connections.per.ip")).unwrap_or(usize::MAX)
     }
 }
 
-type Handler = fn(&Arc<Services>, &RequestContext, RequestHead) -> Result<Outcome, FrameError>;
+type Handler = fn(&Arc<Services>, &RequestContext, RequestHead) -> Result<HandlerResult, FrameError>;
 
 /// Declares which handler serves which request. A new API is one line here.
 macro_rules! table {
@@ -256,10 +256,10 @@ pub(crate) fn handle(
     services: &Arc<Services>,
     mut context: RequestContext,
     head: RequestHead,
-) -> Result<Outcome, FrameError> {
+) -> Result<HandlerResult, FrameError> {
     let handler = handler(head.api_key.0).ok_or(FrameError::UnknownApi(head.api_key))?;
     if !authorize(&context) {
-        return Ok(Outcome::Done(Answer::Close("its principal may not use this listener")));
+        return Ok(HandlerResult::Done(ResponseAction::Close("its principal may not use this listener")));
     }
     services.metrics.request(context.api);
     context.throttle = throttle(&context);
@@ -269,10 +269,10 @@ pub(crate) fn handle(
         return Ok(outcome);
     }
     Ok(match outcome {
-        Outcome::Done(answer) => Outcome::Done(answer),
-        Outcome::Parked(answer) => Outcome::Parked(Box::pin(answer.instrument(span))),
-        Outcome::Running(work) => Outcome::Running(Box::pin(work.instrument(span))),
-        Outcome::Waiting(answer) => Outcome::Waiting(Box::pin(answer.instrument(span))),
+        HandlerResult::Done(response) => HandlerResult::Done(response),
+        HandlerResult::Delayed(response) => HandlerResult::Delayed(Box::pin(response.instrument(span))),
+        HandlerResult::Running(work) => HandlerResult::Running(Box::pin(work.instrument(span))),
+        HandlerResult::Waiting(response) => HandlerResult::Waiting(Box::pin(response.instrument(span))),
     })
 }
 
@@ -293,10 +293,10 @@ mod tests {
     use protocol::api::{API_TABLE, Plane};
 
     #[test]
-    fn every_api_of_the_brokers_listeners_has_a_handler_and_no_other_has() {
+    fn handler_table_covers_exactly_client_and_inter_broker_apis() {
         for api in API_TABLE {
-            let ours = api.is_on(Plane::Client) || api.is_on(Plane::InterBroker);
-            assert_eq!(handler(api.key.0).is_some(), ours, "{}", api.name);
+            let is_served = api.is_on(Plane::Client) || api.is_on(Plane::InterBroker);
+            assert_eq!(handler(api.key.0).is_some(), is_served, "{}", api.name);
         }
     }
 }

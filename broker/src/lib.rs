@@ -24,23 +24,25 @@ mod lifecycle;
 mod metadata_cache;
 mod server;
 
-pub use config::{BrokerConfig, ListenerConfig, Settings};
+pub use config::{BrokerConfig, ListenerConfig, ServerConfig};
 pub use failure::BrokerFailure;
-pub use partitions::LoadError;
+pub use partitions::LogDirLoadError;
 
 use controller_link::ControllerLink;
 use handlers::Services;
-use lifecycle::{Lifecycle, Registration};
-use metadata::config::Origin;
-use metadata::delta::Changes;
+use lifecycle::{BrokerLifecycle, RegistrationInfo};
+use metadata::config::PropertyOrigin;
+use metadata::delta::MetadataChanges;
 use metadata::image::{Image, METADATA_VERSION, supported_metadata_versions};
 use metadata_cache::MetadataSource;
-use partitions::{Loaded, Partitions, PartitionsConfig};
+use partitions::{LoadedReplicas, ReplicaManager, ReplicaManagerConfig};
 use protocol::{
     api::Plane,
     ids::{BrokerEpoch, BrokerId, IncarnationId, MetadataOffset},
 };
-use replication::{assignments, fetcher::FetcherConfig, fetchers::Fetchers, isr_updates::IsrUpdates, log_info};
+use replication::{
+    assignments, fetcher::FetcherConfig, fetchers::FetcherManager, isr_updates::AlterPartitionManager, log_info,
+};
 use runtime::{
     disk::Disk,
     rand,
@@ -48,13 +50,13 @@ use runtime::{
     task::{self, JoinHandle},
     time,
 };
-use server::{BoundListener, Server};
+use server::{BoundListener, SocketServer};
 use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc, time::Duration};
 
 /// How long a stopping broker asks the controller to move its leaderships before it stops anyhow.
-const LEAVE_MAX: Duration = Duration::from_secs(20);
+const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long it goes on asking without an answer: there may be no controller any more, when a whole cluster stops.
-const LEAVE_SILENCE_MAX: Duration = Duration::from_secs(2);
+const CONTROLLER_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why a broker could not start.
 #[derive(Debug, thiserror::Error)]
@@ -73,12 +75,12 @@ pub enum BrokerError {
     },
     /// The log directories cannot be used.
     #[error(transparent)]
-    Load(#[from] LoadError),
+    Load(#[from] LogDirLoadError),
 }
 
 /// Where a broker listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Addresses {
+pub struct ListenerAddresses {
     /// For clients.
     pub client: SocketAddr,
     /// For other brokers and for controllers.
@@ -90,9 +92,9 @@ type FailureSlot = Arc<watch::Sender<Option<BrokerFailure>>>;
 
 /// A running broker. Dropping it stops it without ceremony; [`Broker::stop`] gives its leaderships away first.
 pub struct Broker {
-    addresses: Addresses,
+    addresses: ListenerAddresses,
     services: Arc<Services>,
-    server: Arc<Server>,
+    server: Arc<SocketServer>,
     serving: watch::Receiver<bool>,
     failure: FailureSlot,
     /// The proof of the last clean shutdown, which holds until the broker registers.
@@ -114,7 +116,7 @@ impl Broker {
         if config.properties.node_id().is_none() {
             // Its own dynamic settings are found by the id that its static ones name.
             let (properties, id) = (Arc::make_mut(&mut config.properties), config.node_id.to_string());
-            properties.set("node.id", &id, Origin::CommandLine).expect("a broker's id is not negative");
+            properties.set("node.id", &id, PropertyOrigin::CommandLine).expect("a broker's id is not negative");
         }
         if config.controllers.is_empty() {
             return Err(BrokerError::NoControllers);
@@ -123,7 +125,7 @@ impl Broker {
         let client = bind(&client, Plane::Client).await?;
         let inter_broker = bind(&inter_broker, Plane::InterBroker).await?;
         let incarnation_id = IncarnationId(rand::uuid());
-        let loaded = Partitions::load(partitions_config(&config, incarnation_id), disks).await?;
+        let loaded = ReplicaManager::load(partitions_config(&config, incarnation_id), disks).await?;
         Ok(Self::assemble(config, client, inter_broker, incarnation_id, loaded))
     }
 
@@ -132,19 +134,20 @@ impl Broker {
         client: BoundListener,
         inter_broker: BoundListener,
         incarnation_id: IncarnationId,
-        loaded: Loaded,
+        loaded: LoadedReplicas,
     ) -> Self {
-        let Loaded { partitions, previous_broker_epoch, damaged, outgoing } = loaded;
-        let addresses = Addresses { client: client.local_address(), inter_broker: inter_broker.local_address() };
+        let LoadedReplicas { partitions, previous_broker_epoch, corrupt_logs: corrupt, channels } = loaded;
+        let addresses =
+            ListenerAddresses { client: client.local_address(), inter_broker: inter_broker.local_address() };
         let mut registration = registration(&config, incarnation_id, &client, &inter_broker, &partitions);
-        let unused_proof = previous_broker_epoch.filter(|_| damaged.is_empty());
-        registration.damaged = damaged;
+        let unused_proof = previous_broker_epoch.filter(|_| corrupt.is_empty());
+        registration.corrupt_logs = corrupt;
         let fetching = fetcher_config(&config, inter_broker.endpoint().name.clone());
         let (principal, cluster_id) = (metadata_cache::principal(config.node_id), config.cluster_id.clone());
         let link = |name| ControllerLink::new(config.controllers.clone(), format!("broker-{}{name}", config.node_id));
         // Responses keep their order on a connection: a client's large request must not hold up an ISR change.
         let (controllers, forwarding) = (Arc::new(link("")), Arc::new(link("-forwarding")));
-        let heartbeat_link = Arc::new(link("-heartbeat").telling(controllers.clone()).telling(forwarding.clone()));
+        let heartbeat_link = Arc::new(link("-heartbeat").notifying(controllers.clone()).notifying(forwarding.clone()));
         let source = MetadataSource {
             node_id: config.node_id,
             cluster_id: config.cluster_id.clone(),
@@ -152,32 +155,33 @@ impl Broker {
             metadata_versions: supported_metadata_versions(&config.properties),
             heartbeats: heartbeat_link.clone(),
         };
-        let lifecycle = Lifecycle::new(incarnation_id, previous_broker_epoch);
+        let lifecycle = BrokerLifecycle::new(incarnation_id, previous_broker_epoch);
         let services = Arc::new(Services::new(config, partitions.clone(), controllers.clone(), forwarding, lifecycle));
         let failure = Arc::new(watch::channel(None).0);
 
-        let (stop_heartbeats, leaving) = shutdown();
-        let heartbeats = spawn_vital(&failure, heartbeats(services.clone(), registration, heartbeat_link, leaving));
-        let server = Arc::new(Server::new(services.clone()));
+        let (stop_heartbeats, heartbeat_shutdown) = shutdown();
+        let heartbeats =
+            spawn_vital(&failure, heartbeats(services.clone(), registration, heartbeat_link, heartbeat_shutdown));
+        let server = Arc::new(SocketServer::new(services.clone()));
         server.serve(inter_broker);
         let (stop_tasks, stop) = shutdown();
         let (serve_clients, serving) = watch::channel(false);
-        let fetchers = Fetchers::new(partitions.context().clone(), fetching, outgoing.fetching);
-        let isr_updates = IsrUpdates::new(partitions.clone(), controllers.clone(), outgoing.proposals);
+        let fetchers = FetcherManager::new(partitions.context().clone(), fetching, channels.fetching);
+        let isr_updates = AlterPartitionManager::new(partitions.clone(), controllers.clone(), channels.proposals);
         let tasks = vec![
-            spawn_vital(&failure, follow(services.clone(), source, stop.clone())),
+            spawn_vital(&failure, follow_metadata(services.clone(), source, stop.clone())),
             task::spawn_critical(fetchers.run(stop.clone())),
             task::spawn_critical(isr_updates.run(stop.clone())),
             task::spawn_critical(assignments::run(
                 partitions.context().clone(),
                 controllers.clone(),
-                outgoing.assignments,
+                channels.assignments,
                 stop.clone(),
             )),
             task::spawn_critical(log_info::run(partitions.clone(), controllers, (principal, cluster_id), stop.clone())),
             task::spawn_critical(partitions.clone().run(stop.clone())),
             task::spawn_critical(partitions.run_cleaner(stop.clone())),
-            task::spawn_critical(open(services.clone(), server.clone(), client, serve_clients, stop)),
+            task::spawn_critical(serve_when_unfenced(services.clone(), server.clone(), client, serve_clients, stop)),
         ];
         let node_id = services.config.node_id;
         tracing::info!(%node_id, client = %addresses.client, inter_broker = %addresses.inter_broker, "broker started");
@@ -201,7 +205,7 @@ impl Broker {
     }
 
     /// Where it listens.
-    pub fn addresses(&self) -> Addresses {
+    pub fn addresses(&self) -> ListenerAddresses {
         self.addresses
     }
 
@@ -211,7 +215,7 @@ impl Broker {
     }
 
     /// Every replica on it, for whoever looks on.
-    pub fn partitions(&self) -> &Arc<Partitions> {
+    pub fn partitions(&self) -> &Arc<ReplicaManager> {
         &self.services.partitions
     }
 
@@ -239,10 +243,10 @@ impl Broker {
     /// Waits until the broker cannot go on. Nothing can be done then but to stop it.
     pub async fn failed(&self) -> BrokerFailure {
         let mut failure = self.failure.subscribe();
-        let of_task = async { failure.wait_for(Option::is_some).await.ok().and_then(|failure| failure.clone()) };
+        let task_failure = async { failure.wait_for(Option::is_some).await.ok().and_then(|failure| failure.clone()) };
         runtime::select! {
             () = self.services.partitions.all_directories_failed() => BrokerFailure::LogDirectories,
-            failure = of_task => failure.expect("the sender lives in self, and a failure was waited for"),
+            failure = task_failure => failure.expect("the sender lives in self, and a failure was waited for"),
         }
     }
 
@@ -250,10 +254,13 @@ impl Broker {
     /// closes every log, and leaves the mark of a clean stop.
     pub async fn stop(self) {
         let Self { services, server, .. } = self;
-        let Services { config, settings, partitions, lifecycle, .. } = &*services;
+        let Services { config, server_config, partitions, lifecycle, .. } = &*services;
         // After a failure the controller does not know this broker as it knows itself.
         let has_failed = self.failure.borrow().is_some();
-        if !has_failed && settings.controlled_shutdown && !lifecycle.leave(LEAVE_MAX, LEAVE_SILENCE_MAX).await {
+        if !has_failed
+            && server_config.controlled_shutdown
+            && !lifecycle.controlled_shutdown(CONTROLLED_SHUTDOWN_TIMEOUT, CONTROLLER_RESPONSE_TIMEOUT).await
+        {
             tracing::warn!("the controller did not let the broker go in time");
         }
         self.stop_tasks.request();
@@ -291,43 +298,46 @@ fn spawn_vital(
 /// Registers and sends heartbeats.
 async fn heartbeats(
     services: Arc<Services>,
-    registration: Registration,
+    registration: RegistrationInfo,
     link: Arc<ControllerLink>,
     stop: Shutdown,
 ) -> Result<(), BrokerFailure> {
     let failed_directories = || services.partitions.failed_directories();
-    services.lifecycle.run(registration, link, &services.metadata, failed_directories, &services.settings, stop).await
+    services
+        .lifecycle
+        .run(registration, link, &services.metadata, failed_directories, &services.server_config, stop)
+        .await
 }
 
 /// Follows the metadata, and brings what changes to the partitions.
-async fn follow(services: Arc<Services>, source: MetadataSource, stop: Shutdown) -> Result<(), BrokerFailure> {
-    let brought = |image: &Image, changes: &Changes| {
+async fn follow_metadata(services: Arc<Services>, source: MetadataSource, stop: Shutdown) -> Result<(), BrokerFailure> {
+    let apply_changes = |image: &Image, changes: &MetadataChanges| {
         services.partitions.apply(image, changes);
         services.coordinator.apply(image, changes);
     };
-    let followed = services.metadata.follow(source, brought, stop).await;
+    let followed = services.metadata.follow(source, apply_changes, stop).await;
     if matches!(followed, Err(BrokerFailure::MetadataDiverged(_))) {
         // The controller must drop the restored ISRs before this broker stops, or it elects from them.
-        services.lifecycle.register_again(services.settings.session_timeout).await;
+        services.lifecycle.register_again(services.server_config.session_timeout).await;
     }
     followed
 }
 
 /// Asks to be unfenced once the metadata holds this broker's registration, and serves clients once it is.
-async fn open(
+async fn serve_when_unfenced(
     services: Arc<Services>,
-    server: Arc<Server>,
+    server: Arc<SocketServer>,
     client: BoundListener,
     serving: watch::Sender<bool>,
     stop: Shutdown,
 ) {
     let (metadata, lifecycle, node_id) = (&services.metadata, &services.lifecycle, services.config.node_id);
     let unfenced = async {
-        let far = time::now() + Duration::from_secs(u64::from(u32::MAX));
+        let far_future = time::now() + Duration::from_secs(u64::from(u32::MAX));
         let broker_epoch = lifecycle.registered().await;
-        metadata.wait_for(MetadataOffset(broker_epoch.0).next(), far).await;
+        metadata.wait_for(MetadataOffset(broker_epoch.0).next(), far_future).await;
         lifecycle.set_ready();
-        metadata.wait_until(far, |image| image.is_active(node_id)).await;
+        metadata.wait_until(far_future, |image| image.is_active(node_id)).await;
     };
     runtime::select! {
         () = stop.requested() => return,
@@ -338,8 +348,8 @@ async fn open(
     tracing::info!(%node_id, "clients are served");
 }
 
-fn partitions_config(config: &BrokerConfig, incarnation_id: IncarnationId) -> PartitionsConfig {
-    PartitionsConfig {
+fn partitions_config(config: &BrokerConfig, incarnation_id: IncarnationId) -> ReplicaManagerConfig {
+    ReplicaManagerConfig {
         node_id: config.node_id,
         cluster_id: config.cluster_id.clone(),
         incarnation_id,
@@ -352,9 +362,9 @@ fn registration(
     incarnation_id: IncarnationId,
     client: &BoundListener,
     inter_broker: &BoundListener,
-    partitions: &Partitions,
-) -> Registration {
-    Registration {
+    partitions: &ReplicaManager,
+) -> RegistrationInfo {
+    RegistrationInfo {
         node_id: config.node_id,
         cluster_id: config.cluster_id.clone(),
         incarnation_id,
@@ -362,7 +372,7 @@ fn registration(
         features: BTreeMap::from([(METADATA_VERSION.to_owned(), supported_metadata_versions(&config.properties))]),
         rack: config.rack.clone(),
         directories: partitions.online_directories(),
-        damaged: Vec::new(),
+        corrupt_logs: Vec::new(),
         checkpoint: partitions.read_metadata_checkpoint(),
     }
 }
@@ -377,7 +387,7 @@ fn fetcher_config(config: &BrokerConfig, listener: String) -> FetcherConfig {
         bytes_min: properties.int("replica.fetch.min.bytes"),
         partition_bytes_max: properties.int("replica.fetch.max.bytes"),
         response_bytes_max: properties.int("replica.fetch.response.max.bytes"),
-        pause_max: millis("replica.fetch.backoff.ms"),
+        backoff_max: millis("replica.fetch.backoff.ms"),
         socket_timeout: millis("replica.socket.timeout.ms"),
     }
 }

@@ -7,7 +7,7 @@
 mod state;
 
 use crate::{
-    config::Settings,
+    config::ServerConfig,
     controller_link::{ControllerLink, ControllerLinkError},
     event::ReplicaEvent,
     failure::BrokerFailure,
@@ -28,15 +28,15 @@ use runtime::{
     sync::{Notify, Shutdown, watch},
     time,
 };
-use state::{LifecycleState, Phase, Step};
+use state::{LifecyclePhase, LifecycleState, LifecycleStep};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// How long one registration or heartbeat may take, the search for the active controller included.
-const CALL_MAX: Duration = Duration::from_millis(2_000);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(2_000);
 
 /// What a broker says of itself when it registers.
 #[derive(Clone, Debug)]
-pub struct Registration {
+pub struct RegistrationInfo {
     /// Its id.
     pub node_id: BrokerId,
     /// The cluster that it belongs to.
@@ -52,24 +52,24 @@ pub struct Registration {
     /// Its log directories.
     pub directories: Vec<DirectoryId>,
     /// The logs that have lost records since its clean shutdown, if there was one.
-    pub damaged: Vec<(String, PartitionIndex)>,
+    pub corrupt_logs: Vec<(String, PartitionIndex)>,
     /// The metadata that it followed before this start.
     pub checkpoint: Option<MetadataCheckpoint>,
 }
 
 /// The broker's standing with the controller.
-pub struct Lifecycle {
+pub struct BrokerLifecycle {
     incarnation_id: IncarnationId,
     state: watch::Sender<LifecycleState>,
     /// Woken when there is something to say before the next heartbeat is due.
-    hurry: Notify,
+    wakeup: Notify,
 }
 
-impl Lifecycle {
+impl BrokerLifecycle {
     /// A broker that just started. `previous_broker_epoch` is what its clean shutdown file holds, if it has one.
     pub fn new(incarnation_id: IncarnationId, previous_broker_epoch: Option<BrokerEpoch>) -> Self {
         let state = LifecycleState::new(previous_broker_epoch.unwrap_or(BrokerEpoch::UNKNOWN));
-        Self { incarnation_id, state: watch::channel(state).0, hurry: Notify::new() }
+        Self { incarnation_id, state: watch::channel(state).0, wakeup: Notify::new() }
     }
 
     /// This start of the process.
@@ -94,40 +94,43 @@ impl Lifecycle {
 
     /// Says that logs are recovered and the metadata holds this registration: from here on it wants to be unfenced.
     pub fn set_ready(&self) {
-        self.advance(Phase::Running);
+        self.advance(LifecyclePhase::Running);
     }
 
     /// Asks the controller to move this broker's leaderships, and waits until it lets the broker go: at most `limit`, and not
     /// past a `silence` in which no controller answers. Returns whether it did. Afterwards no more heartbeats are sent.
-    pub async fn leave(&self, limit: Duration, silence: Duration) -> bool {
-        self.advance(Phase::Leaving);
+    pub async fn controlled_shutdown(&self, limit: Duration, response_timeout: Duration) -> bool {
+        self.advance(LifecyclePhase::ControlledShutdown);
         let deadline = time::now() + limit;
         let mut states = self.state.subscribe();
         let granted = loop {
-            if self.state.borrow().next() == Step::Rest {
+            if self.state.borrow().next() == LifecycleStep::Done {
                 break true;
             }
             // Every answer to a heartbeat counts as a change.
-            let patience = deadline.min(time::now() + silence);
-            if !matches!(time::timeout_at(patience, states.changed()).await, Ok(Ok(()))) {
+            let next_deadline = deadline.min(time::now() + response_timeout);
+            if !matches!(time::timeout_at(next_deadline, states.changed()).await, Ok(Ok(()))) {
                 break false;
             }
         };
-        self.advance(Phase::Left);
+        self.advance(LifecyclePhase::ShuttingDown);
         granted
     }
 
     /// Registers again, with the metadata that the broker has now, and waits for that up to `limit`.
     pub async fn register_again(&self, limit: Duration) {
         self.state.send_modify(LifecycleState::register_again);
-        self.hurry.notify_one();
+        self.wakeup.notify_one();
         let mut states = self.state.subscribe();
-        drop(time::timeout(limit, states.wait_for(|state| !matches!(state.next(), Step::Register { .. }))).await);
+        drop(
+            time::timeout(limit, states.wait_for(|state| !matches!(state.next(), LifecycleStep::Register { .. })))
+                .await,
+        );
     }
 
-    fn advance(&self, phase: Phase) {
+    fn advance(&self, phase: LifecyclePhase) {
         self.state.send_modify(|state| state.advance(phase));
-        self.hurry.notify_one();
+        self.wakeup.notify_one();
     }
 
     /// Registers and sends heartbeats until the broker has left or the shutdown is requested. Each heartbeat names the log
@@ -137,31 +140,31 @@ impl Lifecycle {
     /// [`BrokerFailure::RegistrationRefused`].
     pub async fn run(
         &self,
-        registration: Registration,
+        registration: RegistrationInfo,
         link: Arc<ControllerLink>,
         metadata: &MetadataCache,
         failed_directories: impl Fn() -> Vec<DirectoryId> + Send,
-        settings: &Settings,
+        config: &ServerConfig,
         shutdown: Shutdown,
     ) -> Result<(), BrokerFailure> {
-        let interval = settings.heartbeat_interval;
+        let interval = config.heartbeat_interval;
         loop {
             let step = self.state.borrow().next();
-            let said = async {
+            let attempt = async {
                 if buggify!("a heartbeat is late") {
                     time::sleep(interval * rand::range(1..500) as u32 / 250).await;
                 }
                 match step {
-                    Step::Register { previous_broker_epoch } => {
+                    LifecycleStep::Register { previous_broker_epoch } => {
                         let failed = failed_directories();
                         let mut registration = registration.clone();
                         registration.directories.retain(|directory| !failed.contains(directory));
                         if self.broker_epoch().is_some() {
                             registration.checkpoint = Some(metadata.image().checkpoint());
                         }
-                        Some(self.register(&registration, previous_broker_epoch, &link, settings).await)
+                        Some(self.register(&registration, previous_broker_epoch, &link, config).await)
                     }
-                    Step::Heartbeat { broker_epoch, want_fence, want_shut_down } => {
+                    LifecycleStep::Heartbeat { broker_epoch, want_fence, want_shut_down } => {
                         let is_late = buggify!("a failed log directory is reported late");
                         let failed = if is_late { Vec::new() } else { failed_directories() };
                         let request = BrokerHeartbeatRequest::default()
@@ -174,19 +177,19 @@ impl Lifecycle {
                             .with_offline_log_dirs(failed.iter().map(|id| id.0).collect());
                         Some(Ok(self.heartbeat(&request, &link, interval).await))
                     }
-                    Step::Rest => None,
+                    LifecycleStep::Done => None,
                 }
             };
             let wait = runtime::select! {
-                wait = said => wait,
+                wait = attempt => wait,
                 () = shutdown.requested() => None,
             };
             let Some(wait) = wait.transpose()? else { return Ok(()) };
             runtime::select! {
                 () = shutdown.requested() => return Ok(()),
                 // The controller suspects a broker whose connection broke, until its next heartbeat.
-                () = link.broken() => {}
-                () = self.hurry.notified() => {}
+                () = link.disconnected() => {}
+                () = self.wakeup.notified() => {}
                 () = time::sleep(wait) => {}
             }
         }
@@ -194,59 +197,59 @@ impl Lifecycle {
 
     async fn register(
         &self,
-        registration: &Registration,
+        registration: &RegistrationInfo,
         previous_broker_epoch: BrokerEpoch,
         link: &ControllerLink,
-        settings: &Settings,
+        config: &ServerConfig,
     ) -> Result<Duration, BrokerFailure> {
         let request = registration.request(previous_broker_epoch);
-        Ok(match link.call(&request, time::now() + CALL_MAX).await {
-            Ok(answer) => match ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+        Ok(match link.call(&request, time::now() + REQUEST_TIMEOUT).await {
+            Ok(response) => match ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError) {
                 ErrorCode::None => {
-                    let broker_epoch = BrokerEpoch(answer.broker_epoch);
+                    let broker_epoch = BrokerEpoch(response.broker_epoch);
                     tracing::info!(broker_epoch = broker_epoch.0, "registered");
                     observe::emit(|| ReplicaEvent::Registered { broker_epoch });
-                    self.change(|state| state.on_registered(broker_epoch))
+                    self.update(|state| state.on_registered(broker_epoch))
                 }
                 code => {
                     let state = self.state.borrow().clone();
-                    if state.gives_up(code, heartbeat_age(&answer), settings.session_timeout) {
-                        return Err(BrokerFailure::RegistrationRefused { broker_id: registration.node_id, code });
+                    if state.is_fatal(code, heartbeat_age(&response), config.session_timeout) {
+                        return Err(BrokerFailure::RegistrationRejected { broker_id: registration.node_id, code });
                     }
-                    if state.is_first_refusal() {
+                    if state.is_first_rejection() {
                         tracing::warn!(%code, "the controller refuses the registration; retrying");
                     }
-                    self.change(LifecycleState::on_registration_refused)
+                    self.update(LifecycleState::on_registration_rejected)
                 }
             },
-            Err(error) => no_answer(&error, settings.heartbeat_interval),
+            Err(error) => on_call_failure(&error, config.heartbeat_interval),
         })
     }
 
     async fn heartbeat(&self, request: &BrokerHeartbeatRequest, link: &ControllerLink, interval: Duration) -> Duration {
-        match link.call(request, time::now() + CALL_MAX).await {
-            Ok(answer) => match ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+        match link.call(request, time::now() + REQUEST_TIMEOUT).await {
+            Ok(response) => match ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError) {
                 ErrorCode::None => {
-                    self.change(|state| state.on_heartbeat(answer.is_fenced, answer.should_shut_down, interval))
+                    self.update(|state| state.on_heartbeat(response.is_fenced, response.should_shut_down, interval))
                 }
                 code => {
                     tracing::info!(%code, "the controller refuses a heartbeat");
-                    self.change(|state| state.on_heartbeat_refused(code, interval))
+                    self.update(|state| state.on_heartbeat_rejected(code, interval))
                 }
             },
-            Err(error) => no_answer(&error, interval),
+            Err(error) => on_call_failure(&error, interval),
         }
     }
 
     /// Changes the state, and says when to go on.
-    fn change(&self, change: impl FnOnce(&mut LifecycleState) -> Duration) -> Duration {
+    fn update(&self, update: impl FnOnce(&mut LifecycleState) -> Duration) -> Duration {
         let mut wait = Duration::ZERO;
-        self.state.send_modify(|state| wait = change(state));
+        self.state.send_modify(|state| wait = update(state));
         wait
     }
 }
 
-impl Registration {
+impl RegistrationInfo {
     /// The request for it (KIP-631; `log_dirs` KIP-858, `previous_broker_epoch` KIP-966).
     fn request(&self, previous_broker_epoch: BrokerEpoch) -> BrokerRegistrationRequest {
         let text = |text: &str| StrBytes::from_string(text.to_owned());
@@ -272,18 +275,18 @@ impl Registration {
             .with_rack(self.rack.as_deref().map(text))
             .with_log_dirs(self.directories.iter().map(|directory| directory.0).collect());
         if previous_broker_epoch != BrokerEpoch::UNKNOWN {
-            let damaged = self.damaged.clone();
-            CleanShutdownProof { broker_epoch: previous_broker_epoch, damaged }.put_into(&mut request);
+            let corrupt_logs = self.corrupt_logs.clone();
+            CleanShutdownProof { broker_epoch: previous_broker_epoch, corrupt_logs }.add_to(&mut request);
         }
         if let Some(checkpoint) = &self.checkpoint {
-            checkpoint.put_into(&mut request);
+            checkpoint.add_to(&mut request);
         }
         request
     }
 }
 
 /// What to wait after a call without an answer: the call itself has waited already.
-fn no_answer(error: &ControllerLinkError, interval: Duration) -> Duration {
+fn on_call_failure(error: &ControllerLinkError, interval: Duration) -> Duration {
     tracing::debug!(%error, "no answer from the controller");
     interval.min(Duration::from_millis(100))
 }

@@ -3,13 +3,13 @@
 //! It never decides anything, and holds nothing that is not committed. Handlers read the image, and wait for it to show
 //! what they asked a controller for; `partitions` is given every image with what changed in it, in order.
 
-mod route;
+mod selector;
 
 use crate::{controller_link::ControllerLink, event::ReplicaEvent, failure::BrokerFailure};
 use bytes::Bytes;
 use client::{ClientError, Connection, ConnectionOptions};
 use metadata::{
-    delta::{Changes, Delta},
+    delta::{Delta, MetadataChanges},
     image::{Image, SnapshotError, UnsupportedMetadataVersion},
     record::{FeatureRange, Record, RecordError},
 };
@@ -18,20 +18,20 @@ use protocol::{
     ids::{BrokerId, MetadataOffset, MonotonicMillis},
     internal::{MetadataFetchRequest, MetadataFetchResponse},
 };
-use route::Route;
 use runtime::{
     buggify, observe, rand,
     sync::{Shutdown, watch},
     time::{self, Instant},
 };
+use selector::ControllerSelector;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// How long a controller may hold a request when it has nothing new.
 const MAX_WAIT: Duration = Duration::from_millis(500);
 /// How much longer than that no byte may arrive before the controller is taken for unreachable.
-const ANSWER_SLACK: Duration = Duration::from_millis(700);
+const RESPONSE_GRACE: Duration = Duration::from_millis(700);
 /// How long a connection may take to open.
-const CONNECT_MAX: Duration = Duration::from_millis(1_000);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// The most bytes of records asked for at once.
 const BYTES_MAX: i32 = 4 << 20;
 
@@ -56,19 +56,19 @@ pub struct MetadataSource {
 
 /// Why an answer of a controller cannot be used.
 #[derive(Debug, thiserror::Error)]
-enum FollowError {
+enum MetadataFetchError {
     #[error(transparent)]
     Call(#[from] ClientError),
     #[error("the controller refuses: {0}")]
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
     #[error(transparent)]
     Record(#[from] RecordError),
     #[error(transparent)]
     Unsupported(#[from] UnsupportedMetadataVersion),
-    #[error("the controller sent records from {first}, and {wanted} was asked for")]
-    Gap { first: MetadataOffset, wanted: MetadataOffset },
+    #[error("the controller sent records from {first}, and {expected} was asked for")]
+    Gap { first: MetadataOffset, expected: MetadataOffset },
 }
 
 impl MetadataCache {
@@ -111,38 +111,42 @@ impl MetadataCache {
     pub async fn follow(
         &self,
         source: MetadataSource,
-        mut publish: impl FnMut(&Image, &Changes) + Send,
+        mut publish: impl FnMut(&Image, &MetadataChanges) + Send,
         shutdown: Shutdown,
     ) -> Result<(), BrokerFailure> {
         let ids = source.controllers.keys().copied().collect();
-        let mut route = Route::new(ids, rand::next(), monotonic_now());
+        let mut selector = ControllerSelector::new(ids, rand::next(), monotonic_now());
         let mut connections = BTreeMap::new();
         // The timeouts allow for it only after every controller has failed: one silent controller is left quickly.
         let mut round_trip = Duration::ZERO;
         while !shutdown.is_requested() {
             round_trip = round_trip.min(source.heartbeats.round_trip());
-            let target = route.target();
-            let answer = runtime::select! {
-                answer = self.ask(&source, &mut connections, target, round_trip) => answer,
+            let target = selector.target();
+            let response = runtime::select! {
+                response = self.fetch(&source, &mut connections, target, round_trip) => response,
                 () = shutdown.requested() => break,
             };
             if buggify!("metadata is applied late") {
                 time::sleep(Duration::from_millis(rand::range(1..500))).await;
             }
-            match answer.and_then(|answer| self.take(answer, source.metadata_versions, &mut publish)) {
-                Ok((leader, brought_something)) => {
-                    route.on_answer(leader, brought_something, monotonic_now());
+            match response.and_then(|response| self.apply(response, source.metadata_versions, &mut publish)) {
+                Ok((leader, has_changes)) => {
+                    selector.on_response(leader, has_changes, monotonic_now());
                 }
-                Err(FollowError::Refused(ErrorCode::OffsetOutOfRange)) => {
+                Err(MetadataFetchError::Rejected(ErrorCode::OffsetOutOfRange)) => {
                     runtime::reachable!("a running broker has metadata that the quorum has lost");
                     return Err(BrokerFailure::MetadataDiverged(self.image().history().position()));
                 }
-                Err(error @ (FollowError::Snapshot(_) | FollowError::Record(_) | FollowError::Unsupported(_))) => {
+                Err(
+                    error @ (MetadataFetchError::Snapshot(_)
+                    | MetadataFetchError::Record(_)
+                    | MetadataFetchError::Unsupported(_)),
+                ) => {
                     return Err(BrokerFailure::UnknownMetadata(error.to_string()));
                 }
                 Err(error) => {
                     connections.remove(&target);
-                    let wait = route.on_failure();
+                    let wait = selector.on_failure();
                     tracing::debug!(controller = target.0, %error, ?wait, "no metadata from a controller");
                     if !wait.is_zero() {
                         round_trip = source.heartbeats.round_trip();
@@ -155,18 +159,18 @@ impl MetadataCache {
     }
 
     /// Asks one controller for what comes after the image, over a connection that is kept.
-    async fn ask(
+    async fn fetch(
         &self,
         source: &MetadataSource,
         connections: &mut BTreeMap<BrokerId, Connection>,
         target: BrokerId,
         round_trip: Duration,
-    ) -> Result<MetadataFetchResponse, FollowError> {
+    ) -> Result<MetadataFetchResponse, MetadataFetchError> {
         if connections.get(&target).is_none_or(Connection::is_closed) {
             let options = ConnectionOptions {
                 client_id: format!("broker-{}-metadata", source.node_id),
-                connect_timeout: CONNECT_MAX.max(3 * round_trip),
-                request_timeout: MAX_WAIT + ANSWER_SLACK.max(2 * round_trip),
+                connect_timeout: CONNECT_TIMEOUT.max(3 * round_trip),
+                request_timeout: MAX_WAIT + RESPONSE_GRACE.max(2 * round_trip),
                 // A snapshot comes in one response.
                 frame_bytes_max: i32::MAX as usize,
                 ..ConnectionOptions::default()
@@ -188,21 +192,21 @@ impl MetadataCache {
     }
 
     /// Applies an answer, publishes the image that it makes, and says who leads and whether there was anything new.
-    fn take(
+    fn apply(
         &self,
-        answer: MetadataFetchResponse,
+        response: MetadataFetchResponse,
         supported: FeatureRange,
-        publish: &mut impl FnMut(&Image, &Changes),
-    ) -> Result<(Option<BrokerId>, bool), FollowError> {
-        let code = ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        publish: &mut impl FnMut(&Image, &MetadataChanges),
+    ) -> Result<(Option<BrokerId>, bool), MetadataFetchError> {
+        let code = ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
         if code != ErrorCode::None {
-            return Err(FollowError::Refused(code));
+            return Err(MetadataFetchError::Rejected(code));
         }
-        let leader = BrokerId::from_wire(answer.leader_id.0);
+        let leader = BrokerId::from_wire(response.leader_id.0);
         let before = self.image();
-        let next = match answer.snapshot {
+        let next = match response.snapshot {
             Some((_, snapshot)) => from_snapshot(&before, &snapshot, supported)?,
-            None => from_records(&before, answer.first, &answer.records, supported)?,
+            None => from_records(&before, response.first, &response.records, supported)?,
         };
         let Some((image, changes)) = next else { return Ok((leader, false)) };
         publish(&image, &changes);
@@ -216,14 +220,14 @@ fn from_snapshot(
     before: &Image,
     snapshot: &[u8],
     supported: FeatureRange,
-) -> Result<Option<(Image, Changes)>, FollowError> {
+) -> Result<Option<(Image, MetadataChanges)>, MetadataFetchError> {
     let image = Image::decode(snapshot)?;
     UnsupportedMetadataVersion::check(image.features.metadata_version(), supported)?;
     if image.offset() <= before.offset() {
         return Ok(None);
     }
     observe::emit(|| ReplicaEvent::MetadataSnapshot { next: image.offset(), digest: image.digest() });
-    let changes = Changes::between(before, &image);
+    let changes = MetadataChanges::between(before, &image);
     Ok(Some((image, changes)))
 }
 
@@ -233,15 +237,15 @@ fn from_records(
     first: MetadataOffset,
     records: &[Bytes],
     supported: FeatureRange,
-) -> Result<Option<(Image, Changes)>, FollowError> {
-    let wanted = before.offset();
+) -> Result<Option<(Image, MetadataChanges)>, MetadataFetchError> {
+    let expected = before.offset();
     if records.is_empty() {
         return Ok(None);
     }
-    if first > wanted {
-        return Err(FollowError::Gap { first, wanted });
+    if first > expected {
+        return Err(MetadataFetchError::Gap { first, expected });
     }
-    let known = usize::try_from(wanted.0 - first.0).expect("not negative: the first record is not past the image");
+    let known = usize::try_from(expected.0 - first.0).expect("not negative: the first record is not past the image");
     let mut delta = Delta::new(before);
     // S10 of the bug zoo: of several records that come at once, one is lost.
     let lost = usize::from(runtime::mutant!("S10") && records.len() > known + 1);
@@ -255,7 +259,7 @@ fn from_records(
         delta.apply(&record);
         observe::emit(|| ReplicaEvent::MetadataApplied { offset, record });
     }
-    if delta.image().offset() <= wanted {
+    if delta.image().offset() <= expected {
         return Ok(None);
     }
     let (image, changes) = delta.finish();

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// Keys below this are Kafka's own.
 const KAFKA_KEYS: usize = 128;
 /// From here on keys are gregor's.
-const OWN_KEYS_FROM: i16 = 20_000;
-const OWN_KEYS: usize = 16;
+const INTERNAL_KEYS_FROM: i16 = 20_000;
+const INTERNAL_KEYS: usize = 16;
 
 /// A number that only rises.
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ impl Counter {
 
 /// What went through one replica since it was opened.
 #[derive(Debug, Default)]
-pub struct Traffic {
+pub struct ReplicaTraffic {
     /// Records that producers wrote (`BrokerTopicMetrics.MessagesInPerSec`).
     pub messages_in: Counter,
     /// Bytes of the batches that producers wrote.
@@ -48,22 +48,22 @@ pub struct Traffic {
 
 /// What belongs to no partition.
 #[derive(Debug)]
-pub struct Metrics {
+pub struct BrokerMetrics {
     requests: Vec<Counter>,
     /// Connections that were accepted.
     pub connections: Counter,
     /// Connections that have ended.
-    pub connections_ended: Counter,
+    pub connections_closed: Counter,
 }
 
-impl Default for Metrics {
+impl Default for BrokerMetrics {
     fn default() -> Self {
-        let requests = (0..KAFKA_KEYS + OWN_KEYS).map(|_| Counter::default()).collect();
-        Self { requests, connections: Counter::default(), connections_ended: Counter::default() }
+        let requests = (0..KAFKA_KEYS + INTERNAL_KEYS).map(|_| Counter::default()).collect();
+        Self { requests, connections: Counter::default(), connections_closed: Counter::default() }
     }
 }
 
-impl Metrics {
+impl BrokerMetrics {
     /// A request of this API is about to be handled.
     pub fn request(&self, api: &Api) {
         if let Some(counter) = self.requests.get(slot(api)) {
@@ -80,8 +80,9 @@ impl Metrics {
 
 fn slot(api: &Api) -> usize {
     let key = api.key.0;
-    let place = if key < OWN_KEYS_FROM { i32::from(key) } else { KAFKA_KEYS as i32 + i32::from(key - OWN_KEYS_FROM) };
-    usize::try_from(place).unwrap_or(usize::MAX)
+    let index =
+        if key < INTERNAL_KEYS_FROM { i32::from(key) } else { KAFKA_KEYS as i32 + i32::from(key - INTERNAL_KEYS_FROM) };
+    usize::try_from(index).unwrap_or(usize::MAX)
 }
 
 #[cfg(test)]
@@ -90,8 +91,8 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_api_has_a_counter_of_its_own() {
-        let metrics = Metrics::default();
+    fn metrics_count_requests_separately_for_each_api() {
+        let metrics = BrokerMetrics::default();
         let slots: BTreeSet<usize> = API_TABLE.iter().map(slot).collect();
         assert_eq!(slots.len(), API_TABLE.len());
         for api in API_TABLE {

@@ -6,45 +6,48 @@
 //! and by `replication` (what the leader sent, what the controller answered).
 
 pub mod appending;
-pub mod cleaning;
+pub mod compaction;
+pub mod config;
 pub mod context;
-pub mod coordinated;
-pub mod copying;
+pub mod coordinator_log;
+pub mod delayed_fetch;
 pub mod deletion;
-mod failing;
-pub mod fetch_wait;
+mod failure;
 pub mod fetching;
 pub mod flushing;
 pub mod isr;
 pub mod moving;
 pub mod position;
 mod prefetching;
-mod preserving;
 mod producers;
-pub mod refusal;
-pub mod settings;
+pub mod purgatory;
+mod quarantine;
+pub mod rejection;
+pub mod replicating;
 pub mod state;
-pub mod waiting;
 
 use crate::event::ReplicaEvent;
-use crate::metrics::Traffic;
-use appending::{AckError, Acknowledgements};
-use context::{Proposed, ReplicaContext, monotonic_now, wall_now};
-use fetch_wait::Ringer;
-use isr::{IsrAnswer, IsrProposal, JoinFloor};
+use crate::metrics::ReplicaTraffic;
+use appending::{AckError, DelayedProduces};
+use config::{ReplicaConfig, ThrottledRoles};
+use context::{QueuedIsrProposal, ReplicaContext, monotonic_now, wall_now};
+use delayed_fetch::FetchNotifier;
+use isr::{IsrJoinRule, IsrProposal, IsrResponse};
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, TopicPartition};
 use protocol::internal::{EPOCHS_MAX, LogExtent};
-use runtime::sync::{Guard, Lock, Notify};
+use purgatory::DelayedFetches;
+use runtime::sync::{Lock, LockGuard, Notify};
 use runtime::{buggify, mutant, mutant_diverged, observe, rand, sometimes, task, time};
-use settings::{Settings, Throttled};
-use state::{Answered, Effects, PartitionState, PartitionUpdate, Role, Transition, initial_high_watermark};
+use state::{
+    AlterPartitionResult, PartitionState, PartitionUpdate, ReplicaEffects, ReplicaRole, RoleTransition,
+    initial_high_watermark,
+};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use storage::{Log, LogError, SyncTask};
-use waiting::Parked;
 
 /// The rank of a replica's lock.
 const RANK: u8 = 10;
@@ -55,7 +58,7 @@ pub struct Partition {
     /// The number of the log directory that holds it, until it moves to another.
     directory: AtomicUsize,
     context: Arc<ReplicaContext>,
-    traffic: Arc<Traffic>,
+    traffic: Arc<ReplicaTraffic>,
     replica: Lock<Replica>,
 }
 
@@ -63,25 +66,25 @@ pub struct Partition {
 struct Replica {
     state: PartitionState,
     log: Log,
-    acknowledgements: Acknowledgements,
-    parked: Parked<Ringer>,
+    delayed_produces: DelayedProduces,
+    delayed_fetches: DelayedFetches<FetchNotifier>,
     /// Woken when the low watermark may have risen, or will not be known here any more.
     low_watermark_moved: Arc<Notify>,
-    throttled: Throttled,
+    throttled: ThrottledRoles,
     /// How often the log was cut.
-    cuts: u64,
+    truncations: u64,
     /// The value of `cuts` when the empty log last got its leader's producers.
     producers_seeded: Option<u64>,
     /// How often the log moved to another directory.
     moves: u64,
-    loads: BTreeMap<BrokerId, prefetching::FollowerLoad>,
+    loads: BTreeMap<BrokerId, prefetching::FollowerPrefetch>,
     /// When the controller was last told that stored bytes are not what was written, if they are not. The log is used as
     /// far as it can be read, until the controller says that another replica has it all.
-    damage_told: Option<MonotonicMillis>,
+    corruption_reported_at: Option<MonotonicMillis>,
     /// Whether the log stands still, for its copy is about to take its place.
-    held: bool,
+    is_frozen: bool,
     /// How many removals of segments are not durable yet: until then the log refuses appends.
-    unsettled: usize,
+    pending_syncs: usize,
     /// Whether a flush runs that an append has asked for.
     is_flushing: bool,
     /// Woken when one has ended, or none will.
@@ -89,21 +92,21 @@ struct Replica {
     /// Whether the log is being truncated to a record that is missing.
     is_truncating: bool,
     /// What was set aside of what a truncation is about to take.
-    preserved: preserving::Preserved,
+    quarantine: quarantine::QuarantineState,
     /// The last leader epoch in which the leader had everything that is here.
     agreed_epoch: Option<LeaderEpoch>,
 }
 
 /// What a partition update came to.
-pub enum Updated {
+pub enum UpdateResult {
     /// Nothing: it was old.
     Ignored,
     /// The replica was elected in an earlier leader epoch than its log has. The controller must raise the epoch.
     BehindLog,
     /// The replica leads, as before.
-    Leads,
+    StillLeader,
     /// The replica was elected. It leads once this has ended.
-    Elected(Election),
+    Elected(PendingElection),
     /// The replica follows.
     Follows {
         /// Whether the leader epoch is new: then copying begins anew.
@@ -116,7 +119,7 @@ pub enum Updated {
 }
 
 /// An election of this replica, until the first offset of its epoch is durable.
-pub struct Election {
+pub struct PendingElection {
     partition: Arc<Partition>,
     leader_epoch: LeaderEpoch,
     durable: SyncTask,
@@ -126,9 +129,9 @@ pub struct Election {
 
 /// Where a replica stands, for whoever looks on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct ReplicaStatus {
     /// Whether it leads.
-    pub leads: bool,
+    pub is_leader: bool,
     /// In which leader epoch.
     pub leader_epoch: LeaderEpoch,
     /// The first offset kept.
@@ -164,29 +167,29 @@ impl Partition {
             clamped
         };
         sometimes!(checkpoint > end, "a checkpointed high watermark is past the end of the recovered log");
-        let join_floor = if mutant!("Z04") { JoinFloor::HighWatermark } else { JoinFloor::EpochStart };
+        let join_floor = if mutant!("Z04") { IsrJoinRule::HighWatermark } else { IsrJoinRule::EpochStart };
         let state = PartitionState::new(context.local, context.lag_max, join_floor, (start, end), high_watermark);
-        let (acknowledgements, parked) = (Acknowledgements::default(), Parked::default());
+        let (delayed_produces, delayed_fetches) = (DelayedProduces::default(), DelayedFetches::default());
         let low_watermark_moved = Arc::default();
         let replica = Replica {
             state,
             log,
-            acknowledgements,
-            parked,
+            delayed_produces,
+            delayed_fetches,
             low_watermark_moved,
-            throttled: Throttled::default(),
-            cuts: 0,
+            throttled: ThrottledRoles::default(),
+            truncations: 0,
             producers_seeded: None,
             moves: 0,
             loads: BTreeMap::new(),
-            damage_told: None,
-            held: false,
-            unsettled: 0,
+            corruption_reported_at: None,
+            is_frozen: false,
+            pending_syncs: 0,
             is_flushing: false,
             flush_ended: Arc::default(),
             is_truncating: false,
             agreed_epoch: None,
-            preserved: preserving::Preserved::default(),
+            quarantine: quarantine::QuarantineState::default(),
         };
         let directory = AtomicUsize::new(directory);
         let traffic = Arc::default();
@@ -204,7 +207,7 @@ impl Partition {
     }
 
     /// What went through it.
-    pub fn traffic(&self) -> &Arc<Traffic> {
+    pub fn traffic(&self) -> &Arc<ReplicaTraffic> {
         &self.traffic
     }
 
@@ -224,10 +227,10 @@ impl Partition {
     }
 
     /// Where it stands.
-    pub fn standing(&self) -> Standing {
+    pub fn status(&self) -> ReplicaStatus {
         let replica = self.replica.lock();
-        Standing {
-            leads: replica.state.is_leader(),
+        ReplicaStatus {
+            is_leader: replica.state.is_leader(),
             leader_epoch: replica.state.leader_epoch(),
             log_start_offset: replica.state.log_start_offset(),
             high_watermark: replica.state.high_watermark(),
@@ -242,50 +245,50 @@ impl Partition {
     /// Both in one step: a leader that took a smaller ISR before the smaller `min.insync.replicas` that goes with it, or a
     /// smaller `min.insync.replicas` before it hears that it leads no more, would let the high watermark pass replicas that
     /// the controller keeps eligible (KIP-966).
-    pub fn update(self: &Arc<Self>, update: &PartitionUpdate<'_>, settings: Option<Settings>) -> Updated {
+    pub fn update(self: &Arc<Self>, update: &PartitionUpdate<'_>, config: Option<ReplicaConfig>) -> UpdateResult {
         let mut replica = self.replica.lock();
-        let reconfigured = settings.map(|settings| replica.set_config(settings)).is_some();
-        let elected_again = update.leader == Some(self.context.local);
-        if elected_again && replica.log.latest_epoch().is_some_and(|latest| latest > update.leader_epoch) {
+        let reconfigured = config.map(|config| replica.set_config(config)).is_some();
+        let is_local_leader = update.leader == Some(self.context.local);
+        if is_local_leader && replica.log.latest_epoch().is_some_and(|latest| latest > update.leader_epoch) {
             tracing::warn!(
                 partition = %self.id, leader_epoch = update.leader_epoch.0,
                 "the log has a later leader epoch than the metadata; asking the controller to raise it"
             );
-            return Updated::BehindLog;
+            return UpdateResult::BehindLog;
         }
         let isr = replica.state.isr();
         match replica.state.on_metadata(update, monotonic_now()) {
-            Transition::Ignored => {
+            RoleTransition::Ignored => {
                 if reconfigured {
-                    self.reconsider(&mut replica);
+                    self.reevaluate(&mut replica);
                 }
-                Updated::Ignored
+                UpdateResult::Ignored
             }
-            Transition::StillLeads => {
+            RoleTransition::StillLeader => {
                 if replica.state.isr() != isr {
                     sometimes!(replica.state.isr().len() < isr.len(), "the ISR shrank");
                     self.emit_isr_committed(&replica);
                 }
-                self.reconsider(&mut replica);
-                Updated::Leads
+                self.reevaluate(&mut replica);
+                UpdateResult::StillLeader
             }
-            Transition::Elected { leader_epoch, start } => {
+            RoleTransition::Elected { leader_epoch, start } => {
                 self.step_down(&mut replica);
-                self.accept_missing(&mut replica);
+                self.accept_gaps(&mut replica);
                 let assigned = replica.log.assign_epoch(leader_epoch, start);
                 // A removal that is under way must be durable too, or the first append would be refused.
-                let durable = if replica.unsettled > 0 { replica.log.flush() } else { assigned };
+                let durable = if replica.pending_syncs > 0 { replica.log.flush() } else { assigned };
                 // What it has copied and not flushed does not count yet.
                 let flushed_to = replica.log.recovery_point();
-                drop(self.flush_if_asked(&mut replica, flushed_to));
-                Updated::Elected(Election {
+                drop(self.flush_if_needed(&mut replica, flushed_to));
+                UpdateResult::Elected(PendingElection {
                     partition: self.clone(),
                     leader_epoch,
                     durable,
                     directory: self.directory(),
                 })
             }
-            Transition::Follows { new_epoch, leader } => {
+            RoleTransition::Follows { new_epoch, leader } => {
                 let leader_epoch = replica.state.leader_epoch();
                 if new_epoch {
                     self.step_down(&mut replica);
@@ -298,14 +301,14 @@ impl Partition {
                         high_watermark: replica.state.high_watermark(),
                     });
                 }
-                Updated::Follows { new_epoch, leader_epoch, leader }
+                UpdateResult::Follows { new_epoch, leader_epoch, leader }
             }
         }
     }
 
     /// Z01 of the bug zoo: the rule before KIP-101. A follower cuts its log to its own high watermark, which is behind what
     /// was acknowledged.
-    fn truncate_to_high_watermark_if_mutant(self: &Arc<Self>, replica: &mut Guard<'_, Replica>) {
+    fn truncate_to_high_watermark_if_mutant(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>) {
         if !mutant!("Z01") {
             return;
         }
@@ -316,7 +319,7 @@ impl Partition {
                 Ok(durable) => {
                     let (start, end) = (replica.log.log_start_offset(), replica.log.log_end_offset());
                     replica.state.on_truncated(start, end);
-                    drop(self.settle(replica, durable));
+                    drop(self.spawn_sync(replica, durable));
                 }
                 Err(error) => self.fail(replica, &error),
             }
@@ -324,18 +327,18 @@ impl Partition {
     }
 
     /// Takes the controller's answer to a proposal. Returns the proposal when it must be sent again.
-    pub fn on_isr_answer(&self, proposal: &IsrProposal, answer: &IsrAnswer) -> Option<IsrProposal> {
+    pub fn on_isr_response(&self, proposal: &IsrProposal, response: &IsrResponse) -> Option<IsrProposal> {
         let mut replica = self.replica.lock();
-        match replica.state.on_isr_answer(proposal.id, proposal.leader_epoch, answer, monotonic_now()) {
-            Answered::Late | Answered::AwaitsMetadata => None,
-            Answered::Repeat(again) => Some(again),
-            Answered::RolledBack => {
-                self.reconsider(&mut replica);
+        match replica.state.on_isr_response(proposal.id, proposal.leader_epoch, response, monotonic_now()) {
+            AlterPartitionResult::Stale | AlterPartitionResult::AwaitsMetadata => None,
+            AlterPartitionResult::Retry(retry) => Some(retry),
+            AlterPartitionResult::RolledBack => {
+                self.reevaluate(&mut replica);
                 None
             }
-            Answered::Committed => {
+            AlterPartitionResult::Committed => {
                 self.emit_isr_committed(&replica);
-                self.reconsider(&mut replica);
+                self.reevaluate(&mut replica);
                 None
             }
         }
@@ -356,27 +359,27 @@ impl Partition {
         if let Some(proposal) = replica.state.on_tick(monotonic_now()) {
             self.propose(&replica, proposal);
         }
-        self.reconsider(&mut replica);
+        self.reevaluate(&mut replica);
     }
 
     /// The metadata of brokers changed: who may join the ISR, and whom the high watermark waits for, may have too.
     pub fn on_brokers_changed(&self) {
         let mut replica = self.replica.lock();
-        self.reconsider(&mut replica);
+        self.reevaluate(&mut replica);
         replica.low_watermark_moved.notify_waiters();
     }
 
     /// Takes the topic's settings as they are now.
-    pub fn set_config(&self, settings: Settings) {
+    pub fn set_config(&self, config: ReplicaConfig) {
         let mut replica = self.replica.lock();
-        replica.set_config(settings);
-        self.reconsider(&mut replica);
+        replica.set_config(config);
+        self.reevaluate(&mut replica);
     }
 
     /// Begins the flush that closed segments, or `flush.ms`, ask for, and returns it.
     pub fn flush_if_due(&self) -> Option<SyncTask> {
         let replica = self.replica.lock();
-        let due = !matches!(replica.state.role(), Role::Offline) && replica.log.wants_flush(wall_now());
+        let due = !matches!(replica.state.role(), ReplicaRole::Offline) && replica.log.is_flush_due(wall_now());
         due.then(|| replica.log.flush())
     }
 
@@ -393,7 +396,7 @@ impl Partition {
     /// Serves nobody any more: whoever waits is told. The log can be closed by [`Self::close`], or its directory renamed.
     pub fn stop(&self) {
         let mut replica = self.replica.lock();
-        if !matches!(replica.state.role(), Role::Offline) {
+        if !matches!(replica.state.role(), ReplicaRole::Offline) {
             self.step_down(&mut replica);
             replica.state.go_offline();
             observe::emit(|| ReplicaEvent::Stopped { partition: self.id });
@@ -444,18 +447,18 @@ impl Partition {
     }
 
     /// What to wait for before another log may have the name of this one's directory; nothing where it may at once.
-    pub fn tasks_end(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
-        self.replica.lock().log.tasks_end()
+    pub fn pending_io(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
+        self.replica.lock().log.wait_for_tasks()
     }
 
     /// Sees a cut through to the device, whether or not somebody awaits it: until then the log refuses appends.
-    fn settle(self: &Arc<Self>, replica: &mut Guard<'_, Replica>, durable: SyncTask) -> task::JoinHandle<()> {
-        replica.unsettled += 1;
+    fn spawn_sync(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>, durable: SyncTask) -> task::JoinHandle<()> {
+        replica.pending_syncs += 1;
         let (partition, directory) = (self.clone(), self.directory());
         task::spawn(async move {
             let done = durable.await;
             let mut replica = partition.replica.lock();
-            replica.unsettled -= 1;
+            replica.pending_syncs -= 1;
             if let Err(error) = done
                 && directory == partition.directory()
             {
@@ -465,36 +468,36 @@ impl Partition {
     }
 
     /// A leader epoch is over: nobody may be told success any more, whatever is in the log (Redpanda #3003).
-    fn step_down(&self, replica: &mut Guard<'_, Replica>) {
-        sometimes!(!replica.acknowledgements.is_empty(), "a produce with acks=all waited when its leader stepped down");
-        if mutant!("Z10") && !replica.acknowledgements.is_empty() {
+    fn step_down(&self, replica: &mut LockGuard<'_, Replica>) {
+        sometimes!(!replica.delayed_produces.is_empty(), "a produce with acks=all waited when its leader stepped down");
+        if mutant!("Z10") && !replica.delayed_produces.is_empty() {
             mutant_diverged!("Z10");
             let high_watermark = replica.state.high_watermark();
-            replica.acknowledgements.tell_all_acknowledged(self.id, high_watermark);
+            replica.delayed_produces.acknowledge_all(self.id, high_watermark);
         } else {
-            replica.acknowledgements.tell_all(Err(AckError::NotLeader));
+            replica.delayed_produces.complete_all(Err(AckError::NotLeader));
         }
         replica.wake_all_fetches();
     }
 
     /// Looks at the high watermark and the ISR again, for what they depend on may have changed.
-    fn reconsider(&self, replica: &mut Guard<'_, Replica>) {
+    fn reevaluate(&self, replica: &mut LockGuard<'_, Replica>) {
         let (now, brokers) = (monotonic_now(), &self.context.image);
         let effects = if mutant!("Z11") {
             // As before KAFKA-13091: the high watermark moves only when a log grows.
-            if replica.state.clone().reconsider(now, brokers).high_watermark.is_some() {
+            if replica.state.clone().reevaluate(now, brokers).high_watermark.is_some() {
                 mutant_diverged!("Z11");
             }
-            Effects { high_watermark: None, propose: replica.state.propose_expansion(now, brokers) }
+            ReplicaEffects { high_watermark: None, propose: replica.state.propose_expansion(now, brokers) }
         } else {
-            replica.state.reconsider(now, brokers)
+            replica.state.reevaluate(now, brokers)
         };
-        self.carry_out(replica, effects);
+        self.apply_effects(replica, effects);
     }
 
-    fn carry_out(&self, replica: &mut Guard<'_, Replica>, effects: Effects) {
+    fn apply_effects(&self, replica: &mut LockGuard<'_, Replica>, effects: ReplicaEffects) {
         if effects.high_watermark.is_some() {
-            self.high_watermark_rose(replica);
+            self.on_high_watermark_raised(replica);
         }
         if let Some(proposal) = effects.propose {
             self.propose(replica, proposal);
@@ -502,7 +505,7 @@ impl Partition {
     }
 
     /// Tells everybody who waits for the high watermark, in order.
-    fn high_watermark_rose(&self, replica: &mut Guard<'_, Replica>) {
+    fn on_high_watermark_raised(&self, replica: &mut LockGuard<'_, Replica>) {
         let replica = &mut **replica;
         let state = &replica.state;
         observe::emit(|| ReplicaEvent::HighWatermark {
@@ -517,18 +520,18 @@ impl Partition {
         });
         let high_watermark = state.high_watermark();
         if state.is_leader() {
-            replica.acknowledgements.report_log_ended(self.id, high_watermark, state.may_acknowledge());
+            replica.delayed_produces.complete_committed(self.id, high_watermark, state.may_acknowledge());
         }
-        replica.parked.take_consumers().for_each(|consumer| consumer.ring());
-        replica.parked.followers_behind(high_watermark).for_each(Ringer::tell_high_watermark);
+        replica.delayed_fetches.take_consumers().for_each(|consumer| consumer.notify());
+        replica.delayed_fetches.followers_behind(high_watermark).for_each(FetchNotifier::notify_high_watermark);
     }
 
     fn propose(&self, replica: &Replica, proposal: IsrProposal) {
         let state = &replica.state;
-        if let (true, Some(in_sync)) = (mutant!("Z04"), state.in_sync()) {
+        if let (true, Some(progress)) = (mutant!("Z04"), state.follower_progress()) {
             let joins_early = |(member, _): &(BrokerId, _)| {
-                let reached = in_sync.log_end_offset_of(*member);
-                !in_sync.isr().contains(member) && reached.is_some_and(|reached| reached < in_sync.epoch_start())
+                let reached = progress.log_end_offset_of(*member);
+                !progress.isr().contains(member) && reached.is_some_and(|reached| reached < progress.epoch_start())
             };
             if proposal.members.iter().any(joins_early) {
                 mutant_diverged!("Z04");
@@ -542,21 +545,21 @@ impl Partition {
             proposed: proposal.isr(),
         });
         // A receiver that is gone has stopped already.
-        let _ = self.context.proposals.send(Proposed { partition: self.id, proposal });
+        let _ = self.context.proposals.send(QueuedIsrProposal { partition: self.id, proposal });
     }
 }
 
 impl Replica {
     /// Something changed that every fetch must look at: its role, or the end of its log.
     fn wake_all_fetches(&mut self) {
-        self.parked.take_followers().for_each(|follower| follower.ring());
-        self.parked.take_consumers().for_each(|consumer| consumer.ring());
+        self.delayed_fetches.take_followers().for_each(|follower| follower.notify());
+        self.delayed_fetches.take_consumers().for_each(|consumer| consumer.notify());
         self.low_watermark_moved.notify_waiters();
         self.flush_ended.notify_waiters();
     }
 }
 
-impl Election {
+impl PendingElection {
     /// Waits until the first offset of the epoch is durable, and then leads, unless the epoch is over by then.
     pub async fn finish(self) {
         if buggify!("an election takes its time") {
@@ -581,10 +584,12 @@ impl Election {
             leader_epoch: self.leader_epoch,
             partition_epoch: state.partition_epoch(),
             isr: state.isr(),
-            leader_epoch_start_offset: state.in_sync().map_or(state.log_end_offset(), isr::InSync::epoch_start),
+            leader_epoch_start_offset: state
+                .follower_progress()
+                .map_or(state.log_end_offset(), isr::FollowerProgress::epoch_start),
             high_watermark,
         });
-        partition.carry_out(&mut replica, effects);
+        partition.apply_effects(&mut replica, effects);
     }
 }
 

@@ -6,32 +6,32 @@
 //! gives it every image in order.
 
 mod checkpoints;
-mod cleaning;
+mod compaction;
 mod creation;
-mod deletion;
 mod loading;
 mod metadata_checkpoint;
 pub mod moving;
 mod removal;
+mod retention;
 
-pub use cleaning::{Cleaned, CleanerStanding};
-pub use loading::{LoadError, Loaded, Outgoing, PartitionsConfig};
+pub use compaction::{CleanerStats, CleanerStatus};
+pub use loading::{LoadedReplicas, LogDirLoadError, ReplicaManagerConfig, ReplicationChannels};
 
 use crate::partition::context::ReplicaContext;
 use crate::partition::state::PartitionUpdate;
 use crate::partition::{
-    Partition, Updated,
-    settings::{Settings, Throttled, log_config},
+    Partition, UpdateResult,
+    config::{ReplicaConfig, ThrottledRoles, log_config},
 };
-use metadata::config::effective::{Layers, broker_long};
+use metadata::config::effective::{ConfigLayers, broker_long};
 use metadata::config::{Properties, TopicConfig};
-use metadata::delta::Changes;
+use metadata::delta::MetadataChanges;
 use metadata::image::{Image, PartitionImage};
 use metadata::record::ConfigResource;
 use protocol::ids::{
     BrokerId, DirectoryId, IncarnationId, LeaderEpoch, MetadataOffset, PartitionIndex, TopicPartition,
 };
-use removal::observe_set_aside;
+use removal::observe_quarantine;
 use runtime::disk::{DirectoryLock, Disk};
 use runtime::sync::{AsyncMutex, Lock, Notify, Semaphore, mpsc};
 use runtime::{mutant, mutant_diverged, reachable, sometimes, task};
@@ -41,7 +41,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use storage::{Checkpoint, LogError};
 
 /// How many logs are created, and epochs made durable, at once: each of them waits for the device, on a thread.
-const AT_ONCE: usize = 64;
+const DISK_CONCURRENCY: usize = 64;
 
 /// The rank of the list of replicas: a partition's lock may be taken under it.
 const RANK: u8 = 5;
@@ -50,7 +50,7 @@ const ORDER_RANK: u8 = 2;
 
 /// Something that fetchers must do.
 #[derive(Clone, Debug)]
-pub enum FetchChange {
+pub enum FetcherCommand {
     /// Copy this partition from this leader, in this leader epoch.
     Follow {
         /// What to copy.
@@ -68,12 +68,12 @@ pub enum FetchChange {
 }
 
 /// One log directory.
-struct Directory {
+struct LogDirectory {
     disk: Disk,
     id: DirectoryId,
     failed: AtomicBool,
     /// Whether a checkpoint file could not be written for lack of space.
-    is_behind: AtomicBool,
+    has_stale_checkpoint: AtomicBool,
     /// How many logs, and parts of logs, were set aside in it, as of the last look.
     strays: AtomicUsize,
     /// Limits the logs that are being created.
@@ -101,9 +101,9 @@ struct Checkpoints {
     high_watermarks: Checkpoint,
     recovery_points: Checkpoint,
     log_starts: Checkpoint,
-    cleaned: Checkpoint,
+    first_dirty_offsets: Checkpoint,
     /// The logs that are there and could not be opened: what the files say of them is kept.
-    unopened: BTreeMap<(String, PartitionIndex), Unopened>,
+    unopened: BTreeMap<(String, PartitionIndex), OpenFailure>,
     /// Whether the directory of one of them could not be marked, so that a clean shutdown would say too much.
     is_any_unmarked: bool,
     /// The offset in the metadata checkpoint, once this process has written one.
@@ -112,53 +112,53 @@ struct Checkpoints {
 
 /// Why a log could not be opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Unopened {
-    Damaged,
+enum OpenFailure {
+    Corrupt,
     /// It is damaged, and the disk too full to repair it.
     NoSpaceToRepair,
 }
 
-impl From<&LogError> for Unopened {
+impl From<&LogError> for OpenFailure {
     fn from(error: &LogError) -> Self {
         match error {
             LogError::NoSpaceToRepair { .. } => Self::NoSpaceToRepair,
-            _ => Self::Damaged,
+            _ => Self::Corrupt,
         }
     }
 }
 
 /// A replica that the metadata assigns to this broker, or did when the broker stopped.
 #[derive(Clone)]
-enum Hosted {
+enum HostedPartition {
     /// Its log is open. It may be offline.
-    Here(Arc<Partition>),
+    Online(Arc<Partition>),
     /// Its log is being created, by this creation: an earlier one may still be under way.
     Creating(u64),
 }
 
 #[derive(Default)]
-struct Replicas {
-    hosted: BTreeMap<TopicPartition, Hosted>,
+struct ReplicaMap {
+    hosted: BTreeMap<TopicPartition, HostedPartition>,
     /// The directory names for which a log is being created.
     creating: BTreeSet<String>,
     /// How many creations have begun.
     creations: u64,
     load: creation::DirectoryLoad,
     /// Logs that were found at the start and that no metadata has spoken of yet.
-    found: BTreeMap<TopicPartition, Arc<Partition>>,
+    unclaimed: BTreeMap<TopicPartition, Arc<Partition>>,
     /// Replicas whose log could not be opened, or not be created; and whether it only waits for space to be repaired.
     without_log: BTreeMap<TopicPartition, bool>,
     /// Those of them whose creation is tried again after a while.
     retried: BTreeSet<TopicPartition>,
     /// Whether the metadata holds this start of the broker.
-    takes_part: bool,
+    is_active: bool,
     stopped: bool,
 }
 
 /// Replicas that move between directories.
 #[derive(Default)]
 struct Moves {
-    underway: BTreeMap<TopicPartition, moving::Move>,
+    in_progress: BTreeMap<TopicPartition, moving::ReplicaMove>,
     /// Where replicas are to be created that are not here yet.
     preferred: BTreeMap<TopicPartition, usize>,
     /// What was moving when the broker stopped: topic, partition, and where to.
@@ -166,29 +166,29 @@ struct Moves {
 }
 
 /// Every replica on this broker.
-pub struct Partitions {
+pub struct ReplicaManager {
     context: Arc<ReplicaContext>,
     properties: Arc<Properties>,
     incarnation_id: IncarnationId,
-    directories: Vec<Directory>,
+    directories: Vec<LogDirectory>,
     /// Log directories that could not be used at the start.
-    refused: Vec<Disk>,
-    replicas: Lock<Replicas>,
+    unusable: Vec<Disk>,
+    replicas: Lock<ReplicaMap>,
     /// Held while metadata is brought to a replica, and on to its fetcher: what is older must not come after what is newer.
-    order: Lock<()>,
+    apply_lock: Lock<()>,
     /// Woken when nobody leads any more what this broker has a replica of, and when another such replica is here.
     leader_lost: Notify,
     /// Woken when a replica has become leader, or failed to.
     election_ended: Arc<Notify>,
-    fetching: mpsc::UnboundedSender<FetchChange>,
+    fetcher_commands: mpsc::UnboundedSender<FetcherCommand>,
     moves: Lock<Moves>,
     failures: Lock<Option<mpsc::UnboundedReceiver<usize>>>,
     /// Woken when a log directory fails.
     failed: Notify,
-    cleaner: Lock<CleanerStanding>,
+    cleaner: Lock<CleanerStatus>,
 }
 
-impl Partitions {
+impl ReplicaManager {
     /// What all replicas share.
     pub fn context(&self) -> &Arc<ReplicaContext> {
         &self.context
@@ -206,14 +206,14 @@ impl Partitions {
 
     /// Every log directory, in the order of their numbers; after those the ones that could not be used at the start.
     pub fn describe_directories(&self) -> Vec<DirectoryDescription> {
-        let describe = |directory: &Directory| DirectoryDescription {
+        let describe = |directory: &LogDirectory| DirectoryDescription {
             disk: directory.disk.clone(),
             failed: directory.has_failed(),
             strays: directory.strays.load(Ordering::Relaxed),
         };
-        let refused =
-            self.refused.iter().map(|disk| DirectoryDescription { disk: disk.clone(), failed: true, strays: 0 });
-        self.directories.iter().map(describe).chain(refused).collect()
+        let unusable =
+            self.unusable.iter().map(|disk| DirectoryDescription { disk: disk.clone(), failed: true, strays: 0 });
+        self.directories.iter().map(describe).chain(unusable).collect()
     }
 
     /// Waits until every log directory has failed: then the broker can do nothing but stop (`LogManager`, KIP-112).
@@ -228,16 +228,16 @@ impl Partitions {
     }
 
     /// The replica of a partition, if this broker has one whose log is open.
-    pub fn get(&self, of: TopicPartition) -> Option<Arc<Partition>> {
-        match self.replicas.lock().hosted.get(&of) {
-            Some(Hosted::Here(partition)) => Some(partition.clone()),
-            Some(Hosted::Creating(_)) | None => None,
+    pub fn get(&self, tp: TopicPartition) -> Option<Arc<Partition>> {
+        match self.replicas.lock().hosted.get(&tp) {
+            Some(HostedPartition::Online(partition)) => Some(partition.clone()),
+            Some(HostedPartition::Creating(_)) | None => None,
         }
     }
 
     /// Every replica whose log is open.
     pub fn all(&self) -> Vec<Arc<Partition>> {
-        self.replicas.lock().here().collect()
+        self.replicas.lock().online().collect()
     }
 
     /// Every replica that is to be here and has no log that is of use; and whether it has one that a start with more space repairs.
@@ -257,21 +257,21 @@ impl Partitions {
 
     /// Takes the next image and what changed in it. Never waits: what must (creating a log, making an epoch durable) goes
     /// on by itself, and is overtaken by newer metadata where that comes first.
-    pub fn apply(self: &Arc<Self>, image: &Image, changes: &Changes) {
-        let _in_order = self.order.lock();
+    pub fn apply(self: &Arc<Self>, image: &Image, changes: &MetadataChanges) {
+        let _guard = self.apply_lock.lock();
         let image = Arc::new(image.clone());
         self.context.image.set(image.clone());
-        let takes_part = {
+        let is_active = {
             let replicas = self.replicas.lock();
             if replicas.stopped {
                 return;
             }
-            replicas.takes_part
+            replicas.is_active
         };
-        if !takes_part {
+        if !is_active {
             let registered = image.broker(self.context.local).map(|broker| broker.incarnation_id);
             if registered == Some(self.incarnation_id) {
-                self.take_part(&image);
+                self.activate(&image);
             }
             return;
         }
@@ -280,7 +280,7 @@ impl Partitions {
                 self.remove(&image, TopicPartition { topic_id: topic.id, partition });
             }
         }
-        let reconfigured = Reconfigured::new(&changes.configs, self.context.local);
+        let reconfigured = ConfigChanges::new(&changes.configs, self.context.local);
         if reconfigured.all_topics {
             self.configure_throttles(&image);
         }
@@ -288,8 +288,8 @@ impl Partitions {
             mutant_diverged!("S33");
             self.reconfigure(&image, &reconfigured, &BTreeSet::new());
         }
-        for of in &changes.partitions {
-            self.place(&image, *of, &reconfigured);
+        for tp in &changes.partitions {
+            self.reconcile(&image, *tp, &reconfigured);
         }
         if !reconfigured.is_empty() {
             // Those whose place changed too had both at once.
@@ -297,38 +297,38 @@ impl Partitions {
         }
         if !changes.brokers.is_empty() {
             self.all().iter().for_each(|partition| partition.on_brokers_changed());
-            self.place_waiting(&image);
+            self.reconcile_leaderless(&image);
         }
     }
 
     /// The metadata holds this start of the broker: from here on it says what this broker keeps. Logs that it does not
     /// assign to this broker are set aside, and never used again (KAFKA-14616).
-    fn take_part(self: &Arc<Self>, image: &Arc<Image>) {
-        self.replicas.lock().takes_part = true;
-        self.compare_min_insync_replicas(image);
+    fn activate(self: &Arc<Self>, image: &Arc<Image>) {
+        self.replicas.lock().is_active = true;
+        self.check_min_insync_replicas(image);
         self.configure_throttles(image);
-        for (of, partition) in image.partitions() {
+        for (tp, partition) in image.partitions() {
             if partition.replicas.contains(&self.context.local) {
-                self.place(image, of, &Reconfigured::default());
+                self.reconcile(image, tp, &ConfigChanges::default());
             }
         }
         self.resume_moves(image);
-        let stray: Vec<_> = self.replicas.lock().found.values().cloned().collect();
+        let stray: Vec<_> = self.replicas.lock().unclaimed.values().cloned().collect();
         sometimes!(!stray.is_empty(), "a log was found that the metadata does not assign to this broker");
         for partition in stray {
             tracing::warn!(partition = %partition.id(), topic = %partition.topic(), "a stray log is set aside");
             partition.stop();
             if !mutant!("Z12") {
-                self.set_aside(partition.directory(), &partition.directory_name());
-                observe_set_aside(partition.id());
+                self.quarantine(partition.directory(), &partition.directory_name());
+                observe_quarantine(partition.id());
             }
             // Only now may another log have its name.
-            self.replicas.lock().found.remove(&partition.id());
+            self.replicas.lock().unclaimed.remove(&partition.id());
         }
     }
 
     /// Says where this node's file asks for something that does not hold: all nodes have one `min.insync.replicas`.
-    fn compare_min_insync_replicas(&self, image: &Image) {
+    fn check_min_insync_replicas(&self, image: &Image) {
         let name = "min.insync.replicas";
         let (own, all) = (self.properties.get(name), image.configs.get(&ConfigResource::Broker(None), name));
         if let (Some(own), Some(all)) = (own, all)
@@ -343,69 +343,69 @@ impl Partitions {
     }
 
     /// Looks again at replicas that are not here because another broker might have their records.
-    fn place_waiting(self: &Arc<Self>, image: &Image) {
+    fn reconcile_leaderless(self: &Arc<Self>, image: &Image) {
         let local = self.context.local;
-        let out_of_reach = |state: &PartitionImage| {
+        let is_unavailable = |state: &PartitionImage| {
             state.leader.is_none() && state.replicas.contains(&local) && !image.is_online(state, local)
         };
-        for (of, _) in image.partitions().filter(|(_, state)| out_of_reach(state)) {
-            self.place(image, of, &Reconfigured::default());
+        for (tp, _) in image.partitions().filter(|(_, state)| is_unavailable(state)) {
+            self.reconcile(image, tp, &ConfigChanges::default());
         }
     }
 
     /// Gives a partition the place that the metadata gives it: here, in some role, or not here.
-    fn place(self: &Arc<Self>, image: &Image, of: TopicPartition, reconfigured: &Reconfigured) {
-        let state = image.partition(of).filter(|state| state.replicas.contains(&self.context.local));
-        let (Some(state), Some(topic)) = (state, image.topic(of.topic_id)) else {
-            self.remove(image, of);
+    fn reconcile(self: &Arc<Self>, image: &Image, tp: TopicPartition, reconfigured: &ConfigChanges) {
+        let state = image.partition(tp).filter(|state| state.replicas.contains(&self.context.local));
+        let (Some(state), Some(topic)) = (state, image.topic(tp.topic_id)) else {
+            self.remove(image, tp);
             return;
         };
         let lost = is_replaceable(state, self.context.local);
-        let (partition, damaged, creation) = {
+        let (partition, corrupt, creation) = {
             let mut replicas = self.replicas.lock();
-            let (partition, damaged) = match replicas.hosted.get(&of).cloned() {
-                Some(Hosted::Here(damaged)) if lost && damaged.is_damaged() => {
+            let (partition, corrupt) = match replicas.hosted.get(&tp).cloned() {
+                Some(HostedPartition::Online(corrupt)) if lost && corrupt.is_corrupt() => {
                     let creating = replicas.begin_creation();
-                    replicas.hosted.insert(of, creating);
-                    (None, Some(damaged))
+                    replicas.hosted.insert(tp, creating);
+                    (None, Some(corrupt))
                 }
-                Some(Hosted::Here(partition)) => {
+                Some(HostedPartition::Online(partition)) => {
                     if lost {
                         self.correct_assignment(image, &partition);
                     }
                     (Some(partition), None)
                 }
                 // Whoever creates it looks at the newest metadata afterwards.
-                Some(Hosted::Creating(_)) => return,
+                Some(HostedPartition::Creating(_)) => return,
                 None => {
-                    let (found, damaged) = match replicas.found.remove(&of) {
-                        damaged if lost => (None, damaged),
+                    let (found, corrupt) = match replicas.unclaimed.remove(&tp) {
+                        corrupt if lost => (None, corrupt),
                         found => (found, None),
                     };
-                    let hosted = found.clone().map_or_else(|| replicas.begin_creation(), Hosted::Here);
-                    replicas.hosted.insert(of, hosted);
+                    let hosted = found.clone().map_or_else(|| replicas.begin_creation(), HostedPartition::Online);
+                    replicas.hosted.insert(tp, hosted);
                     if let Some(found) = &found {
-                        found.set_config(self.settings(image, found));
+                        found.set_config(self.replica_config(image, found));
                         self.correct_assignment(image, found);
                     }
-                    (found, damaged)
+                    (found, corrupt)
                 }
             };
-            (partition, damaged, replicas.creations)
+            (partition, corrupt, replicas.creations)
         };
-        if let Some(damaged) = damaged {
-            self.discard_damaged(&damaged);
+        if let Some(corrupt) = corrupt {
+            self.quarantine_corrupt(&corrupt);
         }
         match partition {
             Some(partition) => {
-                let settings = reconfigured.concerns(&partition).then(|| self.settings(image, &partition));
-                self.update(&partition, state, settings);
+                let config = reconfigured.affects(&partition).then(|| self.replica_config(image, &partition));
+                self.update(&partition, state, config);
             }
             None => {
                 let (partitions, topic) = (self.clone(), topic.name.clone());
                 task::spawn(async move {
                     // The inner future is large, and thousands may wait: it is allocated when its turn has come.
-                    let job = async move { Box::pin(partitions.create(of, topic, creation)).await };
+                    let job = async move { Box::pin(partitions.create(tp, topic, creation)).await };
                     task::paced(Box::pin(job)).await;
                 });
             }
@@ -414,70 +414,70 @@ impl Partitions {
 
     /// Brings the metadata of a partition, and settings that changed with it, to its replica, and what that makes of it to the
     /// fetchers.
-    fn update(self: &Arc<Self>, partition: &Arc<Partition>, state: &PartitionImage, settings: Option<Settings>) {
-        let updated = partition.update(&update_of(state), settings);
+    fn update(self: &Arc<Self>, partition: &Arc<Partition>, state: &PartitionImage, config: Option<ReplicaConfig>) {
+        let updated = partition.update(&update_of(state), config);
         self.change_role(partition, updated);
     }
 
     /// What must follow an update: an election, or another leader to copy from.
-    fn change_role(&self, partition: &Arc<Partition>, updated: Updated) {
+    fn change_role(&self, partition: &Arc<Partition>, updated: UpdateResult) {
         match updated {
-            Updated::Ignored | Updated::Leads | Updated::Follows { new_epoch: false, .. } => {}
-            Updated::BehindLog => {
+            UpdateResult::Ignored | UpdateResult::StillLeader | UpdateResult::Follows { new_epoch: false, .. } => {}
+            UpdateResult::BehindLog => {
                 self.leader_lost.notify_one();
-                self.change_fetching(FetchChange::Stop { partition: partition.id() });
+                self.send_to_fetchers(FetcherCommand::Stop { partition: partition.id() });
             }
-            Updated::Elected(election) => {
-                self.change_fetching(FetchChange::Stop { partition: partition.id() });
+            UpdateResult::Elected(election) => {
+                self.send_to_fetchers(FetcherCommand::Stop { partition: partition.id() });
                 let elections = self.directories[partition.directory()].elections.clone();
                 let ended = self.election_ended.clone();
                 task::spawn(async move {
-                    let _turn = elections.acquire().await;
+                    let _permit = elections.acquire().await;
                     election.finish().await;
                     ended.notify_waiters();
                 });
             }
-            Updated::Follows { new_epoch: true, leader: None, .. } => {
+            UpdateResult::Follows { new_epoch: true, leader: None, .. } => {
                 self.leader_lost.notify_one();
-                self.change_fetching(FetchChange::Stop { partition: partition.id() });
+                self.send_to_fetchers(FetcherCommand::Stop { partition: partition.id() });
             }
-            Updated::Follows { new_epoch: true, leader: Some(leader), leader_epoch } => {
-                self.change_fetching(FetchChange::Follow { partition: partition.clone(), leader, leader_epoch });
+            UpdateResult::Follows { new_epoch: true, leader: Some(leader), leader_epoch } => {
+                self.send_to_fetchers(FetcherCommand::Follow { partition: partition.clone(), leader, leader_epoch });
             }
         }
     }
 
-    fn change_fetching(&self, change: FetchChange) {
+    fn send_to_fetchers(&self, command: FetcherCommand) {
         // A receiver that is gone has stopped already.
-        let _ = self.fetching.send(change);
+        let _ = self.fetcher_commands.send(command);
     }
 
     /// Brings changed settings to the replicas that they concern, but for some.
-    fn reconfigure(&self, image: &Image, reconfigured: &Reconfigured, except: &BTreeSet<TopicPartition>) {
-        let concerned =
-            |partition: &Arc<Partition>| reconfigured.concerns(partition) && !except.contains(&partition.id());
-        for partition in self.all().into_iter().filter(concerned) {
+    fn reconfigure(&self, image: &Image, reconfigured: &ConfigChanges, except: &BTreeSet<TopicPartition>) {
+        let is_affected =
+            |partition: &Arc<Partition>| reconfigured.affects(partition) && !except.contains(&partition.id());
+        for partition in self.all().into_iter().filter(is_affected) {
             reachable!("the settings of a replica changed");
-            partition.set_config(self.settings(image, &partition));
+            partition.set_config(self.replica_config(image, &partition));
         }
     }
 
     fn configure_throttles(&self, image: &Image) {
-        let layers = Layers::of_broker(image, &self.properties, Some(self.context.local));
+        let layers = ConfigLayers::for_broker(image, &self.properties, Some(self.context.local));
         let rate = |name| broker_long(&layers, name).unsigned_abs();
         self.context.throttles.leaders.set_rate(rate("leader.replication.throttled.rate"));
         self.context.throttles.followers.set_rate(rate("follower.replication.throttled.rate"));
         self.context.throttles.moves.set_rate(rate("replica.alter.log.dirs.io.max.bytes.per.second"));
     }
 
-    fn settings(&self, image: &Image, partition: &Partition) -> Settings {
+    fn replica_config(&self, image: &Image, partition: &Partition) -> ReplicaConfig {
         let config = TopicConfig::resolve(image, &self.properties, partition.topic());
         let (index, local) = (partition.id().partition, self.context.local);
-        let throttled = Throttled {
+        let throttled = ThrottledRoles {
             leader: config.leader_throttled_replicas.contains(index, local),
             follower: config.follower_throttled_replicas.contains(index, local),
         };
-        Settings { log: log_config(&config), min_insync_replicas: config.min_insync_replicas, throttled }
+        ReplicaConfig { log: log_config(&config), min_insync_replicas: config.min_insync_replicas, throttled }
     }
 
     /// The disk of a log directory failed: every log on it goes offline (KIP-112).
@@ -497,12 +497,12 @@ impl Partitions {
 
 /// Of which replicas the settings changed.
 #[derive(Default)]
-struct Reconfigured {
+struct ConfigChanges {
     all_topics: bool,
     topics: BTreeSet<String>,
 }
 
-impl Reconfigured {
+impl ConfigChanges {
     fn new(changed: &BTreeSet<ConfigResource>, local: BrokerId) -> Self {
         let mut reconfigured = Self::default();
         for resource in changed {
@@ -521,38 +521,38 @@ impl Reconfigured {
         !self.all_topics && self.topics.is_empty()
     }
 
-    fn concerns(&self, partition: &Partition) -> bool {
+    fn affects(&self, partition: &Partition) -> bool {
         self.all_topics || self.topics.contains(&**partition.topic())
     }
 }
 
-impl Replicas {
-    fn begin_creation(&mut self) -> Hosted {
+impl ReplicaMap {
+    fn begin_creation(&mut self) -> HostedPartition {
         self.creations += 1;
-        Hosted::Creating(self.creations)
+        HostedPartition::Creating(self.creations)
     }
 
-    fn is_creating(&self, of: TopicPartition, creation: u64) -> bool {
-        matches!(self.hosted.get(&of), Some(Hosted::Creating(current)) if *current == creation)
+    fn is_creating(&self, tp: TopicPartition, creation: u64) -> bool {
+        matches!(self.hosted.get(&tp), Some(HostedPartition::Creating(current)) if *current == creation)
     }
 
     /// Gives up a creation, unless a later one has begun.
-    fn give_up(&mut self, of: TopicPartition, creation: u64, is_unrepaired: bool) {
-        if self.is_creating(of, creation) {
-            self.hosted.remove(&of);
-            self.without_log.insert(of, is_unrepaired);
+    fn abandon_creation(&mut self, tp: TopicPartition, creation: u64, is_unrepaired: bool) {
+        if self.is_creating(tp, creation) {
+            self.hosted.remove(&tp);
+            self.without_log.insert(tp, is_unrepaired);
         }
     }
 
-    fn here(&self) -> impl Iterator<Item = Arc<Partition>> {
+    fn online(&self) -> impl Iterator<Item = Arc<Partition>> {
         self.hosted.values().filter_map(|hosted| match hosted {
-            Hosted::Here(partition) => Some(partition.clone()),
-            Hosted::Creating(_) => None,
+            HostedPartition::Online(partition) => Some(partition.clone()),
+            HostedPartition::Creating(_) => None,
         })
     }
 }
 
-impl Directory {
+impl LogDirectory {
     fn has_failed(&self) -> bool {
         self.failed.load(Ordering::Acquire)
     }
@@ -575,8 +575,8 @@ fn is_lost(state: &PartitionImage, local: BrokerId) -> bool {
 
 /// Whether it does not, and somebody else leads who has all that is committed.
 fn is_replaceable(state: &PartitionImage, local: BrokerId) -> bool {
-    let elsewhere = state.leader.is_some_and(|leader| leader != local);
-    is_lost(state, local) && elsewhere && !state.isr.contains(&local)
+    let has_other_leader = state.leader.is_some_and(|leader| leader != local);
+    is_lost(state, local) && has_other_leader && !state.isr.contains(&local)
 }
 
 #[cfg(test)]

@@ -4,10 +4,10 @@
 //! It decides nothing and is on no request's way. The text of an exposition is `cli`'s business.
 
 use crate::handlers::Services;
-use crate::metrics::{Counter, Traffic};
+use crate::metrics::{Counter, ReplicaTraffic};
 use crate::partition::context::monotonic_now;
-use crate::partition::{Partition, Standing};
-use crate::partitions::Partitions;
+use crate::partition::{Partition, ReplicaStatus};
+use crate::partitions::ReplicaManager;
 use metadata::image::{Image, PartitionImage};
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use std::collections::BTreeMap;
@@ -76,20 +76,20 @@ pub fn samples(services: &Services, all_partitions: bool) -> Vec<Sample> {
 }
 
 /// One replica on this broker, as it stands.
-struct Here {
+struct LocalReplica {
     topic: Arc<str>,
     partition: PartitionIndex,
-    standing: Standing,
-    traffic: Arc<Traffic>,
+    status: ReplicaStatus,
+    traffic: Arc<ReplicaTraffic>,
 }
 
-fn replicas(services: &Services) -> BTreeMap<TopicPartition, Here> {
-    let here = |partition: Arc<Partition>| {
+fn replicas(services: &Services) -> BTreeMap<TopicPartition, LocalReplica> {
+    let replica = |partition: Arc<Partition>| {
         let id = partition.id();
-        let (topic, standing, traffic) = (partition.topic().clone(), partition.standing(), partition.traffic().clone());
-        (id, Here { topic, partition: id.partition, standing, traffic })
+        let (topic, status, traffic) = (partition.topic().clone(), partition.status(), partition.traffic().clone());
+        (id, LocalReplica { topic, partition: id.partition, status, traffic })
     };
-    services.partitions.all().into_iter().map(here).collect()
+    services.partitions.all().into_iter().map(replica).collect()
 }
 
 fn requests(services: &Services) -> Vec<Sample> {
@@ -101,7 +101,7 @@ fn requests(services: &Services) -> Vec<Sample> {
                 .with("request", api)
         })
         .collect();
-    let open = metrics.connections.get().saturating_sub(metrics.connections_ended.get());
+    let open = metrics.connections.get().saturating_sub(metrics.connections_closed.get());
     samples.push(Sample::gauge("kafka_server_socket_server_metrics_connection_count", "Open connections", open as f64));
     samples.push(Sample::counter(
         "kafka_server_socket_server_metrics_connection_creation_total",
@@ -112,7 +112,7 @@ fn requests(services: &Services) -> Vec<Sample> {
 }
 
 /// A count of [`Traffic`] as a metric of a topic: its name, what it tells, and where it is.
-type TopicCount = (&'static str, &'static str, fn(&Traffic) -> &Counter);
+type TopicCount = (&'static str, &'static str, fn(&ReplicaTraffic) -> &Counter);
 
 const TOPIC_COUNTS: [TopicCount; 7] = [
     ("kafka_server_brokertopicmetrics_messagesin_total", "Records that producers wrote", |traffic| {
@@ -134,12 +134,12 @@ const TOPIC_COUNTS: [TopicCount; 7] = [
     }),
 ];
 
-fn topics(replicas: &BTreeMap<TopicPartition, Here>) -> Vec<Sample> {
+fn topics(replicas: &BTreeMap<TopicPartition, LocalReplica>) -> Vec<Sample> {
     let mut samples = Vec::new();
     for (name, help, count) in TOPIC_COUNTS {
         let mut by_topic: BTreeMap<&str, u64> = BTreeMap::new();
-        for here in replicas.values() {
-            *by_topic.entry(&here.topic).or_default() += count(&here.traffic).get();
+        for replica in replicas.values() {
+            *by_topic.entry(&replica.topic).or_default() += count(&replica.traffic).get();
         }
         let topics = by_topic.into_iter().map(|(topic, count)| Sample::counter(name, help, count).with("topic", topic));
         samples.extend(topics);
@@ -147,7 +147,7 @@ fn topics(replicas: &BTreeMap<TopicPartition, Here>) -> Vec<Sample> {
     samples
 }
 
-fn replica_manager(node_id: BrokerId, image: &Image, replicas: &BTreeMap<TopicPartition, Here>) -> Vec<Sample> {
+fn replica_manager(node_id: BrokerId, image: &Image, replicas: &BTreeMap<TopicPartition, LocalReplica>) -> Vec<Sample> {
     let led = || image.partitions().filter(|(_, state)| state.leader == Some(node_id));
     let count = |count: usize| count as f64;
     let without_leader = image.partitions().filter(|(_, state)| state.leader.is_none()).count();
@@ -184,31 +184,32 @@ fn replica_manager(node_id: BrokerId, image: &Image, replicas: &BTreeMap<TopicPa
 
 /// The cleaner of compacted logs, in the names that JMX gives `LogCleaner` and `LogCleanerManager`. What tells of a cleaning
 /// tells of the last one that came to its end, and is missing before it.
-pub(crate) fn cleaner(partitions: &Partitions) -> Vec<Sample> {
-    let standing = partitions.cleaner();
+pub(crate) fn cleaner(partitions: &ReplicaManager) -> Vec<Sample> {
+    let status = partitions.cleaner();
     let mut samples = vec![Sample::gauge(
         "kafka_log_logcleanermanager_max_dirty_percent",
         "How much is dirty of the dirtiest log that was due when the cleaner last looked",
-        100.0 * standing.max_dirty_ratio,
+        100.0 * status.max_dirty_ratio,
     )];
-    if let Some(looked_at) = standing.looked_at {
-        let since = monotonic_now().since(looked_at) as f64;
+    if let Some(checked_at) = status.checked_at {
+        let since = monotonic_now().since(checked_at) as f64;
         let help = "Milliseconds since the cleaner last looked for logs that are due";
         samples.push(Sample::gauge("kafka_log_logcleanermanager_time_since_last_run_ms", help, since));
     }
-    if let Some(last) = standing.last {
-        let recopied = if last.read == 0 { 0.0 } else { 100.0 * last.written as f64 / last.read as f64 };
+    if let Some(last) = status.last {
+        let recopied =
+            if last.bytes_read == 0 { 0.0 } else { 100.0 * last.bytes_written as f64 / last.bytes_read as f64 };
         let help = "Bytes that the last cleaning kept of each hundred that it wrote anew";
         samples.push(Sample::gauge("kafka_log_logcleaner_cleaner_recopy_percent", help, recopied));
         let help = "How long the last cleaning took";
-        samples.push(Sample::gauge("kafka_log_logcleaner_max_clean_time_secs", help, last.took.as_secs_f64()));
+        samples.push(Sample::gauge("kafka_log_logcleaner_max_clean_time_secs", help, last.duration.as_secs_f64()));
     }
-    let uncleanable = partitions.all().into_iter().filter(|partition| standing.is_uncleanable(partition));
+    let uncleanable = partitions.all().into_iter().filter(|partition| status.is_uncleanable(partition));
     let uncleanable: Vec<Arc<Partition>> = uncleanable.collect();
     for (number, directory) in partitions.describe_directories().into_iter().enumerate() {
         let inside = || uncleanable.iter().filter(|partition| partition.directory() == number);
         let bytes: u64 = inside().map(|partition| partition.cleanable_bytes()).sum();
-        let of_directory: [(&'static str, &'static str, f64); 2] = [
+        let gauges: [(&'static str, &'static str, f64); 2] = [
             (
                 "kafka_log_logcleanermanager_uncleanable_partitions_count",
                 "Compacted logs that are not cleaned any more: their compaction failed",
@@ -217,15 +218,13 @@ pub(crate) fn cleaner(partitions: &Partitions) -> Vec<Sample> {
             ("kafka_log_logcleanermanager_uncleanable_bytes", "Bytes that wait in them to be cleaned", bytes as f64),
         ];
         let root = directory.disk.root();
-        samples.extend(
-            of_directory.map(|(name, help, value)| Sample::gauge(name, help, value).with("logDirectory", &root)),
-        );
+        samples.extend(gauges.map(|(name, help, value)| Sample::gauge(name, help, value).with("logDirectory", &root)));
     }
     samples
 }
 
 /// What was set aside in each log directory.
-fn strays(partitions: &Partitions) -> impl Iterator<Item = Sample> {
+fn strays(partitions: &ReplicaManager) -> impl Iterator<Item = Sample> {
     partitions.describe_directories().into_iter().map(|directory| {
         let help = "Logs and parts of logs that were set aside, for an operator to look at or remove";
         Sample::gauge("gregor_log_strays", help, directory.strays as f64).with("logDirectory", directory.disk.root())
@@ -237,17 +236,17 @@ fn is_under_replicated(state: &PartitionImage) -> bool {
 }
 
 /// The series of each partition: of replicas here their logs, of partitions led here what kafka_exporter tells.
-fn partitions(node_id: BrokerId, image: &Image, replicas: &BTreeMap<TopicPartition, Here>) -> Vec<Sample> {
+fn partitions(node_id: BrokerId, image: &Image, replicas: &BTreeMap<TopicPartition, LocalReplica>) -> Vec<Sample> {
     let mut samples = Vec::new();
-    for (of, here) in replicas {
-        let size = Sample::gauge("kafka_log_log_size", "Bytes of a replica's segments", here.standing.size as f64);
-        samples.push(size.with("topic", &here.topic).with("partition", here.partition));
-        let Some(state) = image.partition(*of).filter(|state| state.leader == Some(node_id)) else { continue };
+    for (tp, replica) in replicas {
+        let size = Sample::gauge("kafka_log_log_size", "Bytes of a replica's segments", replica.status.size as f64);
+        samples.push(size.with("topic", &replica.topic).with("partition", replica.partition));
+        let Some(state) = image.partition(*tp).filter(|state| state.leader == Some(node_id)) else { continue };
         let flag = |holds: bool| f64::from(u8::from(holds));
         let is_preferred = state.replicas.first() == Some(&node_id);
-        let of_partition: [(&'static str, &'static str, f64); 6] = [
-            ("kafka_topic_partition_current_offset", "The high watermark", here.standing.high_watermark.0 as f64),
-            ("kafka_topic_partition_oldest_offset", "The first offset kept", here.standing.log_start_offset.0 as f64),
+        let gauges: [(&'static str, &'static str, f64); 6] = [
+            ("kafka_topic_partition_current_offset", "The high watermark", replica.status.high_watermark.0 as f64),
+            ("kafka_topic_partition_oldest_offset", "The first offset kept", replica.status.log_start_offset.0 as f64),
             ("kafka_topic_partition_replicas", "Replicas", state.replicas.len() as f64),
             ("kafka_topic_partition_in_sync_replica", "Replicas in sync", state.isr.len() as f64),
             ("kafka_topic_partition_leader_is_preferred", "Whether the first replica leads", flag(is_preferred)),
@@ -257,8 +256,8 @@ fn partitions(node_id: BrokerId, image: &Image, replicas: &BTreeMap<TopicPartiti
                 flag(is_under_replicated(state)),
             ),
         ];
-        samples.extend(of_partition.map(|(name, help, value)| {
-            Sample::gauge(name, help, value).with("topic", &here.topic).with("partition", here.partition)
+        samples.extend(gauges.map(|(name, help, value)| {
+            Sample::gauge(name, help, value).with("topic", &replica.topic).with("partition", replica.partition)
         }));
     }
     samples

@@ -3,9 +3,9 @@
 //! It never looks into a request. Clients and brokers have listeners of their own, so that what belongs to one plane does
 //! not exist on the other. Driven by the assembly in `lib.rs`.
 
-mod answers;
 mod budget;
 mod connection;
+mod responses;
 
 use crate::{
     config::ListenerConfig,
@@ -15,7 +15,7 @@ use crate::{
     },
 };
 use budget::RequestBudget;
-use connection::{Connection, Limits};
+use connection::{ConnectionLimits, ServerConnection};
 use metadata::record::{Endpoint, SecurityProtocol};
 use protocol::api::Plane;
 use runtime::{
@@ -46,7 +46,7 @@ pub(crate) struct BoundListener {
 }
 
 /// The listeners of a broker and their connections.
-pub(crate) struct Server {
+pub(crate) struct SocketServer {
     shared: Arc<Shared>,
     stop: ShutdownTrigger,
     accepting: Lock<Vec<JoinHandle<()>>>,
@@ -54,23 +54,23 @@ pub(crate) struct Server {
 
 struct Shared {
     services: Arc<Services>,
-    limits: Limits,
+    limits: ConnectionLimits,
     /// One permit for each connection that clients may have.
     slots: Arc<Semaphore>,
-    open: Lock<Open>,
+    open: Lock<OpenConnections>,
     /// Woken when a connection ends.
     ended: Notify,
 }
 
 #[derive(Default)]
-struct Open {
+struct OpenConnections {
     next: u64,
     connections: BTreeMap<u64, Arc<Notify>>,
     by_ip: BTreeMap<IpAddr, usize>,
 }
 
 /// A connection's place among the open ones; left when it is dropped.
-struct Place {
+struct ConnectionEntry {
     shared: Arc<Shared>,
     id: u64,
     ip: IpAddr,
@@ -109,19 +109,19 @@ impl BoundListener {
     }
 }
 
-impl Server {
+impl SocketServer {
     /// A server of nothing yet.
     pub(crate) fn new(services: Arc<Services>) -> Self {
-        let settings = services.settings.clone();
+        let settings = services.server_config.clone();
         let shared = Arc::new(Shared {
             services,
-            limits: Limits {
+            limits: ConnectionLimits {
                 request_bytes_max: settings.request_bytes_max,
                 queued_requests_max: settings.queued_requests_max,
                 idle_max: settings.connections_idle_max,
             },
             slots: Arc::new(Semaphore::new(settings.connections_max.min(Semaphore::MAX_PERMITS))),
-            open: Lock::new(RANK, Open::default()),
+            open: Lock::new(RANK, OpenConnections::default()),
             ended: Notify::new(),
         });
         Self { shared, stop: shutdown().0, accepting: Lock::new(RANK, Vec::new()) }
@@ -157,12 +157,12 @@ impl Server {
 async fn accept(shared: Arc<Shared>, bound: BoundListener, stop: Shutdown) {
     let name: Arc<str> = bound.endpoint.name.as_str().into();
     // One budget a listener, so that clients cannot stall replication.
-    let budget = RequestBudget::new(shared.services.settings.queued_bytes_max);
+    let budget = RequestBudget::new(shared.services.server_config.queued_bytes_max);
     let mut is_refusing = false;
     loop {
         let accepted = runtime::select! {
             () = stop.requested() => return,
-            accepted = next(&shared, &bound) => accepted,
+            accepted = accept_next(&shared, &bound) => accepted,
         };
         match accepted {
             Ok((_, stream, _)) if bound.plane == Plane::Client && stream.uses_reserved_descriptor() => {
@@ -175,7 +175,7 @@ async fn accept(shared: Arc<Shared>, bound: BoundListener, stop: Shutdown) {
             }
             Ok((slot, stream, peer)) => {
                 is_refusing = false;
-                let Some(place) = Place::take(&shared, peer.ip(), slot) else {
+                let Some(entry) = ConnectionEntry::register(&shared, peer.ip(), slot) else {
                     tracing::debug!(%peer, listener = &*name, "too many connections from one address");
                     continue;
                 };
@@ -186,7 +186,7 @@ async fn accept(shared: Arc<Shared>, bound: BoundListener, stop: Shutdown) {
                     peer,
                     no_wait_before_ms: 0.into(),
                 };
-                task::spawn(serve(place, stream, info, budget.clone()));
+                task::spawn(serve(entry, stream, info, budget.clone()));
             }
             Err(error) => {
                 tracing::warn!(listener = &*name, %error, "cannot accept a connection");
@@ -198,7 +198,7 @@ async fn accept(shared: Arc<Shared>, bound: BoundListener, stop: Shutdown) {
 
 /// The next connection of a listener. Clients' wait for a place among `max.connections`; brokers' do not, so that clients
 /// cannot keep brokers apart (`ConnectionQuotas`, the protected listener).
-async fn next(
+async fn accept_next(
     shared: &Shared,
     bound: &BoundListener,
 ) -> io::Result<(Option<OwnedSemaphorePermit>, Stream, SocketAddr)> {
@@ -213,16 +213,16 @@ async fn next(
     Ok((slot, stream, peer))
 }
 
-async fn serve(place: Place, stream: Stream, info: ConnectionInfo, budget: Arc<RequestBudget>) {
+async fn serve(entry: ConnectionEntry, stream: Stream, info: ConnectionInfo, budget: Arc<RequestBudget>) {
     let (peer, listener) = (info.peer, info.listener.clone());
-    let connection = Connection::new(stream, info, place.shared.services.clone(), &place.shared.limits, budget);
-    let closed = connection.serve(place.stop.clone()).await;
+    let connection = ServerConnection::new(stream, info, entry.shared.services.clone(), &entry.shared.limits, budget);
+    let closed = connection.serve(entry.stop.clone()).await;
     tracing::debug!(%peer, listener = &*listener, why = %closed, "connection closed");
 }
 
-impl Place {
+impl ConnectionEntry {
     /// A place for a connection from this address, unless it has as many as it may.
-    fn take(shared: &Arc<Shared>, ip: IpAddr, slot: Option<OwnedSemaphorePermit>) -> Option<Self> {
+    fn register(shared: &Arc<Shared>, ip: IpAddr, slot: Option<OwnedSemaphorePermit>) -> Option<Self> {
         let per_ip_max = shared.services.connections_per_ip_max();
         let mut open = shared.open.lock();
         if open.by_ip.get(&ip).is_some_and(|from_ip| *from_ip >= per_ip_max) {
@@ -238,7 +238,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionEntry {
     fn drop(&mut self) {
         {
             let mut open = self.shared.open.lock();
@@ -249,7 +249,7 @@ impl Drop for Place {
                 open.by_ip.remove(&self.ip);
             }
         }
-        self.shared.services.metrics.connections_ended.add(1);
+        self.shared.services.metrics.connections_closed.add(1);
         self.shared.ended.notify_waiters();
     }
 }

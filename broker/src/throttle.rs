@@ -7,7 +7,7 @@
 pub mod meter;
 
 use metadata::config::Properties;
-use meter::Meter;
+use meter::RateMeter;
 use protocol::ids::MonotonicMillis;
 use runtime::sync::Lock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,7 +18,7 @@ const RANK: u8 = 21;
 /// One rate, and how much of it is used.
 pub struct Throttle {
     bytes_per_second: AtomicU64,
-    used: Lock<Meter>,
+    used: Lock<RateMeter>,
 }
 
 /// The throttles of a broker.
@@ -34,7 +34,7 @@ pub struct Throttles {
 impl Throttle {
     fn new(properties: &Properties, windows: &str, window_seconds: &str) -> Self {
         let windows = usize::try_from(properties.long(windows)).unwrap_or(usize::MAX);
-        let meter = Meter::new(windows, properties.unsigned(window_seconds).saturating_mul(1_000));
+        let meter = RateMeter::new(windows, properties.unsigned(window_seconds).saturating_mul(1_000));
         Self { bytes_per_second: AtomicU64::new(u64::MAX), used: Lock::new(RANK, meter) }
     }
 

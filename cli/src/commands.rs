@@ -1,8 +1,8 @@
 //! The commands: one file each, one line in [`Command`] and one in [`run`] each.
 
 use crate::{
-    logging::{self, LogFormat, Wish},
-    output::Failure,
+    logging::{self, LogFormat, LogOptions},
+    output::CliError,
 };
 use clap::{Parser, Subcommand};
 use client::cluster::ClusterOptions;
@@ -33,7 +33,7 @@ mod verify;
 /// Without a command: a development server on this machine only, data under ./gregor-data.
 #[derive(Parser)]
 #[command(name = "gregor", version = version(), after_help = "Examples:\n  gregor\n  gregor cluster start -n 3\n  gregor sim run leader-power-loss", disable_help_subcommand = true)]
-pub struct Arguments {
+pub struct Cli {
     /// What to log, as `info` or `broker=debug,info`; otherwise the environment variable GREGOR_LOG says
     #[arg(long, global = true, value_name = "FILTER")]
     log: Option<String>,
@@ -46,27 +46,27 @@ pub struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    Server(server::Server),
-    Storage(storage::Storage),
-    Cluster(cluster::LocalNodes),
-    Topic(topic::Topic),
-    Config(config::Config),
-    Produce(produce::Produce),
-    Consume(consume::Consume),
-    Group(group::Group),
-    Verify(verify::Verify),
-    Log(log::LogFiles),
-    Sim(sim::Sim),
-    Doctor(doctor::Doctor),
-    Test(test::Test),
-    Profile(profile::Profile),
-    InstallTools(install_tools::InstallTools),
-    Completion(completion::Completion),
-    Man(man::Man),
+    Server(server::ServerArgs),
+    Storage(storage::StorageArgs),
+    Cluster(cluster::ClusterArgs),
+    Topic(topic::TopicArgs),
+    Config(config::ConfigArgs),
+    Produce(produce::ProduceArgs),
+    Consume(consume::ConsumeArgs),
+    Group(group::GroupArgs),
+    Verify(verify::VerifyArgs),
+    Log(log::LogArgs),
+    Sim(sim::SimArgs),
+    Doctor(doctor::DoctorArgs),
+    Test(test::TestArgs),
+    Profile(profile::ProfileArgs),
+    InstallTools(install_tools::InstallToolsArgs),
+    Completion(completion::CompletionArgs),
+    Man(man::ManArgs),
 }
 
 /// What a server logs unless it is asked otherwise.
-pub const SERVER_LOG: &str = "warn,openraft=error";
+pub const SERVER_LOG_FILTER: &str = "warn,openraft=error";
 /// How long an administrative question may take.
 pub const ADMIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
 
@@ -75,29 +75,29 @@ fn version() -> &'static str {
     if cfg!(madsim) { concat!(env!("CARGO_PKG_VERSION"), " with the simulator") } else { env!("CARGO_PKG_VERSION") }
 }
 
-impl Arguments {
+impl Cli {
     /// Starts the log: a server's own settings have a say in its log, so that it starts it when it has read them.
-    pub fn start_log(&self) {
+    pub fn init_logging(&self) {
         match self.command {
             Some(Command::Server(_)) => {}
-            None => self.wish().start(SERVER_LOG),
+            None => self.log_options().start(SERVER_LOG_FILTER),
             // Nothing of a simulated world.
-            Some(Command::Sim(_)) => self.wish().start("off"),
-            Some(_) => self.wish().start("error"),
+            Some(Command::Sim(_)) => self.log_options().start("off"),
+            Some(_) => self.log_options().start("error"),
         }
     }
 
-    fn wish(&self) -> Wish {
-        Wish { filter: self.log.clone(), format: self.log_format }
+    fn log_options(&self) -> LogOptions {
+        LogOptions { filter: self.log.clone(), format: self.log_format }
     }
 }
 
 /// Runs the command.
-pub fn run(arguments: Arguments) -> Result<ExitCode, Failure> {
-    let wish = arguments.wish();
+pub fn run(arguments: Cli) -> Result<ExitCode, CliError> {
+    let log_options = arguments.log_options();
     match arguments.command {
         None => dev::run(),
-        Some(Command::Server(command)) => command.run(wish),
+        Some(Command::Server(command)) => command.run(log_options),
         Some(Command::Storage(command)) => command.run(),
         Some(Command::Cluster(command)) => command.run(),
         Some(Command::Topic(command)) => command.run(),
@@ -119,7 +119,7 @@ pub fn run(arguments: Arguments) -> Result<ExitCode, Failure> {
 
 /// Where the cluster is, for commands that are its clients.
 #[derive(clap::Args)]
-pub struct Bootstrap {
+pub struct BootstrapArgs {
     /// The brokers to ask first; otherwise KAFKA_BOOTSTRAP_SERVERS, the profile in use, or localhost:9092
     #[arg(long, short, env = "GREGOR_BOOTSTRAP", value_name = "HOST:PORT,..", global = true)]
     bootstrap: Option<String>,
@@ -129,30 +129,30 @@ pub struct Bootstrap {
 const BOOTSTRAP_VARIABLE: &str = "KAFKA_BOOTSTRAP_SERVERS";
 const BOOTSTRAP_DEFAULT: &str = "localhost:9092";
 
-impl Bootstrap {
+impl BootstrapArgs {
     /// The addresses, one each.
     ///
     /// # Errors
     /// The file of profiles cannot be read.
-    pub fn servers(&self) -> Result<Vec<String>, Failure> {
+    pub fn servers(&self) -> Result<Vec<String>, CliError> {
         let variable = || std::env::var(BOOTSTRAP_VARIABLE).ok().filter(|servers| !servers.trim().is_empty());
-        let given = match self.bootstrap.clone().or_else(variable) {
+        let configured = match self.bootstrap.clone().or_else(variable) {
             Some(servers) => Some(servers),
-            None => profile::in_use()?,
+            None => profile::current_bootstrap()?,
         };
-        Ok(addresses(&given.unwrap_or_else(|| BOOTSTRAP_DEFAULT.to_owned())))
+        Ok(split_addresses(&configured.unwrap_or_else(|| BOOTSTRAP_DEFAULT.to_owned())))
     }
 
     /// A connection to the cluster, made when it is needed.
     ///
     /// # Errors
     /// As [`Bootstrap::servers`].
-    pub fn options(&self) -> Result<ClusterOptions, Failure> {
+    pub fn options(&self) -> Result<ClusterOptions, CliError> {
         Ok(ClusterOptions::new(self.servers()?))
     }
 }
 
-fn addresses(text: &str) -> Vec<String> {
+fn split_addresses(text: &str) -> Vec<String> {
     text.split(',').map(str::trim).filter(|server| !server.is_empty()).map(String::from).collect()
 }
 
@@ -160,13 +160,13 @@ fn addresses(text: &str) -> Vec<String> {
 pub fn duration(text: &str) -> Result<std::time::Duration, String> {
     let digits = text.len() - text.trim_start_matches(|symbol: char| symbol.is_ascii_digit()).len();
     let (number, unit) = text.split_at(digits);
-    let wrong = || format!("'{text}' is not a duration: write it as 300ms, 10s or 2m");
-    let number: u64 = number.parse().map_err(|_| wrong())?;
+    let invalid = || format!("'{text}' is not a duration: write it as 300ms, 10s or 2m");
+    let number: u64 = number.parse().map_err(|_| invalid())?;
     match unit {
         "ms" => Ok(std::time::Duration::from_millis(number)),
         "s" => Ok(std::time::Duration::from_secs(number)),
         "m" => Ok(std::time::Duration::from_secs(60 * number)),
-        _ => Err(wrong()),
+        _ => Err(invalid()),
     }
 }
 
@@ -176,12 +176,12 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn addresses_are_parted_by_commas() {
-        assert_eq!(addresses(" a:1,, b:2 "), ["a:1", "b:2"]);
+    fn bootstrap_addresses_are_split_at_commas_and_trimmed() {
+        assert_eq!(split_addresses(" a:1,, b:2 "), ["a:1", "b:2"]);
     }
 
     #[test]
-    fn durations_are_read_or_refused() {
+    fn duration_parses_known_units_and_rejects_others() {
         assert_eq!(duration("2m"), Ok(Duration::from_secs(120)));
         assert_eq!(duration("300ms"), Ok(Duration::from_millis(300)));
         assert!(duration("2 minutes").is_err());

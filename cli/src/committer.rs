@@ -1,25 +1,25 @@
 //! Commits the progress of a console consumer in a group. It never commits past a record that was not printed.
 
-use client::consumer::{Consumer, ConsumerRecord, OffsetAndMetadata, group::committing::Offsets};
+use client::consumer::{Consumer, ConsumerRecord, OffsetAndMetadata, group::offset_commit::OffsetMap};
 use std::time::Duration;
 
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Remembers the committed offsets, so that an idle consumer sends few commits.
 #[derive(Default)]
-pub struct Committer {
-    committed: Offsets,
+pub struct OffsetCommitter {
+    committed: OffsetMap,
     position_reloads: u64,
 }
 
-impl Committer {
+impl OffsetCommitter {
     /// Commits the position of each assigned partition, but not past `unprinted`, the rest of the last poll. Partitions without
     /// records count too: otherwise the next member would reset them to the end again, and skip the records produced meanwhile.
     pub async fn commit(&mut self, consumer: &Consumer, printed: &[ConsumerRecord], unprinted: &[ConsumerRecord]) {
         let mut offsets = consumer.consumed();
-        self.forget_stale(consumer.position_reloads(), &offsets, printed);
+        self.drop_stale(consumer.position_reloads(), &offsets, printed);
         for record in unprinted.iter().rev() {
-            let (partition, next) = record.processed();
+            let (partition, next) = record.offset_to_commit();
             offsets.insert(partition, OffsetAndMetadata { offset: record.offset, ..next });
         }
         offsets.retain(|partition, offset| self.committed.get(partition) != Some(&*offset));
@@ -34,7 +34,7 @@ impl Committer {
     }
 
     /// Forgets offsets that the group may no longer have: another member owned the partition, or its topic was recreated.
-    fn forget_stale(&mut self, position_reloads: u64, positions: &Offsets, printed: &[ConsumerRecord]) {
+    fn drop_stale(&mut self, position_reloads: u64, positions: &OffsetMap, printed: &[ConsumerRecord]) {
         // A partition can lose its position and get it back within one poll. A timer would be wrong here: it would commit the
         // offset of a deleted topic, and the retries of that commit could reach a new topic of the same name.
         if std::mem::replace(&mut self.position_reloads, position_reloads) != position_reloads {
@@ -42,7 +42,7 @@ impl Committer {
         }
         self.committed.retain(|partition, _| positions.contains_key(partition));
         for record in printed {
-            self.committed.remove(&record.processed().0);
+            self.committed.remove(&record.offset_to_commit().0);
         }
     }
 }

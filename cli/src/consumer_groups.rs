@@ -3,14 +3,14 @@
 //! It prints nothing, and has no words for what goes wrong but one's own language's. Driven by `commands::group` and
 //! `kafka_tools::consumer_groups`.
 
+pub mod iso8601;
 mod lag;
-pub mod moment;
-mod resetting;
+mod offset_reset;
 mod scope;
 
 pub use lag::PartitionLag;
-pub use resetting::{Correction, Goal, Reset, ResetError, parse_plan};
-pub use scope::{Scope, TopicScope, by_topic};
+pub use offset_reset::{OffsetAdjustment, PartitionReset, ResetError, ResetTarget, parse_plan};
+pub use scope::{ResetScope, TopicScope, by_topic};
 
 use client::{
     ClientError, PartitionName,
@@ -28,23 +28,23 @@ use std::{
 const AGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The groups of a cluster.
-pub struct ConsumerGroups {
+pub struct ConsumerGroupService {
     /// Asks coordinators and brokers.
     pub admin: Admin,
     /// Asks for the ages of records, for which nobody waits long.
-    ages: Admin,
+    age_admin: Admin,
     /// Asks leaders where logs begin and end.
     consumer: Consumer,
     timeout: Duration,
 }
 
-impl ConsumerGroups {
+impl ConsumerGroupService {
     /// The groups of this cluster; each question about them takes `timeout` at most.
     pub fn new(options: ClusterOptions, timeout: Duration) -> Self {
         let cluster = Cluster::new(options);
         Self {
             admin: Admin::new(cluster.clone(), timeout),
-            ages: Admin::new(cluster.clone(), timeout.min(AGE_TIMEOUT)),
+            age_admin: Admin::new(cluster.clone(), timeout.min(AGE_TIMEOUT)),
             consumer: Consumer::new(cluster, ConsumerOptions::default()),
             timeout,
         }

@@ -2,12 +2,12 @@
 //!
 //! It reads no environment: whoever starts a node passes the names of variables in.
 
-use metadata::config::keys::{self, Scope};
+use metadata::config::keys::{self, ConfigScope};
 
 /// What all of them begin with.
 const PREFIX: &str = "KAFKA_";
 /// Variables of the image and of Java that are no settings.
-const NO_SETTINGS: &[&str] = &[
+const NON_PROPERTY_VARIABLES: &[&str] = &[
     "KAFKA_GC_LOG_OPTS",
     "KAFKA_HEAP_OPTS",
     "KAFKA_JMX_HOSTNAME",
@@ -24,7 +24,7 @@ const NO_SETTINGS: &[&str] = &[
 /// The property that a variable sets, if it sets one: without the prefix, in lower case, with `_` for a dot, `__` for an
 /// underscore and `___` for a dash.
 pub fn property(variable: &str) -> Option<String> {
-    if NO_SETTINGS.contains(&variable) {
+    if NON_PROPERTY_VARIABLES.contains(&variable) {
         return None;
     }
     let name = variable.strip_prefix(PREFIX)?;
@@ -48,7 +48,9 @@ pub fn is_unused(variable: &str) -> bool {
 /// The `KAFKA_*` variable that an unused `GREGOR_*` variable probably means.
 pub fn replacement(unused: &str) -> Option<String> {
     let candidates = [format!("{PREFIX}{}", unused.strip_prefix("GREGOR_")?), format!("{PREFIX}{unused}")];
-    candidates.into_iter().find(|name| property(name).is_some_and(|key| keys::find(Scope::Broker, &key).is_some()))
+    candidates
+        .into_iter()
+        .find(|name| property(name).is_some_and(|key| keys::find(ConfigScope::Broker, &key).is_some()))
 }
 
 /// The cluster's id where `CLUSTER_ID` gives none (the image's `configureDefaults`).
@@ -65,7 +67,7 @@ pub const IMAGE_DEFAULTS: &[(&str, &str)] = &[
 
 /// Advertised listeners with every host replaced by all addresses: what a container listens on where it is not said (the
 /// image's `configure`).
-pub fn any_host(advertised: &str) -> String {
+pub fn wildcard_listeners(advertised: &str) -> String {
     let listener = |part: &str| match (part.split_once("://"), part.rsplit_once(':')) {
         (Some((name, _)), Some((_, port))) => format!("{name}://0.0.0.0:{port}"),
         _ => part.to_owned(),
@@ -100,8 +102,8 @@ pub fn log_filter(default: &str, root: Option<&str>, loggers: Option<&str>) -> S
     let logger = |pair: &str| {
         let (name, text) = pair.split_once('=')?;
         let is_in = |package: &str| name.trim() == package || name.trim().starts_with(&format!("{package}."));
-        let (_, ours) = LOGGERS.iter().find(|(package, _)| is_in(package))?;
-        Some(format!("{ours}={}", level(text)?))
+        let (_, target) = LOGGERS.iter().find(|(package, _)| is_in(package))?;
+        Some(format!("{target}={}", level(text)?))
     };
     let mut filter = vec![root.and_then(level).unwrap_or(default).to_owned()];
     filter.extend(loggers.unwrap_or_default().split(',').filter_map(logger));
@@ -116,27 +118,27 @@ mod tests {
     const VECTORS: &str = include_str!("environment/kafka-4.1.0-vectors.tsv");
 
     #[test]
-    fn variables_become_the_properties_that_kafkas_image_makes_of_them() {
+    fn variables_map_to_same_properties_as_in_kafka_image() {
         let mut seen = 0;
         for line in VECTORS.lines() {
-            let (variable, theirs) = line.split_once('\t').expect("two columns");
-            let ours = property(variable).map_or_else(String::new, |name| format!("{name}=v"));
-            assert_eq!(format!("List({ours})"), theirs, "{variable}");
+            let (variable, expected) = line.split_once('\t').expect("two columns");
+            let actual = property(variable).map_or_else(String::new, |name| format!("{name}=v"));
+            assert_eq!(format!("List({actual})"), expected, "{variable}");
             seen += 1;
         }
         assert_eq!(seen, 21);
     }
 
     #[test]
-    fn a_container_listens_on_all_addresses_under_the_names_that_it_advertises() {
+    fn wildcard_listeners_keep_advertised_names_and_ports() {
         assert_eq!(
-            any_host("PLAINTEXT://host.example:9092, INTERNAL://broker:19092"),
+            wildcard_listeners("PLAINTEXT://host.example:9092, INTERNAL://broker:19092"),
             "PLAINTEXT://0.0.0.0:9092,INTERNAL://0.0.0.0:19092"
         );
     }
 
     #[test]
-    fn javas_levels_and_loggers_become_a_filter() {
+    fn log4j_levels_and_loggers_convert_to_log_filter() {
         let filter = |root, loggers| log_filter("warn", root, loggers);
         assert_eq!(filter(None, None), "warn");
         assert_eq!(filter(Some("DEBUG"), None), "debug");
@@ -146,14 +148,14 @@ mod tests {
 
     #[test]
     fn gregor_variable_is_unused_when_nothing_reads_it() {
-        for (name, unused, meant) in [
+        for (name, unused, suggestion) in [
             ("GREGOR_NODE_ID", true, Some("KAFKA_NODE_ID")),
             ("GREGOR_HTTP_LISTENER", true, Some("KAFKA_GREGOR_HTTP_LISTENER")),
             ("GREGOR_COLOUR", true, None),
             ("GREGOR_LOG", false, None),
             ("KAFKA_NODE_ID", false, None),
         ] {
-            assert_eq!((is_unused(name), replacement(name).as_deref()), (unused, meant), "{name}");
+            assert_eq!((is_unused(name), replacement(name).as_deref()), (unused, suggestion), "{name}");
         }
     }
 }

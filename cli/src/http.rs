@@ -6,7 +6,7 @@
 mod exposition;
 mod process;
 
-use crate::output::Failure;
+use crate::output::CliError;
 use broker::{
     Broker,
     report::{Sample, SampleKind},
@@ -27,18 +27,18 @@ use std::{
 };
 
 /// The property that says where to listen, as `host:port`; empty for none.
-const LISTENER: &str = "gregor.http.listener";
+const LISTENER_KEY: &str = "gregor.http.listener";
 const CONNECTIONS_MAX: usize = 64;
 const REQUEST_BYTES_MAX: usize = 8 << 10;
 const HEADERS_MAX: usize = 64;
 /// How long a connection may say nothing.
-const IDLE_MAX: Duration = Duration::from_secs(60);
-const SEND_MAX: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 const TEXT: &str = "text/plain; charset=utf-8";
 
 /// The node that is asked. It is not kept from stopping by whoever asks.
 #[derive(Default)]
-pub struct Health {
+pub struct NodeHealth {
     /// Its broker, if it is one.
     pub broker: Option<Weak<Broker>>,
     /// Its controller, if it is one.
@@ -49,24 +49,24 @@ pub struct Health {
 ///
 /// # Errors
 /// The address that was asked for is taken, or not this machine's.
-pub async fn bind(properties: &Properties) -> Result<Option<Listener>, Failure> {
-    let Some(address) = properties.text(LISTENER).map(str::trim).filter(|address| !address.is_empty()) else {
+pub async fn bind(properties: &Properties) -> Result<Option<Listener>, CliError> {
+    let Some(address) = properties.text(LISTENER_KEY).map(str::trim).filter(|address| !address.is_empty()) else {
         return Ok(None);
     };
     match Listener::bind(address).await {
         Ok(listener) => Ok(Some(listener)),
-        Err(error) if properties.get(LISTENER).is_some() => {
-            Err(Failure::new(format!("{LISTENER} is {address}, where nothing can listen: {error}")))
+        Err(error) if properties.get(LISTENER_KEY).is_some() => {
+            Err(CliError::new(format!("{LISTENER_KEY} is {address}, where nothing can listen: {error}")))
         }
         Err(error) => {
-            tracing::warn!(address, %error, "no metrics and no health over HTTP: set {LISTENER} to another address");
+            tracing::warn!(address, %error, "no metrics and no health over HTTP: set {LISTENER_KEY} to another address");
             Ok(None)
         }
     }
 }
 
 /// Serves until the stop is requested. `health` is empty while the node recovers its logs.
-pub async fn serve(listener: Listener, health: Arc<OnceLock<Health>>, stop: Shutdown) {
+pub async fn serve(listener: Listener, health: Arc<OnceLock<NodeHealth>>, stop: Shutdown) {
     let mut connections: VecDeque<JoinHandle<()>> = VecDeque::new();
     loop {
         let accepted = runtime::select! {
@@ -88,33 +88,33 @@ pub async fn serve(listener: Listener, health: Arc<OnceLock<Health>>, stop: Shut
         connections.push_back(task::spawn(async move {
             runtime::select! {
                 () = stop.requested() => {}
-                () = answer(stream, &health) => {}
+                () = serve_connection(stream, &health) => {}
             }
         }));
     }
 }
 
 /// Answers the requests of one connection until it ends or breaks the rules.
-async fn answer(mut stream: Stream, health: &OnceLock<Health>) {
+async fn serve_connection(mut stream: Stream, health: &OnceLock<NodeHealth>) {
     let mut received = BytesMut::new();
     loop {
         let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
         let mut request = httparse::Request::new(&mut headers);
-        let (response, length, stays) = match request.parse(&received) {
+        let (response, length, keep_alive) = match request.parse(&received) {
             Ok(httparse::Status::Complete(length)) => {
                 let closes = |header: &httparse::Header<'_>| {
                     header.name.eq_ignore_ascii_case("connection") && header.value.eq_ignore_ascii_case(b"close")
                 };
-                let stays = request.version == Some(1) && !request.headers.iter().any(closes);
+                let keep_alive = request.version == Some(1) && !request.headers.iter().any(closes);
                 let path = request.path.unwrap_or_default();
                 (
-                    respond(request.method.unwrap_or_default(), path, health.get().unwrap_or(&Health::default())),
+                    respond(request.method.unwrap_or_default(), path, health.get().unwrap_or(&NodeHealth::default())),
                     length,
-                    stays,
+                    keep_alive,
                 )
             }
             Ok(httparse::Status::Partial) if received.len() < REQUEST_BYTES_MAX => {
-                match time::timeout(IDLE_MAX, stream.read(&mut received)).await {
+                match time::timeout(IDLE_TIMEOUT, stream.read(&mut received)).await {
                     Ok(Ok(read)) if read > 0 => continue,
                     _ => return,
                 }
@@ -123,8 +123,8 @@ async fn answer(mut stream: Stream, health: &OnceLock<Health>) {
             Err(_) => (Response::new(400, TEXT, "this is not HTTP\n"), 0, false),
         };
         let _request = received.split_to(length);
-        let bytes = response.encode(stays);
-        if !matches!(time::timeout(SEND_MAX, stream.send(&bytes, &[])).await, Ok(Ok(()))) || !stays {
+        let bytes = response.encode(keep_alive);
+        if !matches!(time::timeout(SEND_TIMEOUT, stream.send(&bytes, &[])).await, Ok(Ok(()))) || !keep_alive {
             return;
         }
     }
@@ -144,7 +144,7 @@ impl Response {
         Self { status, content_type, body: body.into(), headers_only: false }
     }
 
-    fn encode(&self, stays: bool) -> Vec<u8> {
+    fn encode(&self, keep_alive: bool) -> Vec<u8> {
         let Self { status, content_type, body, .. } = self;
         let reason = match status {
             200 => "OK",
@@ -154,7 +154,7 @@ impl Response {
             431 => "Request Header Fields Too Large",
             _ => "Service Unavailable",
         };
-        let connection = if stays { "keep-alive" } else { "close" };
+        let connection = if keep_alive { "keep-alive" } else { "close" };
         let length = body.len();
         let head = format!(
             "HTTP/1.1 {status} {reason}\r\nContent-Type: {content_type}\r\nContent-Length: {length}\r\nConnection: {connection}\r\n\r\n"
@@ -164,14 +164,14 @@ impl Response {
     }
 }
 
-fn respond(method: &str, path: &str, health: &Health) -> Response {
+fn respond(method: &str, path: &str, health: &NodeHealth) -> Response {
     let response = match path.split('?').next().unwrap_or_default() {
         "/metrics" => Response::new(200, exposition::CONTENT_TYPE, exposition::encode(&health.samples(false))),
         "/metrics/full" => Response::new(200, exposition::CONTENT_TYPE, exposition::encode(&health.samples(true))),
         "/livez" => Response::new(200, TEXT, "ok\n"),
-        "/readyz" => match health.not_ready() {
+        "/readyz" => match health.not_ready_reason() {
             None => Response::new(200, TEXT, "ok\n"),
-            Some(why) => Response::new(503, TEXT, format!("{why}\n")),
+            Some(reason) => Response::new(503, TEXT, format!("{reason}\n")),
         },
         "/" => Response::new(200, TEXT, "/metrics\n/metrics/full\n/livez\n/readyz\n"),
         other => Response::new(404, TEXT, format!("{other} is not served: see /\n")),
@@ -183,9 +183,9 @@ fn respond(method: &str, path: &str, health: &Health) -> Response {
     }
 }
 
-impl Health {
+impl NodeHealth {
     /// Why the node cannot do its part now, if it cannot.
-    fn not_ready(&self) -> Option<&'static str> {
+    fn not_ready_reason(&self) -> Option<&'static str> {
         if self.broker.is_none() && self.controller.is_none() {
             return Some("the node is recovering its logs");
         }
@@ -201,8 +201,8 @@ impl Health {
         {
             return Some("the controller has not caught up with the quorum yet");
         }
-        let serves = |broker: Arc<Broker>| broker.is_ready();
-        if self.broker.as_ref().is_some_and(|broker| !broker.upgrade().is_some_and(serves)) {
+        let is_ready = |broker: Arc<Broker>| broker.is_ready();
+        if self.broker.as_ref().is_some_and(|broker| !broker.upgrade().is_some_and(is_ready)) {
             return Some("the broker is not registered and unfenced yet");
         }
         None
@@ -212,7 +212,7 @@ impl Health {
         let broker = self.broker.as_ref().and_then(Weak::upgrade);
         let mut samples = broker.map(|broker| broker.samples(all_partitions)).unwrap_or_default();
         if let Some(controller) = self.controller.as_ref().and_then(Weak::upgrade) {
-            samples.extend(quorum(&controller));
+            samples.extend(quorum_samples(&controller));
         }
         samples.extend(process::samples());
         let dropped = crate::logging::dropped_lines();
@@ -225,12 +225,12 @@ impl Health {
 }
 
 /// The controller's place in its quorum, in the names of Kafka's KRaft metrics.
-fn quorum(controller: &Controller) -> Vec<Sample> {
+fn quorum_samples(controller: &Controller) -> Vec<Sample> {
     let leadership = controller.leadership();
     let end = controller.image().offset().0 as f64;
     let leader = leadership.leader.map_or(-1, |leader| leader.0);
-    let state = if leadership.leads { "leader" } else { "follower" };
-    let active = f64::from(u8::from(leadership.leads));
+    let state = if leadership.is_leader { "leader" } else { "follower" };
+    let active = f64::from(u8::from(leadership.is_leader));
     vec![
         Sample::gauge(
             "kafka_controller_kafkacontroller_activecontrollercount",
@@ -257,19 +257,19 @@ fn kind_name(kind: SampleKind) -> &'static str {
 mod tests {
     use super::*;
 
-    const NOBODY: Health = Health { broker: None, controller: None };
+    const RECOVERING: NodeHealth = NodeHealth { broker: None, controller: None };
 
     #[test]
-    fn paths_and_methods_that_are_not_served_are_told_so() {
-        assert_eq!(respond("GET", "/livez", &NOBODY).status, 200);
-        assert_eq!(respond("GET", "/metrics?name[]=x", &NOBODY).status, 200);
-        assert_eq!(respond("GET", "/nothing", &NOBODY).status, 404);
-        assert_eq!(respond("POST", "/metrics", &NOBODY).status, 405);
+    fn http_returns_404_for_unknown_path_and_405_for_unsupported_method() {
+        assert_eq!(respond("GET", "/livez", &RECOVERING).status, 200);
+        assert_eq!(respond("GET", "/metrics?name[]=x", &RECOVERING).status, 200);
+        assert_eq!(respond("GET", "/nothing", &RECOVERING).status, 404);
+        assert_eq!(respond("POST", "/metrics", &RECOVERING).status, 405);
     }
 
     #[test]
-    fn a_head_request_gets_the_length_and_no_body() {
-        let bytes = respond("HEAD", "/livez", &NOBODY).encode(true);
+    fn head_response_has_content_length_but_no_body() {
+        let bytes = respond("HEAD", "/livez", &RECOVERING).encode(true);
         let text = String::from_utf8(bytes).expect("text");
         assert!(text.contains("Content-Length: 3\r\n") && text.ends_with("\r\n\r\n"), "{text}");
     }

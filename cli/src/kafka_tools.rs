@@ -15,13 +15,13 @@ mod server_stop;
 mod storage;
 mod topics;
 
-use crate::{commands::ADMIN_TIMEOUT, logging::Wish, output::Failure, properties};
+use crate::{commands::ADMIN_TIMEOUT, logging::LogOptions, output::CliError, properties};
 use client::{
     ClientError,
     admin::Admin,
     cluster::{Cluster, ClusterOptions},
 };
-use options::{OptionError, Options, Spec};
+use options::{OptionError, OptionSpec, ToolOptions};
 use regex::Regex;
 use std::{path::Path, process::ExitCode, time::Duration};
 
@@ -32,12 +32,12 @@ struct Tool {
     /// What it does, in a sentence.
     about: &'static str,
     /// What it takes.
-    options: &'static [Spec],
+    options: &'static [OptionSpec],
     /// What Kafka's takes, or took, and this one does not: the option, and what to do instead.
-    instead: &'static [(&'static str, &'static str)],
+    unsupported: &'static [(&'static str, &'static str)],
     /// What is logged unless asked otherwise; nothing where it starts its log itself.
     log: Option<&'static str>,
-    run: fn(&Options) -> Result<ExitCode, Failure>,
+    run: fn(&ToolOptions) -> Result<ExitCode, CliError>,
 }
 
 const TOOLS: &[&Tool] = &[
@@ -54,13 +54,13 @@ const TOOLS: &[&Tool] = &[
 ];
 
 /// Options that every tool takes.
-const HELP: Spec = Spec::flag(&["--help", "-h"], "Print usage information.");
-const VERSION: Spec = Spec::flag(&["--version"], "Display gregor's version.");
+const HELP: OptionSpec = OptionSpec::flag(&["--help", "-h"], "Print usage information.");
+const VERSION: OptionSpec = OptionSpec::flag(&["--version"], "Display gregor's version.");
 /// Options of the tools that are clients.
-const BOOTSTRAP: Spec =
-    Spec::value(&["--bootstrap-server", "--broker-list"], "HOST:PORT,..", "The brokers to ask first.");
-const COMMAND_CONFIG: Spec =
-    Spec::value(&["--command-config"], "FILE", "Properties of the client: client.id and its timeouts.");
+const BOOTSTRAP: OptionSpec =
+    OptionSpec::value(&["--bootstrap-server", "--broker-list"], "HOST:PORT,..", "The brokers to ask first.");
+const COMMAND_CONFIG: OptionSpec =
+    OptionSpec::value(&["--command-config"], "FILE", "Properties of the client: client.id and its timeouts.");
 /// What ZooKeeper's address was given by, until Kafka 4.
 const ZOOKEEPER: (&str, &str) = ("--zookeeper", "write --bootstrap-server HOST:PORT, there is no ZooKeeper");
 
@@ -70,12 +70,12 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 }
 
 /// Runs the tool whose name the program was called by; nothing if it is none of Kafka's.
-pub fn run(called: &str, arguments: impl IntoIterator<Item = String>) -> Option<ExitCode> {
-    let file = Path::new(called).file_name()?.to_str()?;
+pub fn run(program: &str, arguments: impl IntoIterator<Item = String>) -> Option<ExitCode> {
+    let file = Path::new(program).file_name()?.to_str()?;
     let name = file.strip_suffix(".sh").unwrap_or(file);
     let tool = TOOLS.iter().find(|tool| tool.name == name)?;
     if let Some(default) = tool.log {
-        Wish::of_environment().start(default);
+        LogOptions::from_env().start(default);
     }
     Some(tool.call(arguments).unwrap_or_else(|failure| {
         crate::logging::write_line(format!("{failure}\n").as_bytes());
@@ -85,9 +85,9 @@ pub fn run(called: &str, arguments: impl IntoIterator<Item = String>) -> Option<
 }
 
 impl Tool {
-    fn call(&self, arguments: impl IntoIterator<Item = String>) -> Result<ExitCode, Failure> {
-        let specs: Vec<Spec> = self.options.iter().copied().chain([HELP, VERSION]).collect();
-        let options = Options::parse(&specs, arguments).map_err(|error| self.refusal(&error))?;
+    fn call(&self, arguments: impl IntoIterator<Item = String>) -> Result<ExitCode, CliError> {
+        let specs: Vec<OptionSpec> = self.options.iter().copied().chain([HELP, VERSION]).collect();
+        let options = ToolOptions::parse(&specs, arguments).map_err(|error| self.usage_error(&error))?;
         if options.has("--help") {
             print!("{}", self.help(&specs));
             return Ok(ExitCode::SUCCESS);
@@ -100,18 +100,18 @@ impl Tool {
     }
 
     /// One line that says what is wrong, and what to write instead.
-    fn refusal(&self, error: &OptionError) -> Failure {
-        let instead = match error {
-            OptionError::Unknown(option) => self.instead.iter().find(|(known, _)| known == option),
+    fn usage_error(&self, error: &OptionError) -> CliError {
+        let unsupported = match error {
+            OptionError::Unknown(option) => self.unsupported.iter().find(|(known, _)| known == option),
             _ => None,
         };
-        let advice = instead.map_or_else(|| format!("see {} --help", self.name), |(_, text)| (*text).to_owned());
-        Failure::new(format!("{error}: {advice}"))
+        let advice = unsupported.map_or_else(|| format!("see {} --help", self.name), |(_, text)| (*text).to_owned());
+        CliError::new(format!("{error}: {advice}"))
     }
 
-    fn help(&self, specs: &[Spec]) -> String {
+    fn help(&self, specs: &[OptionSpec]) -> String {
         let mut text = format!("{}\n\n", self.about);
-        let left = |spec: &Spec| {
+        let left = |spec: &OptionSpec| {
             let names = spec.names.join(", ");
             spec.value.map_or(names.clone(), |value| format!("{names} <{value}>"))
         };
@@ -124,35 +124,35 @@ impl Tool {
 }
 
 /// How a tool talks to the cluster, from `--bootstrap-server` and a file of properties.
-struct ClientSettings {
+struct ToolClientConfig {
     cluster: ClusterOptions,
     /// How long an administrative question may take (`default.api.timeout.ms`).
     timeout: Duration,
 }
 
-impl ClientSettings {
+impl ToolClientConfig {
     /// Reads `--bootstrap-server` and the file that `config_option` names.
-    fn new(options: &Options, config_option: &str) -> Result<Self, Failure> {
+    fn new(options: &ToolOptions, config_option: &str) -> Result<Self, CliError> {
         let servers = options.get("--bootstrap-server");
-        let servers = servers.ok_or_else(|| Failure::new("--bootstrap-server must be specified"))?;
+        let servers = servers.ok_or_else(|| CliError::new("--bootstrap-server must be specified"))?;
         let servers = servers.split(',').map(str::trim).filter(|server| !server.is_empty());
-        let mut settings = Self { cluster: ClusterOptions::new(servers), timeout: ADMIN_TIMEOUT };
+        let mut config = Self { cluster: ClusterOptions::new(servers), timeout: ADMIN_TIMEOUT };
         if let Some(file) = options.get(config_option) {
             for (key, value) in properties::read(Path::new(file))? {
-                settings.set(&key, &value)?;
+                config.set(&key, &value)?;
             }
         }
-        Ok(settings)
+        Ok(config)
     }
 
-    fn set(&mut self, key: &str, value: &str) -> Result<(), Failure> {
+    fn set(&mut self, key: &str, value: &str) -> Result<(), CliError> {
         match key {
             "client.id" => self.cluster.connection.client_id = value.to_owned(),
             "request.timeout.ms" => self.cluster.connection.request_timeout = milliseconds(key, value)?,
             "default.api.timeout.ms" => self.timeout = milliseconds(key, value)?,
             "bootstrap.servers" => {}
             "security.protocol" if value != "PLAINTEXT" => {
-                return Err(Failure::new(format!("security.protocol {value} is not spoken here: only PLAINTEXT is")));
+                return Err(CliError::new(format!("security.protocol {value} is not spoken here: only PLAINTEXT is")));
             }
             "security.protocol" => {}
             other => eprintln!("WARNING: the client property {other} has no effect here"),
@@ -165,13 +165,13 @@ impl ClientSettings {
     }
 }
 
-fn milliseconds(key: &str, value: &str) -> Result<Duration, Failure> {
-    let wrong = |_| Failure::new(format!("{key}: '{value}' is not a number of milliseconds"));
-    value.trim().parse().map(Duration::from_millis).map_err(wrong)
+fn milliseconds(key: &str, value: &str) -> Result<Duration, CliError> {
+    let invalid = |_| CliError::new(format!("{key}: '{value}' is not a number of milliseconds"));
+    value.trim().parse().map(Duration::from_millis).map_err(invalid)
 }
 
 /// What a broker said against something, without the name of the error before it.
-fn words(error: &ClientError) -> String {
+fn broker_message(error: &ClientError) -> String {
     match error {
         ClientError::Broker { code, message } => message.clone().unwrap_or_else(|| code.message().to_owned()),
         other => other.to_string(),
@@ -185,11 +185,11 @@ struct TopicFilter {
 }
 
 impl TopicFilter {
-    fn new(include: Option<&str>, exclude_internal: bool) -> Result<Self, Failure> {
+    fn new(include: Option<&str>, exclude_internal: bool) -> Result<Self, CliError> {
         let compile = |text: &str| {
             let plain = text.replace(',', "|").replace(' ', "");
             let plain = plain.trim_matches(['"', '\'']);
-            Regex::new(&format!("^(?:{plain})$")).map_err(|_| Failure::new(format!("{text} is an invalid regex.")))
+            Regex::new(&format!("^(?:{plain})$")).map_err(|_| CliError::new(format!("{text} is an invalid regex.")))
         };
         Ok(Self { include: include.map(compile).transpose()?, exclude_internal })
     }
@@ -207,23 +207,23 @@ impl TopicFilter {
 }
 
 /// Refuses an option that does not go with the action (`CommandLineUtils.checkInvalidArgs`).
-fn goes_with(options: &Options, action: &str, rules: &[(&'static str, &[&str])]) -> Result<(), Failure> {
+fn check_invalid_args(options: &ToolOptions, action: &str, rules: &[(&'static str, &[&str])]) -> Result<(), CliError> {
     for (option, actions) in rules {
         if options.has(option) && !actions.contains(&action) {
             let bare = |name: &str| name.trim_start_matches('-').to_owned();
             let (option, action) = (bare(option), bare(action));
-            return Err(Failure::new(format!("Option \"[{option}]\" can't be used with option \"[{action}]\"")));
+            return Err(CliError::new(format!("Option \"[{option}]\" can't be used with option \"[{action}]\"")));
         }
     }
     Ok(())
 }
 
 /// The one of several actions that is asked for.
-fn action(options: &Options, actions: &[&'static str], words: &str) -> Result<&'static str, Failure> {
-    let asked: Vec<&'static str> = actions.iter().copied().filter(|action| options.has(action)).collect();
-    match asked[..] {
+fn action(options: &ToolOptions, actions: &[&'static str], choices: &str) -> Result<&'static str, CliError> {
+    let specified: Vec<&'static str> = actions.iter().copied().filter(|action| options.has(action)).collect();
+    match specified[..] {
         [one] => Ok(one),
-        _ => Err(Failure::new(format!("Command must include exactly one action: {words}"))),
+        _ => Err(CliError::new(format!("Command must include exactly one action: {choices}"))),
     }
 }
 
@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_filter_is_a_regular_expression_of_the_whole_name() {
+    fn topic_filter_matches_regex_against_whole_name() {
         let filter = |text: &str| TopicFilter::new(Some(text), true).expect("a regular expression");
         assert!(filter("or.*").allows("orders", false));
         assert!(!filter("order").allows("orders", false));
@@ -242,21 +242,24 @@ mod tests {
     }
 
     #[test]
-    fn what_kafka_no_longer_takes_is_met_with_what_to_write() {
+    fn client_tools_suggest_bootstrap_server_when_given_zookeeper() {
         let clients =
             [&topics::TOOL, &configs::TOOL, &console_producer::TOOL, &console_consumer::TOOL, &consumer_groups::TOOL];
         for tool in clients {
-            let refusal =
+            let usage_error =
                 tool.call(["--zookeeper".to_owned(), "x:2181".to_owned()]).expect_err("there is no ZooKeeper");
-            let said = refusal.what;
-            assert!(said.contains("write --bootstrap-server HOST:PORT") && said.lines().count() == 1, "{said}");
+            let message = usage_error.message;
+            assert!(
+                message.contains("write --bootstrap-server HOST:PORT") && message.lines().count() == 1,
+                "{message}"
+            );
         }
     }
 
     #[test]
-    fn no_option_is_both_taken_and_refused() {
+    fn tool_options_are_never_both_supported_and_unsupported() {
         for tool in TOOLS {
-            for (option, _) in tool.instead {
+            for (option, _) in tool.unsupported {
                 assert!(!tool.options.iter().any(|spec| spec.names.contains(option)), "{}: {option}", tool.name);
             }
             for spec in tool.options {

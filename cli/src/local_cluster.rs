@@ -1,9 +1,9 @@
 //! Real nodes on this machine: a folder with one sub-folder a node (properties, log, process id), and the processes.
 
-use crate::{node::random_cluster_id, output::Failure, procfs};
+use crate::{node::random_cluster_id, output::CliError, procfs};
 use protocol::messages::DescribeClusterRequest;
 use runtime::{
-    disk::{Disk, Open},
+    disk::{Disk, OpenMode},
     time,
 };
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
@@ -17,20 +17,20 @@ use std::{
 
 /// DescribeCluster's `EndpointType` for controllers (KIP-919).
 const CONTROLLER_ENDPOINTS: i8 = 2;
-const STATE: &str = "cluster.json";
+const STATE_FILE: &str = "cluster.json";
 /// A node that is not serving by then has failed to start.
 const START_SECONDS_MAX: u64 = 30;
 const STOP_SECONDS_MAX: u64 = 30;
 
 /// How far above the ports that a node is known by it listens behind a proxy.
 #[cfg(madsim)]
-const BEHIND: u16 = 100;
+const PROXY_PORT_OFFSET: u16 = 100;
 /// Controllers of their own have ids from here on, as they have in the simulator.
-const FIRST_CONTROLLER: i32 = 101;
+const FIRST_CONTROLLER_ID: i32 = 101;
 
 /// `process.roles`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Roles {
+pub enum ProcessRoles {
     /// Both in one process.
     #[default]
     #[serde(rename = "broker,controller")]
@@ -43,7 +43,7 @@ pub enum Roles {
     Controller,
 }
 
-impl Roles {
+impl ProcessRoles {
     /// As `process.roles` has it.
     pub fn name(self) -> &'static str {
         match self {
@@ -61,7 +61,7 @@ pub struct LocalNode {
     pub id: i32,
     /// `process.roles`
     #[serde(default)]
-    pub roles: Roles,
+    pub roles: ProcessRoles,
     /// The clients' port; 0 for a controller.
     pub kafka_port: u16,
     /// The brokers' port; 0 for a controller.
@@ -79,12 +79,12 @@ pub struct LocalNode {
 impl LocalNode {
     /// Whether it serves clients.
     pub fn is_broker(&self) -> bool {
-        self.roles != Roles::Controller
+        self.roles != ProcessRoles::Controller
     }
 
     /// Whether it has a vote on the cluster's metadata.
     pub fn is_controller(&self) -> bool {
-        self.roles != Roles::Broker
+        self.roles != ProcessRoles::Broker
     }
 
     fn properties(&self, cluster: &LocalCluster) -> String {
@@ -97,8 +97,8 @@ impl LocalNode {
         let mut text = format!("process.roles={}\nnode.id={id}\n", self.roles.name());
         if self.is_broker() {
             let replication = |port| format!("REPLICATION://127.0.0.1:{port}");
-            let known = replication(*replication_port);
-            text += &format!("advertised.listeners=PLAINTEXT://localhost:{kafka_port},{known}\n");
+            let advertised = replication(*replication_port);
+            text += &format!("advertised.listeners=PLAINTEXT://localhost:{kafka_port},{advertised}\n");
             let client = format!("PLAINTEXT://127.0.0.1:{}", kafka_port + behind);
             listeners.extend([client, replication(replication_port + behind)]);
         }
@@ -121,28 +121,28 @@ impl LocalNode {
 
 /// How many nodes of which kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Size {
+pub struct ClusterSize {
     /// Nodes that serve clients.
     pub brokers: i32,
     /// Controllers apart from those; none if the brokers are controllers, too.
     pub controllers: Option<i32>,
 }
 
-impl Size {
+impl ClusterSize {
     /// The nodes, each 1000 ports above the one before. Controllers stand one port above the clients' ports, as they do
     /// where brokers are controllers.
     fn nodes(self, base_port: u16) -> Result<Vec<LocalNode>, std::num::TryFromIntError> {
         let port = |index: i32, offset: i32| u16::try_from(i32::from(base_port) + 1000 * index + offset);
-        let roles = if self.controllers.is_some() { Roles::Broker } else { Roles::Combined };
+        let roles = if self.controllers.is_some() { ProcessRoles::Broker } else { ProcessRoles::Combined };
         let broker = |index: i32| {
-            let controller_port = if roles == Roles::Combined { port(index, 1)? } else { 0 };
+            let controller_port = if roles == ProcessRoles::Combined { port(index, 1)? } else { 0 };
             let (kafka_port, replication_port) = (port(index, 0)?, port(index, -1)?);
             // With the usual ports, the usual one: 9644.
             let http_port = port(index, 552)?;
             Ok(LocalNode { id: index + 1, roles, kafka_port, replication_port, controller_port, http_port, behind: 0 })
         };
         let controller = |index: i32| {
-            let (id, roles) = (FIRST_CONTROLLER + index, Roles::Controller);
+            let (id, roles) = (FIRST_CONTROLLER_ID + index, ProcessRoles::Controller);
             let (controller_port, http_port) = (port(index, 1)?, port(index, 553)?);
             Ok(LocalNode { id, roles, kafka_port: 0, replication_port: 0, controller_port, http_port, behind: 0 })
         };
@@ -150,7 +150,7 @@ impl Size {
     }
 }
 
-impl fmt::Display for Size {
+impl fmt::Display for ClusterSize {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.controllers {
             Some(controllers) => write!(f, "{} brokers and {controllers} controllers", self.brokers),
@@ -175,16 +175,16 @@ impl LocalCluster {
     ///
     /// # Errors
     /// There is none.
-    pub fn open(folder: &Path) -> Result<Self, Failure> {
-        let place = folder.display();
-        if !folder.join(STATE).is_file() {
-            return Err(Failure::new(format!(
-                "there is no cluster in {place}: start one with `gregor cluster start -n 3`"
+    pub fn open(folder: &Path) -> Result<Self, CliError> {
+        let path = folder.display();
+        if !folder.join(STATE_FILE).is_file() {
+            return Err(CliError::new(format!(
+                "there is no cluster in {path}: start one with `gregor cluster start -n 3`"
             )));
         }
-        let bytes = Disk::real(folder)?.read(STATE)?;
+        let bytes = Disk::real(folder)?.read(STATE_FILE)?;
         let cluster: Self =
-            serde_json::from_slice(&bytes).map_err(|error| Failure::new(format!("{place}/{STATE}: {error}")))?;
+            serde_json::from_slice(&bytes).map_err(|error| CliError::new(format!("{path}/{STATE_FILE}: {error}")))?;
         Ok(Self { folder: canonical(folder)?, ..cluster })
     }
 
@@ -192,24 +192,24 @@ impl LocalCluster {
     ///
     /// # Errors
     /// The folder holds a cluster of another size, or cannot be written.
-    pub async fn open_or_create(folder: &Path, size: Size, base_port: u16) -> Result<Self, Failure> {
-        if folder.join(STATE).is_file() {
+    pub async fn open_or_create(folder: &Path, size: ClusterSize, base_port: u16) -> Result<Self, CliError> {
+        if folder.join(STATE_FILE).is_file() {
             let cluster = Self::open(folder)?;
             if cluster.size() != size {
-                let (place, size) = (folder.display(), cluster.size());
-                return Err(Failure::new(format!(
-                    "{place} holds a cluster of {size}: remove it, or name another with --dir"
+                let (path, size) = (folder.display(), cluster.size());
+                return Err(CliError::new(format!(
+                    "{path} holds a cluster of {size}: remove it, or name another with --dir"
                 )));
             }
             return Ok(cluster);
         }
-        let nodes = size.nodes(base_port).map_err(|_| Failure::usage("the ports end above 65535"))?;
+        let nodes = size.nodes(base_port).map_err(|_| CliError::usage("the ports end above 65535"))?;
         let cluster = Self { cluster_id: random_cluster_id(), nodes, folder: canonical(folder)? };
         for node in &cluster.nodes {
             let disk = Disk::real(cluster.node_folder(node.id))?;
             disk.write_atomically("server.properties", node.properties(&cluster).as_bytes()).await?;
         }
-        Disk::real(folder)?.write_atomically(STATE, &serde_json::to_vec_pretty(&cluster)?).await?;
+        Disk::real(folder)?.write_atomically(STATE_FILE, &serde_json::to_vec_pretty(&cluster)?).await?;
         Ok(cluster)
     }
 
@@ -220,26 +220,26 @@ impl LocalCluster {
     #[cfg(madsim)]
     pub async fn create_behind_proxy(
         folder: &Path,
-        size: Size,
+        size: ClusterSize,
         base_port: u16,
         properties: &std::collections::BTreeMap<String, String>,
-    ) -> Result<Self, Failure> {
-        let mut nodes = size.nodes(base_port).map_err(|_| Failure::usage("the ports end above 65535"))?;
-        nodes.iter_mut().for_each(|node| node.behind = BEHIND);
+    ) -> Result<Self, CliError> {
+        let mut nodes = size.nodes(base_port).map_err(|_| CliError::usage("the ports end above 65535"))?;
+        nodes.iter_mut().for_each(|node| node.behind = PROXY_PORT_OFFSET);
         let cluster = Self { cluster_id: random_cluster_id(), nodes, folder: canonical(folder)? };
-        let more: String = properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
+        let overrides: String = properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
         for node in &cluster.nodes {
-            let text = node.properties(&cluster) + &more;
+            let text = node.properties(&cluster) + &overrides;
             Disk::real(cluster.node_folder(node.id))?.write_atomically("server.properties", text.as_bytes()).await?;
         }
-        Disk::real(folder)?.write_atomically(STATE, &serde_json::to_vec_pretty(&cluster)?).await?;
+        Disk::real(folder)?.write_atomically(STATE_FILE, &serde_json::to_vec_pretty(&cluster)?).await?;
         Ok(cluster)
     }
 
     /// How many nodes of which kind it has.
-    pub fn size(&self) -> Size {
-        let alone = self.nodes.iter().filter(|node| !node.is_broker()).count() as i32;
-        Size { brokers: self.brokers().count() as i32, controllers: (alone > 0).then_some(alone) }
+    pub fn size(&self) -> ClusterSize {
+        let dedicated = self.nodes.iter().filter(|node| !node.is_broker()).count() as i32;
+        ClusterSize { brokers: self.brokers().count() as i32, controllers: (dedicated > 0).then_some(dedicated) }
     }
 
     /// The nodes that serve clients.
@@ -260,8 +260,8 @@ impl LocalCluster {
     ///
     /// # Errors
     /// There is none.
-    pub fn node(&self, id: i32) -> Result<&LocalNode, Failure> {
-        self.nodes.iter().find(|node| node.id == id).ok_or_else(|| Failure::usage(format!("there is no node {id}")))
+    pub fn node(&self, id: i32) -> Result<&LocalNode, CliError> {
+        self.nodes.iter().find(|node| node.id == id).ok_or_else(|| CliError::usage(format!("there is no node {id}")))
     }
 
     /// Where clients find the cluster.
@@ -276,51 +276,51 @@ impl LocalCluster {
         test_kill_process(pid).ok()?;
         // The number may be another process's by now.
         let command = procfs::command_line(pid.as_raw_nonzero().get());
-        let ours = self.node_folder(id).join("server.properties");
-        let is_ours = |command: String| {
+        let node_config = self.node_folder(id).join("server.properties");
+        let is_node = |command: String| {
             // An older build passes the path as the user wrote it: relative, or with links or `..`.
             let config = command.split('\0').skip_while(|argument| *argument != "--config").nth(1);
-            command.contains(&*ours.to_string_lossy())
-                || config.is_some_and(|config| procfs::is_same_file(pid.as_raw_nonzero().get(), config, &ours))
+            command.contains(&*node_config.to_string_lossy())
+                || config.is_some_and(|config| procfs::is_same_file(pid.as_raw_nonzero().get(), config, &node_config))
         };
         // Where there is no procfs the number has to do.
-        command.is_none_or(is_ours).then_some(pid)
+        command.is_none_or(is_node).then_some(pid)
     }
 
     /// Starts a node's process, detached from this one. Nothing happens if it runs already.
     ///
     /// # Errors
     /// The process cannot be started.
-    pub async fn start(&self, id: i32) -> Result<(), Failure> {
+    pub async fn start(&self, id: i32) -> Result<(), CliError> {
         if self.pid(id).is_some() {
             return Ok(());
         }
         let folder = self.node_folder(id);
         let config = folder.join("server.properties");
-        let this = std::env::current_exe()?;
-        let formatted = Command::new(&this)
+        let program = std::env::current_exe()?;
+        let formatted = Command::new(&program)
             .args(["storage", "format", "--ignore-formatted", "-t", &self.cluster_id, "-c"])
             .arg(&config)
             .stdout(Stdio::null())
             .status()?;
         if !formatted.success() {
-            return Err(Failure::new(format!("the directories of node {id} could not be formatted")));
+            return Err(CliError::new(format!("the directories of node {id} could not be formatted")));
         }
         // The shell opens the log for appending and goes away: the node is nobody's child, and outlives this process.
         let script = "exec nohup setsid \"$0\" server --config \"$1\" >>\"$2\" 2>&1 </dev/null & echo $! >\"$3\"";
         let started = Command::new("sh")
             .args(["-c", script])
-            .args([this.as_path(), &config, &folder.join("server.log"), &folder.join("pid")])
+            .args([program.as_path(), &config, &folder.join("server.log"), &folder.join("pid")])
             .stdin(Stdio::null())
             .status()?;
-        if started.success() { Ok(()) } else { Err(Failure::new(format!("node {id} could not be started"))) }
+        if started.success() { Ok(()) } else { Err(CliError::new(format!("node {id} could not be started"))) }
     }
 
     /// Waits until a node serves: clients if it is a broker, else the other nodes.
     ///
     /// # Errors
     /// Its process has ended, or it does not serve in time; the end of its log says why.
-    pub async fn wait_ready(&self, id: i32) -> Result<(), Failure> {
+    pub async fn wait_ready(&self, id: i32) -> Result<(), CliError> {
         let node = self.node(id)?;
         let port = if node.is_broker() { node.kafka_port } else { node.controller_port };
         let address = format!("127.0.0.1:{}", port + node.behind);
@@ -332,7 +332,7 @@ impl LocalCluster {
             }
             let log = self.node_folder(id).join("server.log");
             if time::now() > deadline {
-                return Err(Failure::new(format!(
+                return Err(CliError::new(format!(
                     "node {id} does not serve after {START_SECONDS_MAX} s: see {}",
                     log.display()
                 )));
@@ -341,7 +341,7 @@ impl LocalCluster {
             if self.pid(id).is_some() {
                 seen_at = time::now();
             } else if seen_at.elapsed() > Duration::from_secs(1) {
-                return Err(Failure::new(format!("node {id} has ended: see {}", log.display())));
+                return Err(CliError::new(format!("node {id} has ended: see {}", log.display())));
             }
             time::sleep(Duration::from_millis(20)).await;
         }
@@ -355,10 +355,10 @@ impl LocalCluster {
                 continue;
             };
             let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLER_ENDPOINTS);
-            if let Ok(answer) = connection.call(&request).await
-                && answer.controller_id.0 >= 0
+            if let Ok(response) = connection.call(&request).await
+                && response.controller_id.0 >= 0
             {
-                return Some(answer.controller_id.0);
+                return Some(response.controller_id.0);
             }
         }
         None
@@ -383,13 +383,13 @@ impl LocalCluster {
     ///
     /// # Errors
     /// It does not stop in time.
-    pub async fn stop(&self, id: i32) -> Result<bool, Failure> {
+    pub async fn stop(&self, id: i32) -> Result<bool, CliError> {
         let Some(pid) = self.pid(id) else { return Ok(false) };
         kill_process(pid, Signal::TERM).ok();
         let deadline = time::now() + Duration::from_secs(STOP_SECONDS_MAX);
         while self.pid(id).is_some() {
             if time::now() > deadline {
-                return Err(Failure::new(format!("node {id} does not stop within {STOP_SECONDS_MAX} s")));
+                return Err(CliError::new(format!("node {id} does not stop within {STOP_SECONDS_MAX} s")));
             }
             time::sleep(Duration::from_millis(20)).await;
         }
@@ -398,15 +398,15 @@ impl LocalCluster {
 
     /// The last lines of a node's log, for a failure's message.
     pub fn log_tail(&self, id: i32) -> String {
-        let read = Disk::real(self.node_folder(id)).and_then(|disk| disk.open("server.log", Open::Existing)).and_then(
-            |file| {
+        let read = Disk::real(self.node_folder(id))
+            .and_then(|disk| disk.open("server.log", OpenMode::Existing))
+            .and_then(|file| {
                 let length = file.len()?;
-                let kept = length.min(2_000);
-                let mut tail = vec![0; kept as usize];
-                file.read_at(&mut tail, length - kept)?;
+                let tail_len = length.min(2_000);
+                let mut tail = vec![0; tail_len as usize];
+                file.read_at(&mut tail, length - tail_len)?;
                 Ok(tail)
-            },
-        );
+            });
         String::from_utf8_lossy(&read.unwrap_or_default()).into_owned()
     }
 }
@@ -427,12 +427,12 @@ mod tests {
     use std::collections::BTreeSet;
 
     fn cluster(brokers: i32, controllers: Option<i32>) -> LocalCluster {
-        let nodes = Size { brokers, controllers }.nodes(9092).expect("ports");
+        let nodes = ClusterSize { brokers, controllers }.nodes(9092).expect("ports");
         LocalCluster { cluster_id: random_cluster_id(), nodes, folder: PathBuf::from("/data") }
     }
 
     #[test]
-    fn no_port_is_given_twice() {
+    fn local_cluster_assigns_unique_ports() {
         for (brokers, controllers) in [(1, None), (9, None), (3, Some(3)), (2, Some(5))] {
             let cluster = cluster(brokers, controllers);
             let all = cluster
@@ -441,12 +441,12 @@ mod tests {
                 .flat_map(|node| [node.kafka_port, node.replication_port, node.controller_port, node.http_port]);
             let all: Vec<u16> = all.filter(|port| *port != 0).collect();
             assert_eq!(all.iter().collect::<BTreeSet<_>>().len(), all.len(), "{brokers} {controllers:?}: {all:?}");
-            assert_eq!(cluster.size(), Size { brokers, controllers });
+            assert_eq!(cluster.size(), ClusterSize { brokers, controllers });
         }
     }
 
     #[test]
-    fn controllers_apart_are_the_only_voters() {
+    fn dedicated_controllers_are_only_voters() {
         let cluster = cluster(2, Some(3));
         let voters = "controller.quorum.voters=101@127.0.0.1:9093,102@127.0.0.1:10093,103@127.0.0.1:11093\n";
         for node in &cluster.nodes {
@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_written_before_nodes_had_roles_is_of_combined_nodes() {
+    fn node_defaults_to_combined_when_state_file_has_no_roles() {
         let node = r#"{"id":1,"kafka_port":9092,"replication_port":9091,"controller_port":9093}"#;
         let node: LocalNode = serde_json::from_str(node).expect("a node");
         assert!(node.is_broker() && node.is_controller());

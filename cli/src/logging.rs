@@ -52,16 +52,16 @@ impl LogFormat {
 
 /// What the command line asks of the log.
 #[derive(Clone, Debug, Default)]
-pub struct Wish {
+pub struct LogOptions {
     /// `--log`
     pub filter: Option<String>,
     /// `--log-format`, or else its variable.
     pub format: Option<LogFormat>,
 }
 
-impl Wish {
+impl LogOptions {
     /// What the environment asks, for a program that was called by another name.
-    pub fn of_environment() -> Self {
+    pub fn from_env() -> Self {
         let format = std::env::var(FORMAT_VARIABLE).ok().and_then(|text| LogFormat::parse(&text));
         Self { filter: None, format }
     }
@@ -75,7 +75,7 @@ impl Wish {
         // The simulator's dependencies enable colors, which break searches in log files.
         let logs = tracing_subscriber::fmt().with_ansi(false).with_env_filter(filter).with_writer(|| LogOutput);
         match self.format.unwrap_or(LogFormat::Text) {
-            LogFormat::Text => logs.with_timer(WorldTime).init(),
+            LogFormat::Text => logs.with_timer(RuntimeClock).init(),
             LogFormat::Json => {
                 let _ = IS_JSON.set(());
                 logs.event_format(JsonLines).init();
@@ -112,7 +112,7 @@ pub fn dropped_lines() -> u64 {
 fn log_panics() {
     panic::set_hook(Box::new(|panic| {
         let trace = Some(Backtrace::capture()).filter(|trace| trace.status() == BacktraceStatus::Captured);
-        say(Level::ERROR, &trace.map_or_else(|| panic.to_string(), |trace| format!("{panic}\n{trace}")));
+        announce(Level::ERROR, &trace.map_or_else(|| panic.to_string(), |trace| format!("{panic}\n{trace}")));
         // The process may not survive the panic.
         flush();
     }));
@@ -144,26 +144,26 @@ impl Write for LogOutput {
 static IS_JSON: OnceLock<()> = OnceLock::new();
 
 /// Says on standard error what no filter may hide.
-pub fn say(level: Level, message: &str) {
+pub fn announce(level: Level, message: &str) {
     if IS_JSON.get().is_none() {
         write_line(format!("gregor: {message}\n").as_bytes());
         return;
     }
-    let mut line = head(level, "gregor");
+    let mut line = base_fields(level, "gregor");
     line.insert("message".into(), message.into());
     write_line(format!("{}\n", Value::from(line)).as_bytes());
 }
 
 /// The time of the world that the line was written in: a simulated node's own clock.
-struct WorldTime;
+struct RuntimeClock;
 
-impl FormatTime for WorldTime {
-    fn format_time(&self, into: &mut Writer<'_>) -> fmt::Result {
-        into.write_str(&format_wall(wall_now()))
+impl FormatTime for RuntimeClock {
+    fn format_time(&self, writer: &mut Writer<'_>) -> fmt::Result {
+        writer.write_str(&format_wall(wall_now()))
     }
 }
 
-fn head(level: Level, target: &str) -> Map<String, Value> {
+fn base_fields(level: Level, target: &str) -> Map<String, Value> {
     let pairs = [("timestamp", format_wall(wall_now())), ("level", level.to_string()), ("target", target.to_owned())];
     pairs.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect()
 }
@@ -177,10 +177,10 @@ where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,
 {
-    fn format_event(&self, context: &FmtContext<'_, S, N>, mut into: Writer<'_>, event: &Event<'_>) -> fmt::Result {
+    fn format_event(&self, context: &FmtContext<'_, S, N>, mut writer: Writer<'_>, event: &Event<'_>) -> fmt::Result {
         let metadata = event.metadata();
-        let mut line = head(*metadata.level(), metadata.target());
-        event.record(&mut Fields(&mut line));
+        let mut line = base_fields(*metadata.level(), metadata.target());
+        event.record(&mut JsonFields(&mut line));
         let spans = context.event_scope().into_iter().flat_map(|scope| scope.from_root());
         let spans: Vec<Value> = spans
             .map(|span| {
@@ -196,14 +196,14 @@ where
         if !spans.is_empty() {
             line.insert("spans".into(), spans.into());
         }
-        writeln!(into, "{}", Value::from(line))
+        writeln!(writer, "{}", Value::from(line))
     }
 }
 
 /// Writes the fields of an event into an object. What the head of a line holds is not written over.
-struct Fields<'a>(&'a mut Map<String, Value>);
+struct JsonFields<'a>(&'a mut Map<String, Value>);
 
-impl Fields<'_> {
+impl JsonFields<'_> {
     fn put(&mut self, field: &Field, value: Value) {
         let name =
             if self.0.contains_key(field.name()) { format!("field.{}", field.name()) } else { field.name().to_owned() };
@@ -211,7 +211,7 @@ impl Fields<'_> {
     }
 }
 
-impl Visit for Fields<'_> {
+impl Visit for JsonFields<'_> {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         self.put(field, format!("{value:?}").into());
     }
@@ -247,9 +247,9 @@ mod tests {
     use std::sync::Mutex;
 
     #[derive(Clone, Default)]
-    struct Kept(Arc<Mutex<Vec<u8>>>);
+    struct SharedBuffer(Arc<Mutex<Vec<u8>>>);
 
-    impl Write for Kept {
+    impl Write for SharedBuffer {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.lock().expect("no test fails while it holds this").extend(bytes);
             Ok(bytes.len())
@@ -261,17 +261,17 @@ mod tests {
     }
 
     #[test]
-    fn each_line_is_an_object_whatever_is_in_it() {
-        let kept = Kept::default();
-        let into = kept.clone();
-        let logs = tracing_subscriber::fmt().event_format(JsonLines).with_writer(move || into.clone());
+    fn json_log_writes_one_object_per_line_and_prefixes_colliding_fields() {
+        let buffer = SharedBuffer::default();
+        let writer = buffer.clone();
+        let logs = tracing_subscriber::fmt().event_format(JsonLines).with_writer(move || writer.clone());
         tracing::subscriber::with_default(logs.finish(), || {
             let span = tracing::info_span!("request", api = "Produce");
             let _inside = span.enter();
             tracing::info!(count = 3, is_late = true, "two\nlines \"quoted\"");
             tracing::warn!(level = "mine", topic = %"orders", "named as the head is");
         });
-        let bytes = kept.0.lock().expect("no test fails while it holds this").clone();
+        let bytes = buffer.0.lock().expect("no test fails while it holds this").clone();
         let text = String::from_utf8(bytes).expect("text");
         let lines: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).expect("an object")).collect();
         assert_eq!(lines.len(), 2, "{text}");

@@ -30,18 +30,18 @@ fn main() -> ExitCode {
 }
 
 fn run() -> ExitCode {
-    output::end_when_nobody_reads();
-    let mut called = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
-    let name = called.next().unwrap_or_default();
-    if let Some(code) = kafka_tools::run(&name, called) {
+    output::exit_on_broken_pipe();
+    let mut args = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
+    let name = args.next().unwrap_or_default();
+    if let Some(code) = kafka_tools::run(&name, args) {
         return code;
     }
-    let arguments = commands::Arguments::parse();
-    arguments.start_log();
+    let arguments = commands::Cli::parse();
+    arguments.init_logging();
     match commands::run(arguments) {
         Ok(code) => code,
         Err(failure) => {
-            logging::say(tracing::Level::ERROR, &failure.what);
+            logging::announce(tracing::Level::ERROR, &failure.message);
             ExitCode::from(failure.code)
         }
     }

@@ -6,9 +6,9 @@ mod validation;
 pub use process::NodeSignals;
 
 use crate::{
-    http::{self, Health},
-    logging::{self, say},
-    output::Failure,
+    http::{self, NodeHealth},
+    logging::{self, announce},
+    output::CliError,
     procfs,
 };
 use broker::{Broker, BrokerConfig, BrokerFailure, ListenerConfig};
@@ -27,7 +27,7 @@ use std::{
     time::Duration,
 };
 use storage::{LogError, directory::MetaProperties};
-use validation::NodeSettings;
+use validation::NodeConfig;
 
 /// A listener as `listeners` writes it: `NAME://host:port`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,41 +58,44 @@ impl Node {
     ///
     /// # Errors
     /// The key that is missing or wrong, and what to write instead.
-    pub fn new(properties: Properties) -> Result<Self, Failure> {
+    pub fn new(properties: Properties) -> Result<Self, CliError> {
         let properties = Arc::new(properties);
         Self::read(&properties).map_err(|failure| name_variables(&properties, failure))
     }
 
-    fn read(properties: &Arc<Properties>) -> Result<Self, Failure> {
+    fn read(properties: &Arc<Properties>) -> Result<Self, CliError> {
         limits::check_static(properties)?;
         let get = |key: &str| properties.text(key).map(str::trim).filter(|value| !value.is_empty()).map(String::from);
-        let id = properties.node_id().ok_or_else(|| wrong("node.id", "is missing: write node.id=1"))?;
+        let id = properties.node_id().ok_or_else(|| invalid("node.id", "is missing: write node.id=1"))?;
         let roles =
-            get("process.roles").ok_or_else(|| wrong("process.roles", "is missing: write broker,controller"))?;
+            get("process.roles").ok_or_else(|| invalid("process.roles", "is missing: write broker,controller"))?;
         let roles: BTreeSet<&str> = roles.split(',').map(str::trim).collect();
         if let Some(role) = roles.iter().find(|role| !["broker", "controller"].contains(role)) {
-            return Err(wrong("process.roles", &format!("has '{role}': a role is broker or controller")));
+            return Err(invalid("process.roles", &format!("has '{role}': a role is broker or controller")));
         }
         let listeners = endpoints("listeners", &get("listeners").unwrap_or_else(|| "PLAINTEXT://:9092".into()))?;
         let advertised = match get("advertised.listeners") {
             Some(text) => endpoints("advertised.listeners", &text)?,
             None => Vec::new(),
         };
-        plaintext_only(&listeners, get("listener.security.protocol.map").as_deref())?;
+        check_plaintext(&listeners, get("listener.security.protocol.map").as_deref())?;
         let controller_names = names(get("controller.listener.names").as_deref());
-        let own_controller = listeners.iter().find(|listener| controller_names.contains(&listener.name));
+        let local_controller = listeners.iter().find(|listener| controller_names.contains(&listener.name));
         let voter_list = get("controller.quorum.voters");
         // Each of these controllers would elect itself.
         if voter_list.is_none() && names(get("controller.quorum.bootstrap.servers").as_deref()).len() > 1 {
-            let what = "is missing, and controller.quorum.bootstrap.servers does not replace it";
-            return Err(wrong("controller.quorum.voters", &format!("{what}: write 1@host:9093 for each controller")));
+            let reason = "is missing, and controller.quorum.bootstrap.servers does not replace it";
+            return Err(invalid(
+                "controller.quorum.voters",
+                &format!("{reason}: write 1@host:9093 for each controller"),
+            ));
         }
-        let voters = voters(voter_list.as_deref(), id, own_controller)?;
+        let voters = voters(voter_list.as_deref(), id, local_controller)?;
         let controller_bind = if roles.contains("controller") {
-            let listener = own_controller.ok_or_else(|| {
-                wrong("controller.listener.names", "names no listener: a controller needs one of 'listeners'")
+            let listener = local_controller.ok_or_else(|| {
+                invalid("controller.listener.names", "names no listener: a controller needs one of 'listeners'")
             })?;
-            Some(format!("{}:{}", any_host(&listener.host), listener.port))
+            Some(format!("{}:{}", bind_host(&listener.host), listener.port))
         } else {
             None
         };
@@ -103,7 +106,7 @@ impl Node {
         } else {
             None
         };
-        NodeSettings {
+        NodeConfig {
             properties,
             id,
             roles: &roles,
@@ -149,34 +152,34 @@ impl Node {
     ///
     /// # Errors
     /// A directory of another cluster or node, or one that was formatted already unless `again` allows it.
-    pub async fn format(&self, cluster_id: &str, again: bool) -> Result<Vec<PathBuf>, Failure> {
+    pub async fn format(&self, cluster_id: &str, ignore_formatted: bool) -> Result<Vec<PathBuf>, CliError> {
         if cluster_id.trim().is_empty() {
-            return Err(Failure::usage("the cluster id is empty: `gregor storage random-uuid` prints one"));
+            return Err(CliError::usage("the cluster id is empty: `gregor storage random-uuid` prints one"));
         }
         let mut unformatted = Vec::new();
         for directory in self.directories() {
             let found = match MetaProperties::read(&Disk::real_unchecked(&directory)) {
-                Err(error) if again && self.can_start_without(&directory, &error) => continue,
+                Err(error) if ignore_formatted && self.can_start_without(&directory, &error) => continue,
                 found => found?,
             };
             if let Some(found) = found {
                 if found.cluster_id != cluster_id {
-                    let (theirs, place) = (found.cluster_id, directory.display());
-                    return Err(Failure::new(format!("{place} belongs to cluster {theirs}, not to {cluster_id}")));
+                    let (found_id, path) = (found.cluster_id, directory.display());
+                    return Err(CliError::new(format!("{path} belongs to cluster {found_id}, not to {cluster_id}")));
                 }
                 self.check_node_id(&directory, &found)?;
-                if !again {
-                    let place = directory.display();
-                    return Err(Failure::new(format!(
-                        "{place} is formatted already: write --ignore-formatted to leave it so"
+                if !ignore_formatted {
+                    let path = directory.display();
+                    return Err(CliError::new(format!(
+                        "{path} is formatted already: write --ignore-formatted to leave it so"
                     )));
                 }
                 continue;
             }
             if !unformatted.contains(&directory) {
                 unformatted.push(directory);
-            } else if !again {
-                return Err(Failure::new(format!(
+            } else if !ignore_formatted {
+                return Err(CliError::new(format!(
                     "{} is listed twice in log.dirs: write it once",
                     directory.display()
                 )));
@@ -189,25 +192,27 @@ impl Node {
         Ok(unformatted)
     }
 
-    fn check_node_id(&self, directory: &Path, meta: &MetaProperties) -> Result<(), Failure> {
+    fn check_node_id(&self, directory: &Path, meta: &MetaProperties) -> Result<(), CliError> {
         if meta.node_id == self.id {
             return Ok(());
         }
-        let place = directory.display();
-        Err(Failure::new(format!("{place} belongs to node {}, and node.id is {}", meta.node_id, self.id)))
+        let path = directory.display();
+        Err(CliError::new(format!("{path} belongs to node {}, and node.id is {}", meta.node_id, self.id)))
     }
 
     /// Runs the node until one of the signals arrives; `ready` is called once it serves.
     ///
     /// # Errors
     /// Whatever keeps it from starting.
-    pub async fn serve(self, signals: NodeSignals, ready: impl FnOnce(&Self)) -> Result<(), Failure> {
-        let over = async {
+    pub async fn serve(self, signals: NodeSignals, ready: impl FnOnce(&Self)) -> Result<(), CliError> {
+        let stop_signal = async {
             signals.running.received().await;
             Ok(())
         };
         let properties = Arc::clone(&self.properties);
-        self.run(Some(signals.starting), ready, over).await.map_err(|failure| name_variables(&properties, failure))
+        self.run(Some(signals.starting), ready, stop_signal)
+            .await
+            .map_err(|failure| name_variables(&properties, failure))
     }
 
     /// As [`Node::serve`], until this is over.
@@ -217,29 +222,30 @@ impl Node {
     pub async fn serve_until(
         self,
         ready: impl FnOnce(&Self),
-        over: impl Future<Output = io::Result<()>>,
-    ) -> Result<(), Failure> {
-        self.run(None, ready, over).await
+        stop_signal: impl Future<Output = io::Result<()>>,
+    ) -> Result<(), CliError> {
+        self.run(None, ready, stop_signal).await
     }
 
     async fn run(
         self,
         starting: Option<process::ExitOnSignal>,
         ready: impl FnOnce(&Self),
-        over: impl Future<Output = io::Result<()>>,
-    ) -> Result<(), Failure> {
+        stop_signal: impl Future<Output = io::Result<()>>,
+    ) -> Result<(), CliError> {
         process::prepare()?;
         let cluster_id = self.cluster_id()?;
         let ((stop_http, stopping), health) = (shutdown(), Arc::new(OnceLock::new()));
         let http = http::bind(&self.properties).await?;
         let http = http.map(|listener| task::spawn(http::serve(listener, health.clone(), stopping)));
         let (broker, controller) = self.start(cluster_id).await?;
-        health.get_or_init(|| Health {
+        health.get_or_init(|| NodeHealth {
             broker: broker.as_ref().map(Arc::downgrade),
             controller: controller.as_ref().map(Arc::downgrade),
         });
         drop(starting);
-        let mut failed = Box::pin(failed(broker.clone(), controller.clone(), self.metadata_directory.clone()));
+        let mut on_failure =
+            Box::pin(wait_for_failure(broker.clone(), controller.clone(), self.metadata_directory.clone()));
         let serving = async {
             if let Some(broker) = &broker {
                 broker.ready().await;
@@ -249,16 +255,16 @@ impl Node {
             let _ = sd_notify::notify(&[NotifyState::Ready, NotifyState::Status("serving clients")]);
             std::future::pending().await
         };
-        let mut over = std::pin::pin!(over);
+        let mut stop_signal = std::pin::pin!(stop_signal);
         let failure = runtime::select! {
             () = serving => None,
-            failure = &mut failed => Some(failure?),
-            ended = &mut over => ended.map(|()| None)?,
+            failure = &mut on_failure => Some(failure?),
+            result = &mut stop_signal => result.map(|()| None)?,
         };
-        drop(failed); // it holds what is stopped next
+        drop(on_failure); // it holds what is stopped next
         match &failure {
             Some(diverged @ BrokerFailure::MetadataDiverged(_)) => {
-                say(tracing::Level::ERROR, &format!("{diverged}: the node restarts"))
+                announce(tracing::Level::ERROR, &format!("{diverged}: the node restarts"))
             }
             _ => drop(sd_notify::notify(&[NotifyState::Stopping])),
         }
@@ -272,14 +278,14 @@ impl Node {
             None => Ok(()),
             Some(BrokerFailure::MetadataDiverged(_)) => runtime::select! {
                 // A request to stop that came meanwhile would be lost with this process.
-                ended = over => Ok(ended?),
+                result = stop_signal => Ok(result?),
                 () = std::future::ready(()) => Err(restart_process()),
             },
             Some(failure) => Err(failure.into()),
         }
     }
 
-    async fn start(&self, cluster_id: String) -> Result<(Option<Arc<Broker>>, Option<Arc<Controller>>), Failure> {
+    async fn start(&self, cluster_id: String) -> Result<(Option<Arc<Broker>>, Option<Arc<Controller>>), CliError> {
         let controller = match &self.controller_bind {
             Some(bind) => {
                 let (voters, properties) = (self.voters.clone(), Arc::clone(&self.properties));
@@ -321,23 +327,23 @@ impl Node {
     }
 
     /// The cluster that the directories were formatted for.
-    fn cluster_id(&self) -> Result<String, Failure> {
+    fn cluster_id(&self) -> Result<String, CliError> {
         let mut found = BTreeSet::new();
         for directory in self.directories() {
-            let place = directory.display().to_string();
+            let path = directory.display().to_string();
             let unformatted =
-                || Failure::new(format!("{place} is not formatted: run `gregor storage format -t ID -c FILE` first"));
+                || CliError::new(format!("{path} is not formatted: run `gregor storage format -t ID -c FILE` first"));
             let meta = match MetaProperties::read(&Disk::real_unchecked(&directory)) {
                 Err(error) if self.can_start_without(&directory, &error) => continue,
-                meta => meta.map_err(|error| Failure::new(format!("{place}: {error}")))?.ok_or_else(unformatted)?,
+                meta => meta.map_err(|error| CliError::new(format!("{path}: {error}")))?.ok_or_else(unformatted)?,
             };
             self.check_node_id(&directory, &meta)?;
             found.insert(meta.cluster_id);
         }
         match (found.pop_first(), found.is_empty()) {
             (Some(cluster_id), true) => Ok(cluster_id),
-            (None, _) => Err(Failure::new("meta.properties cannot be read in any of the log directories")),
-            _ => Err(Failure::new("the log directories belong to different clusters")),
+            (None, _) => Err(CliError::new("meta.properties cannot be read in any of the log directories")),
+            _ => Err(CliError::new("the log directories belong to different clusters")),
         }
     }
 }
@@ -345,15 +351,15 @@ impl Node {
 /// The broker first: it needs a controller to hand its partitions over.
 async fn stop(broker: Option<Arc<Broker>>, controller: Option<Arc<Controller>>) {
     if let Some(broker) = broker {
-        sole(broker).await.stop().await;
+        exclusive(broker).await.stop().await;
     }
     if let Some(controller) = controller {
-        sole(controller).await.stop().await;
+        exclusive(controller).await.stop().await;
     }
 }
 
 /// Replaces this process by a new one with the same name and arguments. Returns only if that fails.
-pub fn restart_process() -> Failure {
+pub fn restart_process() -> CliError {
     // The link also works after the program's file was replaced.
     let running = PathBuf::from("/proc/self/exe");
     let program = std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or(running);
@@ -366,11 +372,11 @@ pub fn restart_process() -> Failure {
 ///
 /// # Errors
 /// Where it cannot: every log directory has failed (KIP-112), or the controller has (`FaultHandlerFactory`: a fatal fault).
-async fn failed(
+async fn wait_for_failure(
     broker: Option<Arc<Broker>>,
     controller: Option<Arc<Controller>>,
     metadata_directory: PathBuf,
-) -> Result<BrokerFailure, Failure> {
+) -> Result<BrokerFailure, CliError> {
     let broker = async {
         match broker {
             Some(broker) => broker.failed().await,
@@ -384,16 +390,16 @@ async fn failed(
         }
     };
     runtime::select! {
-        why = controller => Err(Failure::new(format!("the controller in {} has failed: {why}", metadata_directory.display()))),
+        cause = controller => Err(CliError::new(format!("the controller in {} has failed: {cause}", metadata_directory.display()))),
         failure = broker => if failure == BrokerFailure::LogDirectories { Err(failure.into()) } else { Ok(failure) },
     }
 }
 
 /// What nobody else holds any more: an answer that is just being made holds it for a moment.
-async fn sole<T>(mut shared: Arc<T>) -> T {
+async fn exclusive<T>(mut shared: Arc<T>) -> T {
     loop {
         match Arc::try_unwrap(shared) {
-            Ok(sole) => return sole,
+            Ok(exclusive) => return exclusive,
             Err(held) => shared = held,
         }
         time::sleep(Duration::from_millis(1)).await;
@@ -410,39 +416,39 @@ pub fn random_cluster_id() -> String {
     }
 }
 
-fn name_variables(properties: &Properties, failure: Failure) -> Failure {
-    Failure { what: properties.name_variables(&failure.what), code: failure.code }
+fn name_variables(properties: &Properties, failure: CliError) -> CliError {
+    CliError { message: properties.name_variables(&failure.message), code: failure.code }
 }
 
-fn log_directories(list: Option<&str>) -> Result<Vec<PathBuf>, Failure> {
+fn log_directories(list: Option<&str>) -> Result<Vec<PathBuf>, CliError> {
     let names = list.unwrap_or("/tmp/kafka-logs").split(',').map(str::trim);
     let directories: Vec<PathBuf> = names.filter(|name| !name.is_empty()).map(PathBuf::from).collect();
     if directories.is_empty() {
-        return Err(wrong("log.dirs", "names no directory: write /var/lib/gregor"));
+        return Err(invalid("log.dirs", "names no directory: write /var/lib/gregor"));
     }
     Ok(directories)
 }
 
-fn wrong(key: &str, what: &str) -> Failure {
-    Failure::new(format!("{key} {what}"))
+fn invalid(key: &str, reason: &str) -> CliError {
+    CliError::new(format!("{key} {reason}"))
 }
 
 fn names(list: Option<&str>) -> BTreeSet<String> {
     list.unwrap_or_default().split(',').map(str::trim).filter(|name| !name.is_empty()).map(String::from).collect()
 }
 
-fn is_any(host: &str) -> bool {
+fn is_wildcard(host: &str) -> bool {
     host.is_empty() || host == "0.0.0.0" || host == "::"
 }
 
-fn any_host(host: &str) -> &str {
+fn bind_host(host: &str) -> &str {
     if host.is_empty() { "0.0.0.0" } else { host }
 }
 
 /// Reads `NAME://host:port,..`.
-fn endpoints(key: &str, text: &str) -> Result<Vec<Endpoint>, Failure> {
+fn endpoints(key: &str, text: &str) -> Result<Vec<Endpoint>, CliError> {
     let endpoint = |part: &str| {
-        let bad = || wrong(key, &format!("has '{part}': write it as PLAINTEXT://host:9092"));
+        let bad = || invalid(key, &format!("has '{part}': write it as PLAINTEXT://host:9092"));
         let (name, address) = part.split_once("://").ok_or_else(bad)?;
         let (host, port) = address.rsplit_once(':').ok_or_else(bad)?;
         let host = host.trim_start_matches('[').trim_end_matches(']');
@@ -452,7 +458,7 @@ fn endpoints(key: &str, text: &str) -> Result<Vec<Endpoint>, Failure> {
 }
 
 /// Refuses listeners that speak TLS or SASL: nothing here does.
-fn plaintext_only(listeners: &[Endpoint], map: Option<&str>) -> Result<(), Failure> {
+fn check_plaintext(listeners: &[Endpoint], map: Option<&str>) -> Result<(), CliError> {
     let map: BTreeMap<String, String> = map
         .unwrap_or_default()
         .split(',')
@@ -462,7 +468,7 @@ fn plaintext_only(listeners: &[Endpoint], map: Option<&str>) -> Result<(), Failu
     for listener in listeners {
         let protocol = map.get(&listener.name).unwrap_or(&listener.name);
         if ["SSL", "SASL_PLAINTEXT", "SASL_SSL"].contains(&protocol.as_str()) {
-            return Err(wrong(
+            return Err(invalid(
                 "listeners",
                 &format!("has {} with {protocol}: only PLAINTEXT is served", listener.name),
             ));
@@ -472,22 +478,22 @@ fn plaintext_only(listeners: &[Endpoint], map: Option<&str>) -> Result<(), Failu
 }
 
 /// Reads `1@host:9093,..`; a node that is the only controller may leave it out.
-fn voters(text: Option<&str>, id: BrokerId, own: Option<&Endpoint>) -> Result<BTreeMap<BrokerId, String>, Failure> {
+fn voters(text: Option<&str>, id: BrokerId, local: Option<&Endpoint>) -> Result<BTreeMap<BrokerId, String>, CliError> {
     let key = "controller.quorum.voters";
-    match (text, own) {
+    match (text, local) {
         (Some(text), _) => text
             .split(',')
             .map(|part| {
-                let bad = || wrong(key, &format!("has '{part}': write it as 1@host:9093"));
+                let bad = || invalid(key, &format!("has '{part}': write it as 1@host:9093"));
                 let (id, address) = part.trim().split_once('@').ok_or_else(bad)?;
                 Ok((BrokerId(id.parse().map_err(|_| bad())?), address.to_string()))
             })
             .collect(),
-        (None, Some(own)) => {
-            let host = if own.host.is_empty() || own.host == "0.0.0.0" { "localhost" } else { &own.host };
-            Ok(BTreeMap::from([(id, format!("{host}:{}", own.port))]))
+        (None, Some(local)) => {
+            let host = if local.host.is_empty() || local.host == "0.0.0.0" { "localhost" } else { &local.host };
+            Ok(BTreeMap::from([(id, format!("{host}:{}", local.port))]))
         }
-        (None, None) => Err(wrong(key, "is missing: write 1@host:9093 for each controller")),
+        (None, None) => Err(invalid(key, "is missing: write 1@host:9093 for each controller")),
     }
 }
 
@@ -506,33 +512,34 @@ fn broker_listeners(
     controller_names: &BTreeSet<String>,
     inter_broker: Option<&str>,
     default_host: &str,
-) -> Result<(ListenerConfig, ListenerConfig), Failure> {
-    let ours: Vec<&Endpoint> = listeners.iter().filter(|listener| !controller_names.contains(&listener.name)).collect();
+) -> Result<(ListenerConfig, ListenerConfig), CliError> {
+    let non_controller: Vec<&Endpoint> =
+        listeners.iter().filter(|listener| !controller_names.contains(&listener.name)).collect();
     let config = |listener: &Endpoint| {
         let found = advertised.iter().find(|advertised| advertised.name == listener.name).unwrap_or(listener);
         ListenerConfig {
             name: listener.name.clone(),
-            bind: format!("{}:{}", any_host(&listener.host), listener.port),
-            advertised_host: if is_any(&found.host) { default_host.into() } else { found.host.clone() },
+            bind: format!("{}:{}", bind_host(&listener.host), listener.port),
+            advertised_host: if is_wildcard(&found.host) { default_host.into() } else { found.host.clone() },
             advertised_port: found.port,
         }
     };
     let named = match inter_broker {
         Some(name) => {
-            let found = ours.iter().find(|listener| listener.name.eq_ignore_ascii_case(name));
+            let found = non_controller.iter().find(|listener| listener.name.eq_ignore_ascii_case(name));
             Some(*found.ok_or_else(|| {
-                wrong("inter.broker.listener.name", &format!("is {name}, which is not in 'listeners'"))
+                invalid("inter.broker.listener.name", &format!("is {name}, which is not in 'listeners'"))
             })?)
         }
         None => None,
     };
     let for_clients: Vec<&&Endpoint> =
-        ours.iter().filter(|listener| ours.len() == 1 || Some(**listener) != named).collect();
+        non_controller.iter().filter(|listener| non_controller.len() == 1 || Some(**listener) != named).collect();
     let client = match for_clients[..] {
         [one] => config(one),
-        [] => return Err(wrong("listeners", "has none for clients: write PLAINTEXT://:9092")),
+        [] => return Err(invalid("listeners", "has none for clients: write PLAINTEXT://:9092")),
         _ => {
-            return Err(wrong(
+            return Err(invalid(
                 "listeners",
                 "has several for clients: one beside those for brokers and controllers is served",
             ));
@@ -545,21 +552,21 @@ fn broker_listeners(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use metadata::config::Origin;
+    use metadata::config::PropertyOrigin;
 
     fn node(text: &str) -> Result<Node, String> {
         let mut properties = Properties::new();
         for (key, value) in crate::properties::parse(text).expect("valid properties") {
-            properties.set(&key, &value, Origin::File).map_err(|error| error.to_string())?;
+            properties.set(&key, &value, PropertyOrigin::File).map_err(|error| error.to_string())?;
         }
-        Node::new(properties).map_err(|failure| failure.what)
+        Node::new(properties).map_err(|failure| failure.message)
     }
 
     const COMBINED: &str = "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://:9092,CONTROLLER://:9093\n\
         controller.listener.names=CONTROLLER\nadvertised.listeners=PLAINTEXT://host.example:9092\nlog.dirs=/data";
 
     #[test]
-    fn one_listener_may_be_for_clients_and_brokers() {
+    fn single_listener_serves_clients_and_brokers() {
         let (client, inter_broker) = node(COMBINED).expect("valid").broker.expect("a broker");
         assert_eq!((client.bind.as_str(), client.advertised_host.as_str()), ("0.0.0.0:9092", "host.example"));
         assert_eq!(inter_broker, client);
@@ -568,7 +575,7 @@ mod tests {
     }
 
     #[test]
-    fn a_named_inter_broker_listener_is_kept_from_clients() {
+    fn inter_broker_listener_is_separate_from_client_listener_when_named() {
         let text = COMBINED.replace("PLAINTEXT://:9092,C", "PLAINTEXT://:9092,INTERNAL://:9091,C");
         let text = format!(
             "{text}\ninter.broker.listener.name=INTERNAL\nadvertised.listeners=PLAINTEXT://a:9092,INTERNAL://a:9091\n\
@@ -579,7 +586,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sole_controller_votes_for_itself() {
+    fn controller_is_only_voter_when_voters_are_unset() {
         assert_eq!(
             node(COMBINED).expect("valid").voters,
             BTreeMap::from([(BrokerId(1), "localhost:9093".to_string())])
@@ -587,15 +594,15 @@ mod tests {
     }
 
     #[test]
-    fn controller_refuses_to_be_the_only_voter_when_bootstrap_servers_name_several() {
-        let with = |more: &str| node(&format!("{COMBINED}\ncontroller.quorum.bootstrap.servers={more}"));
+    fn controller_requires_voters_when_bootstrap_servers_lists_several() {
+        let with = |servers: &str| node(&format!("{COMBINED}\ncontroller.quorum.bootstrap.servers={servers}"));
         assert!(with("a:9093,b:9093").is_err_and(|failure| failure.contains("controller.quorum.voters is missing")));
         assert!(with("localhost:9093").is_ok());
         assert!(with("a:9093,b:9093\ncontroller.quorum.voters=1@a:9093,2@b:9093").is_ok());
     }
 
     #[test]
-    fn broker_advertises_its_host_name_when_the_quorum_spans_machines() {
+    fn broker_advertises_host_name_when_quorum_spans_hosts() {
         let advertised = |voters: &str| {
             let text = format!("{}\ncontroller.quorum.voters={voters}", COMBINED.replace("host.example", ""));
             node(&text).expect("valid").broker.expect("a broker").1.advertised_host
@@ -606,14 +613,14 @@ mod tests {
     }
 
     #[test]
-    fn a_node_may_have_its_old_name() {
+    fn node_accepts_broker_id_as_node_id() {
         assert_eq!(node(&COMBINED.replace("node.id", "broker.id")).expect("valid").id, BrokerId(1));
-        let nameless = node(&COMBINED.replace("node.id=1\n", "")).expect_err("no id");
-        assert_eq!(nameless, "node.id is missing: write node.id=1");
+        let without_id = node(&COMBINED.replace("node.id=1\n", "")).expect_err("no id");
+        assert_eq!(without_id, "node.id is missing: write node.id=1");
     }
 
     #[test]
-    fn mistakes_name_their_key() {
+    fn config_errors_name_invalid_key() {
         for (text, key) in [
             ("process.roles=broker", "node.id"),
             ("node.id=1", "process.roles"),
@@ -628,14 +635,14 @@ mod tests {
     }
 
     /// A valid node that advertises its listeners, with these space-separated settings over its own.
-    fn node_with(settings: &str) -> Result<Node, String> {
+    fn node_with(overrides: &str) -> Result<Node, String> {
         let base = COMBINED.replace("advertised.listeners=PLAINTEXT://host.example:9092\n", "");
-        node(&format!("{base}\n{}", settings.replace(' ', "\n")))
+        node(&format!("{base}\n{}", overrides.replace(' ', "\n")))
     }
 
     #[test]
-    fn node_refuses_settings_when_kafka_does() {
-        for (settings, expected) in [
+    fn node_rejects_configs_that_kafka_rejects() {
+        for (overrides, expected) in [
             ("advertised.listeners=PLAINTEXT://0.0.0.0:9092", "cannot use the nonroutable meta-address 0.0.0.0"),
             ("advertised.listeners=PLAINTEXT://[::]:9092", "cannot use the nonroutable meta-address ::"),
             ("advertised.listeners=PLAINTEXT://a:1,CONTROLLER://0.0.0.0:2", "write CONTROLLER://HOST:2"),
@@ -663,16 +670,16 @@ mod tests {
             ("broker.id=2", "broker.id is 2, and node.id is 1"),
             ("log.segment.bytes=1024", "Value must be at least 1048576"),
         ] {
-            let failure = node_with(settings).expect_err(settings);
-            assert!(failure.contains(expected) && !failure.contains('\n'), "{settings}: {failure}");
+            let failure = node_with(overrides).expect_err(overrides);
+            assert!(failure.contains(expected) && !failure.contains('\n'), "{overrides}: {failure}");
         }
         let unnamed = node("process.roles=broker\nnode.id=1\ncontroller.quorum.voters=2@a:2").expect_err("no names");
         assert!(unnamed.starts_with("controller.listener.names is missing"), "{unnamed}");
     }
 
     #[test]
-    fn node_accepts_settings_when_kafka_does() {
-        for settings in [
+    fn node_accepts_configs_that_kafka_accepts() {
+        for overrides in [
             "broker.id=1",
             "listeners=PLAINTEXT://0.0.0.0:1,CONTROLLER://0.0.0.0:2 advertised.listeners=PLAINTEXT://a:1",
             "listeners=PLAINTEXT://:0,CONTROLLER://:0",
@@ -680,15 +687,15 @@ mod tests {
             "process.roles=controller listeners=CONTROLLER://0.0.0.0:2 inter.broker.listener.name=PLAINTEXT",
             "process.roles=broker listeners=PLAINTEXT://:1 controller.quorum.voters=2@a:2",
         ] {
-            assert_eq!(node_with(settings).err(), None, "{settings}");
+            assert_eq!(node_with(overrides).err(), None, "{overrides}");
         }
     }
 
     #[test]
-    fn node_names_the_variable_when_a_refused_setting_is_from_the_environment() {
+    fn config_error_names_variable_when_value_is_from_environment() {
         let mut properties = Properties::new();
         properties.set_from_variable("log.retention.ms", "0", "KAFKA_LOG_RETENTION_MS").expect("a number");
-        let failure = Node::new(properties).expect_err("no retention").what;
+        let failure = Node::new(properties).expect_err("no retention").message;
         assert!(failure.starts_with("KAFKA_LOG_RETENTION_MS in the environment: Invalid value 0"), "{failure}");
     }
 }

@@ -6,59 +6,61 @@ use std::fmt;
 
 /// Why a command did not do what it was asked, in one line, and the exit code.
 #[derive(Debug)]
-pub struct Failure {
+pub struct CliError {
     /// The sentence.
-    pub what: String,
+    pub message: String,
     /// The process's exit code.
     pub code: u8,
 }
 
-impl Failure {
+impl CliError {
     /// The command could not do it: exit code 1.
-    pub fn new(what: impl Into<String>) -> Self {
-        Self { what: what.into(), code: 1 }
+    pub fn new(message: impl Into<String>) -> Self {
+        Self { message: message.into(), code: 1 }
     }
 
     /// The command was asked wrongly: exit code 2.
-    pub fn usage(what: impl Into<String>) -> Self {
-        Self { what: what.into(), code: 2 }
+    pub fn usage(message: impl Into<String>) -> Self {
+        Self { message: message.into(), code: 2 }
     }
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for CliError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.what)
+        f.write_str(&self.message)
     }
 }
 
-impl<E: std::error::Error> From<E> for Failure {
+impl<E: std::error::Error> From<E> for CliError {
     fn from(error: E) -> Self {
-        let mut what = error.to_string();
+        let mut message = error.to_string();
         let mut cause = error.source();
         while let Some(inner) = cause {
             let text = inner.to_string();
-            if !what.contains(&text) {
-                what = format!("{what}: {text}");
+            if !message.contains(&text) {
+                message = format!("{message}: {text}");
             }
             cause = inner.source();
         }
-        Self::new(what)
+        Self::new(message)
     }
 }
 
 /// What a shell says of a program that wrote to nobody: 128 and the number of `SIGPIPE`.
-const NOBODY_READS: i32 = 141;
+const SIGPIPE_EXIT_CODE: i32 = 141;
 
 /// From now on the process ends without a word where nobody reads its output any more, as in `gregor sim list | head -1`. Rust
 /// ignores the signal for it, and makes a panic of the error.
-pub fn end_when_nobody_reads() {
-    let before = std::panic::take_hook();
+pub fn exit_on_broken_pipe() {
+    let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        let what = panic.payload().downcast_ref::<String>();
-        if what.is_some_and(|what| what.starts_with("failed printing to stdout") && what.contains("os error 32")) {
-            std::process::exit(NOBODY_READS);
+        let message = panic.payload().downcast_ref::<String>();
+        if message
+            .is_some_and(|message| message.starts_with("failed printing to stdout") && message.contains("os error 32"))
+        {
+            std::process::exit(SIGPIPE_EXIT_CODE);
         }
-        before(panic);
+        previous_hook(panic);
     }));
 }
 
@@ -66,16 +68,16 @@ pub fn end_when_nobody_reads() {
 pub const BROKEN_PIPE: u8 = 141;
 
 /// The failure for an error in writing to standard output.
-pub fn write_failure(error: std::io::Error) -> Failure {
+pub fn stdout_error(error: std::io::Error) -> CliError {
     match error.kind() {
-        std::io::ErrorKind::BrokenPipe => Failure { what: String::new(), code: BROKEN_PIPE },
+        std::io::ErrorKind::BrokenPipe => CliError { message: String::new(), code: BROKEN_PIPE },
         _ => error.into(),
     }
 }
 
 /// How a command prints what it found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Format {
+pub enum OutputFormat {
     /// Columns for people.
     Table,
     /// One JSON document.
@@ -102,10 +104,10 @@ pub fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
 }
 
 /// Prints rows as a table, or as a JSON list of objects with the headings in lower case.
-pub fn print_rows(format: Format, headings: &[&str], rows: &[Vec<String>]) -> Result<(), Failure> {
+pub fn print_rows(format: OutputFormat, headings: &[&str], rows: &[Vec<String>]) -> Result<(), CliError> {
     match format {
-        Format::Table => print!("{}", table(headings, rows)),
-        Format::Json => {
+        OutputFormat::Table => print!("{}", table(headings, rows)),
+        OutputFormat::Json => {
             let key = |heading: &&str| heading.to_lowercase().replace(' ', "_");
             let object = |row: &Vec<String>| -> serde_json::Map<String, serde_json::Value> {
                 headings.iter().map(key).zip(row.iter().map(|cell| serde_json::Value::from(cell.as_str()))).collect()
@@ -118,14 +120,14 @@ pub fn print_rows(format: Format, headings: &[&str], rows: &[Vec<String>]) -> Re
 
 /// Prints rows of values: as a table, in which what is not there is a dash, or as a JSON list of objects with the headings in
 /// lower case, in which it is null and numbers are numbers.
-pub fn print_values(format: Format, headings: &[&str], rows: &[Vec<Value>]) -> Result<(), Failure> {
+pub fn print_values(format: OutputFormat, headings: &[&str], rows: &[Vec<Value>]) -> Result<(), CliError> {
     match format {
-        Format::Table => {
+        OutputFormat::Table => {
             let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().map(cell).collect()).collect();
             print!("{}", table(headings, &rows));
             Ok(())
         }
-        Format::Json => {
+        OutputFormat::Json => {
             let key = |heading: &&str| heading.to_lowercase().replace(['-', ' '], "_");
             let object = |row: &Vec<Value>| -> serde_json::Map<String, Value> {
                 headings.iter().map(key).zip(row.iter().cloned()).collect()
@@ -137,7 +139,8 @@ pub fn print_values(format: Format, headings: &[&str], rows: &[Vec<Value>]) -> R
 
 /// A value in a table; a map of lists is `orders:0,1;payments:2`.
 fn cell(value: &Value) -> String {
-    let joined = |cells: Vec<String>, by: &str| if cells.is_empty() { "-".to_owned() } else { cells.join(by) };
+    let joined =
+        |cells: Vec<String>, separator: &str| if cells.is_empty() { "-".to_owned() } else { cells.join(separator) };
     match value {
         Value::Null => "-".to_owned(),
         Value::String(text) => text.clone(),
@@ -150,7 +153,7 @@ fn cell(value: &Value) -> String {
 }
 
 /// Prints a value as one JSON document.
-pub fn print_json(value: &impl Serialize) -> Result<(), Failure> {
+pub fn print_json(value: &impl Serialize) -> Result<(), CliError> {
     println!("{}", serde_json::to_string_pretty(value)?);
     Ok(())
 }
@@ -161,7 +164,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn columns_are_as_wide_as_their_widest_cell() {
+    fn table_pads_columns_to_widest_cell() {
         let rows = [vec!["orders".to_string(), "12".into()], vec!["a".into(), "3".into()]];
         insta::assert_snapshot!(table(&["TOPIC", "PARTITIONS"], &rows), @r"
         TOPIC   PARTITIONS
@@ -171,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_is_a_dash() {
+    fn cell_formats_json_values_and_prints_dash_when_missing() {
         let cells = [json!(null), json!(7), json!(0.5), json!("a"), json!({}), json!({"orders": [0, 1], "x": [2]})];
         assert_eq!(cells.map(|value| cell(&value)), ["-", "7", "0.5", "a", "-", "orders:0,1;x:2"]);
     }

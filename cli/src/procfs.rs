@@ -44,13 +44,13 @@ pub fn is_same_file(pid: i32, argument: &str, file: &std::path::Path) -> bool {
 /// The socket on this machine that has a loopback port for its own, by the name that open files have in procfs.
 #[cfg(madsim)]
 pub fn socket_with_port(port: u16) -> Option<String> {
-    let wanted = format!("0100007F:{port:04X}");
+    let local_address = format!("0100007F:{port:04X}");
     // An IPv6 socket has an IPv4 address at its end.
     ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().find_map(|table| {
         let text = std::fs::read_to_string(table).ok()?;
         text.lines().find_map(|line| {
             let fields: Vec<&str> = line.split_whitespace().collect();
-            let inode = fields.get(1)?.ends_with(&wanted).then(|| fields.get(9)).flatten()?;
+            let inode = fields.get(1)?.ends_with(&local_address).then(|| fields.get(9)).flatten()?;
             (*inode != "0").then(|| format!("socket:[{inode}]"))
         })
     })

@@ -1,7 +1,7 @@
 //! Java's properties files, as Kafka reads them: `key=value`, `key: value` or `key value`, comments by `#` or `!`, lines
 //! continued by a backslash, escapes. (`java.util.Properties.load`.)
 
-use crate::output::Failure;
+use crate::output::CliError;
 use runtime::disk::Disk;
 use std::path::Path;
 
@@ -9,21 +9,21 @@ use std::path::Path;
 ///
 /// # Errors
 /// A file that is not there or cannot be read.
-pub fn read(path: &Path) -> Result<Vec<(String, String)>, Failure> {
-    parse(&read_text(path)?).map_err(|what| Failure::new(format!("{}: {what}", path.display())))
+pub fn read(path: &Path) -> Result<Vec<(String, String)>, CliError> {
+    parse(&read_text(path)?).map_err(|reason| CliError::new(format!("{}: {reason}", path.display())))
 }
 
 /// A file that a user names, as text.
 ///
 /// # Errors
 /// A file that is not there or cannot be read.
-pub fn read_text(path: &Path) -> Result<String, Failure> {
-    let place = path.display().to_string();
-    let unreadable = |error: std::io::Error| Failure::new(format!("{place}: {error}"));
+pub fn read_text(path: &Path) -> Result<String, CliError> {
+    let location = path.display().to_string();
+    let unreadable = |error: std::io::Error| CliError::new(format!("{location}: {error}"));
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let name = path.file_name().ok_or_else(|| Failure::usage(format!("{place} is not a file")))?.to_string_lossy();
+    let name = path.file_name().ok_or_else(|| CliError::usage(format!("{location} is not a file")))?.to_string_lossy();
     if !path.is_file() {
-        return Err(Failure::usage(format!("{place} is not there")));
+        return Err(CliError::usage(format!("{location} is not there")));
     }
     let bytes = Disk::real(folder).and_then(|disk| disk.read(&name)).map_err(unreadable)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
@@ -41,20 +41,20 @@ pub fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
         if logical.is_empty() || logical.starts_with(['#', '!']) {
             continue;
         }
-        while ends_open(&logical) {
+        while is_continued(&logical) {
             logical.pop();
             let Some((_, next)) = lines.next() else { break };
             logical.push_str(next.trim_start());
         }
         let (key, value) = split(&logical);
-        let read = |part: &str| unescape(part).map_err(|what| format!("line {}: {what}", number + 1));
+        let read = |part: &str| unescape(part).map_err(|reason| format!("line {}: {reason}", number + 1));
         pairs.push((read(key)?, read(value)?));
     }
     Ok(pairs)
 }
 
 /// Whether an odd number of backslashes ends the line.
-fn ends_open(line: &str) -> bool {
+fn is_continued(line: &str) -> bool {
     line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
 }
 
@@ -113,14 +113,14 @@ mod tests {
     }
 
     #[test]
-    fn keys_end_at_an_equals_sign_a_colon_or_a_blank() {
+    fn key_ends_at_equals_sign_colon_or_whitespace() {
         for line in ["node.id=1", "node.id = 1", "node.id:1", "node.id : 1", "  node.id 1", "node.id\t=\t1"] {
             assert_eq!(pairs(line), pair("node.id", "1"), "{line}");
         }
     }
 
     #[test]
-    fn values_keep_what_belongs_to_them() {
+    fn value_keeps_separators_and_trailing_space() {
         assert_eq!(
             pairs("listeners=PLAINTEXT://:9092,CONTROLLER://:9093"),
             pair("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093")
@@ -130,13 +130,13 @@ mod tests {
     }
 
     #[test]
-    fn comments_and_empty_lines_are_skipped_and_lines_are_joined() {
+    fn parser_skips_comments_and_joins_continued_lines() {
         assert_eq!(pairs("# a=b\n\n! c=d\nvoters=1@a:1,\\\n   2@b:2\n"), pair("voters", "1@a:1,2@b:2"));
         assert_eq!(pairs("path=C\\\\"), pair("path", "C\\"));
     }
 
     #[test]
-    fn escapes_are_read_or_refused() {
+    fn parser_decodes_valid_escapes_and_rejects_invalid_ones() {
         assert_eq!(pairs("a\\=b=\\u0041\\t"), pair("a=b", "A\t"));
         assert!(parse("\na=\\u00zz").expect_err("not a character").contains("line 2"));
     }

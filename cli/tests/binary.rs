@@ -5,7 +5,7 @@
 use protocol::{
     compression::Compression,
     ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMillis},
-    record_batch::{BatchBuilder, BatchHeader, Header, patch},
+    record_batch::{BatchBuilder, BatchHeader, RecordHeader, patch},
 };
 use std::process::{Command, Output};
 
@@ -18,7 +18,7 @@ fn text(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn every_command_explains_itself_with_examples() {
+fn help_has_examples_for_every_command() {
     for command in [
         "server",
         "storage",
@@ -45,7 +45,7 @@ fn every_command_explains_itself_with_examples() {
 }
 
 #[test]
-fn a_cluster_id_is_fresh_and_has_kafkas_form() {
+fn random_uuid_prints_unique_valid_cluster_ids() {
     let ids: Vec<String> = (0..2).map(|_| text(&gregor(&["storage", "random-uuid"]).stdout)).collect();
     assert_ne!(ids[0], ids[1]);
     for id in ids {
@@ -54,8 +54,8 @@ fn a_cluster_id_is_fresh_and_has_kafkas_form() {
 }
 
 #[test]
-fn a_mistake_gets_one_line_that_says_what_is_wrong() {
-    for (arguments, words) in [
+fn invalid_command_prints_one_line_error() {
+    for (arguments, expected) in [
         (&["server", "--config", "nowhere.properties"][..], "nowhere.properties is not there"),
         (&["sim", "replay", "nonsense"], "is not a run"),
         (&["sim", "run", "no-such-scenario"], "there is no scenario"),
@@ -63,11 +63,11 @@ fn a_mistake_gets_one_line_that_says_what_is_wrong() {
         (&["cluster", "--dir", "nowhere", "upgrade", "--dry-run"], "there is no cluster in nowhere"),
         (&["produce", "orders", "--acks", "2"], "--acks is 0, 1 or all"),
     ] {
-        let answer = gregor(arguments);
-        let said = text(&answer.stderr);
-        assert!(!answer.status.success(), "{arguments:?}");
-        assert!(said.contains(words), "{arguments:?}: {said}");
-        assert_eq!(said.trim_end().lines().count(), 1, "{said}");
+        let out = gregor(arguments);
+        let output = text(&out.stderr);
+        assert!(!out.status.success(), "{arguments:?}");
+        assert!(output.contains(expected), "{arguments:?}: {output}");
+        assert_eq!(output.trim_end().lines().count(), 1, "{output}");
     }
 }
 
@@ -83,9 +83,9 @@ Found 3 invalid bytes at the end of 00000000000000000005.log
 ";
 
 #[test]
-fn a_segment_is_dumped_as_kafka_dumps_it() {
+fn log_dump_matches_kafka_dump_log_output() {
     let mut builder = BatchBuilder::new(Compression::None);
-    let header = |key: &str| Header { key: key.into(), value: None };
+    let header = |key: &str| RecordHeader { key: key.into(), value: None };
     builder.push(WallMillis(1_000), Some(b"k"), Some(b"hello"), &[header("trace"), header("span")]);
     builder.push(WallMillis(1_001), None, None, &[]);
     let mut batch = builder.finish(ProducerId(3), ProducerEpoch(1), Sequence(7)).to_vec();
@@ -95,42 +95,42 @@ fn a_segment_is_dumped_as_kafka_dumps_it() {
     std::fs::create_dir_all(&folder).expect("a folder");
     let file = folder.join("00000000000000000005.log");
     std::fs::write(&file, [&batch[..], b"end"].concat()).expect("a file");
-    let place = file.to_string_lossy();
-    let out = gregor(&["log", "dump", "--print-data-log", &place]);
+    let path = file.to_string_lossy();
+    let out = gregor(&["log", "dump", "--print-data-log", &path]);
     let exit_code = |bytes: &[u8]| {
         std::fs::write(&file, bytes).expect("a file");
-        gregor(&["log", "dump", &place]).status.code()
+        gregor(&["log", "dump", &path]).status.code()
     };
     let mut corrupt = batch.clone();
     *corrupt.last_mut().expect("a byte") ^= 1;
     assert_eq!([exit_code(&batch), exit_code(&corrupt), out.status.code()], [Some(0), Some(1), Some(1)]);
     let _ = std::fs::remove_dir_all(&folder);
-    let expected = DUMPED.replace("FILE", &place).replace("SIZE", &parsed.size().to_string());
+    let expected = DUMPED.replace("FILE", &path).replace("SIZE", &parsed.size().to_string());
     assert_eq!(text(&out.stdout), expected.replace("CRC", &parsed.crc.to_string()));
 }
 
 /// A file of a node's settings, for one test.
-fn properties_file(name: &str, more: &str) -> String {
+fn properties_file(name: &str, extra: &str) -> String {
     let path = std::path::Path::new(env!("CARGO_TARGET_TMPDIR"))
         .join(format!("gregor-{}-{name}.properties", std::process::id()));
-    let text = format!("node.id=1\nprocess.roles=broker,controller\nlog.retention.hours=2\n{more}");
+    let text = format!("node.id=1\nprocess.roles=broker,controller\nlog.retention.hours=2\n{extra}");
     std::fs::write(&path, text).expect("a writable folder");
     path.to_string_lossy().into_owned()
 }
 
-fn shown(file: &str, arguments: &[&str], environment: &[(&str, &str)]) -> Output {
+fn config_show(file: &str, arguments: &[&str], environment: &[(&str, &str)]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_gregor"));
     command.args(["config", "show", "--config", file]).args(arguments).env_clear();
     command.envs(environment.iter().copied()).output().expect("the binary runs")
 }
 
 #[test]
-fn every_setting_is_shown_with_where_it_comes_from() {
+fn config_show_prints_value_and_origin_of_each_key() {
     let file = properties_file("shown", "num.partitions=3\nssl.key.password=secret\n");
     let environment = [("KAFKA_NUM_PARTITIONS", "4"), ("KAFKA_MESSAGE_MAX_BYTES", "5000"), ("KAFKA_OPTS", "-Xmx1g")];
-    let answer = shown(&file, &["--effective", "-o", "json", "--override", "message.max.bytes=6000"], &environment);
-    assert!(answer.status.success(), "{}", text(&answer.stderr));
-    let rows: serde_json::Value = serde_json::from_slice(&answer.stdout).expect("one JSON document");
+    let out = config_show(&file, &["--effective", "-o", "json", "--override", "message.max.bytes=6000"], &environment);
+    assert!(out.status.success(), "{}", text(&out.stderr));
+    let rows: serde_json::Value = serde_json::from_slice(&out.stdout).expect("one JSON document");
     let rows = rows.as_array().expect("a list");
     let origin_of = |key: &str| {
         let row = rows.iter().find(|row| row["key"] == key).unwrap_or_else(|| panic!("{key} is not shown"));
@@ -142,45 +142,45 @@ fn every_setting_is_shown_with_where_it_comes_from() {
     assert_eq!(origin_of("broker.session.timeout.ms"), "3000 gregor's default (Kafka's: 9000)");
     assert_eq!(origin_of("num.io.threads"), "8 Kafka's default");
     assert_eq!(origin_of("ssl.key.password"), "[hidden] file");
-    let only_given = text(&shown(&file, &[], &[]).stdout);
+    let only_given = text(&config_show(&file, &[], &[]).stdout);
     assert!(only_given.contains("num.partitions") && !only_given.contains("num.io.threads"), "{only_given}");
 }
 
 #[test]
-fn a_typo_brings_the_right_key_to_mind_and_a_bad_value_names_its_key() {
-    let typo = shown(&properties_file("typo", "log.retenton.ms=1\n"), &[], &[]);
+fn config_show_suggests_key_for_typo_and_names_key_of_invalid_value() {
+    let typo = config_show(&properties_file("typo", "log.retenton.ms=1\n"), &[], &[]);
     assert!(typo.status.success(), "{}", text(&typo.stderr));
     assert!(text(&typo.stderr).contains("log.retenton.ms: did you mean log.retention.ms?"), "{}", text(&typo.stderr));
-    for (more, environment, word) in [
+    for (extra, environment, expected) in [
         ("num.partitions=many\n", &[][..], "num.partitions"),
         ("zookeeper.connect=host:2181\n", &[][..], "zookeeper.connect"),
         ("", &[("KAFKA_LOG_SEGMENT_BYTES", "few")][..], "log.segment.bytes"),
     ] {
-        let refused = shown(&properties_file("refused", more), &[], environment);
-        let said = text(&refused.stderr);
-        assert!(!refused.status.success() && said.contains(word), "{said}");
-        assert_eq!(said.trim_end().lines().count(), 1, "{said}");
+        let rejected = config_show(&properties_file("refused", extra), &[], environment);
+        let output = text(&rejected.stderr);
+        assert!(!rejected.status.success() && output.contains(expected), "{output}");
+        assert_eq!(output.trim_end().lines().count(), 1, "{output}");
     }
 }
 
 #[test]
-fn a_setting_that_does_nothing_here_is_told_once() {
+fn server_logs_each_ignored_config_once() {
     let directory =
         std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("gregor-{}-told", std::process::id()));
-    let more = format!("log.dirs={}\nnum.io.threads=16\nbackground.threads=4\nmy.plugin=on\n", directory.display());
+    let extra = format!("log.dirs={}\nnum.io.threads=16\nbackground.threads=4\nmy.plugin=on\n", directory.display());
     let listeners = "listeners=PLAINTEXT://:0,CONTROLLER://:0\ncontroller.listener.names=CONTROLLER\n";
-    let file = properties_file("told", &format!("{more}{listeners}"));
-    let said = text(&gregor(&["server", "--log", "info", "--config", &file]).stderr);
+    let file = properties_file("told", &format!("{extra}{listeners}"));
+    let output = text(&gregor(&["server", "--log", "info", "--config", &file]).stderr);
     for (level, key) in [("INFO", "num.io.threads"), ("WARN", "background.threads"), ("WARN", "my.plugin")] {
-        let lines: Vec<&str> = said.lines().filter(|line| line.contains(key)).collect();
-        assert!(matches!(lines[..], [line] if line.contains(level)), "{key}: {said}");
+        let lines: Vec<&str> = output.lines().filter(|line| line.contains(key)).collect();
+        assert!(matches!(lines[..], [line] if line.contains(level)), "{key}: {output}");
     }
-    assert!(said.contains("is not formatted"), "{said}");
-    assert!(!said.contains('\u{1b}'), "the log has color codes: {said:?}");
+    assert!(output.contains("is not formatted"), "{output}");
+    assert!(!output.contains('\u{1b}'), "the log has color codes: {output:?}");
 }
 
 #[test]
-fn warnings_name_the_variable_when_a_setting_is_from_the_environment() {
+fn warnings_name_variable_when_config_is_from_environment() {
     // Without a controller listener the server exits right after its warnings.
     let file = properties_file("variables", "");
     let environment = [
@@ -193,7 +193,7 @@ fn warnings_name_the_variable_when_a_setting_is_from_the_environment() {
     server.args(["server", "--config", &file]).env_clear().envs(environment);
     let logged = text(&server.output().expect("the binary runs").stderr);
     assert!(logged.contains("KAFKA_BACKGROUND_THREADS"), "{logged}");
-    for warnings in [logged, text(&shown(&file, &[], &environment).stderr)] {
+    for warnings in [logged, text(&config_show(&file, &[], &environment).stderr)] {
         for name in ["KAFKA_KRAFT_MODE", "KAFKA_NUM_PARTITIONS", "GREGOR_LOG_DIRS", "KAFKA_LOG_DIRS"] {
             assert!(warnings.contains(name), "{name}: {warnings}");
         }
@@ -202,9 +202,9 @@ fn warnings_name_the_variable_when_a_setting_is_from_the_environment() {
 }
 
 /// A folder of one test, gone with it.
-struct Folder(std::path::PathBuf);
+struct TempDir(std::path::PathBuf);
 
-impl Folder {
+impl TempDir {
     fn new(name: &str) -> Self {
         let folder =
             std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("gregor-{}-{name}", std::process::id()));
@@ -217,15 +217,15 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TempDir {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }
 
 #[test]
-fn called_by_the_name_of_a_script_it_is_that_tool() {
-    let folder = Folder::new("tools");
+fn binary_runs_kafka_tool_when_invoked_by_script_name() {
+    let folder = TempDir::new("tools");
     let installed = gregor(&["install-tools", &folder.path("bin")]);
     assert!(installed.status.success(), "{}", text(&installed.stderr));
     // A second time they are made anew.
@@ -262,8 +262,8 @@ fn called_by_the_name_of_a_script_it_is_that_tool() {
 }
 
 #[test]
-fn storage_format_writes_nothing_when_it_refuses() {
-    let folder = Folder::new("format");
+fn storage_format_writes_nothing_when_validation_fails() {
+    let folder = TempDir::new("format");
     let format = |node_id: i32, directories: &str, cluster_id: &str| {
         let listeners = "listeners=CONTROLLER://:0\ncontroller.listener.names=CONTROLLER";
         let properties = format!("process.roles=controller\nnode.id={node_id}\n{listeners}\nlog.dirs={directories}\n");
@@ -273,32 +273,32 @@ fn storage_format_writes_nothing_when_it_refuses() {
         command.output().expect("the binary runs").status.success()
     };
     let is_formatted = |directory: &str| folder.0.join(directory).join("meta.properties").exists();
-    let (ours, other) = ("AAAAAAAAAAAAAAAAAAAAAQ", "BBBBBBBBBBBBBBBBBBBBBQ");
-    assert!(!format(1, "old,", ours) && !is_formatted("old") && !is_formatted("."));
-    assert!(format(1, "old", ours) && is_formatted("old"));
-    for (node_id, directories, cluster_id) in [(1, "new,old", other), (2, "new,old", ours), (1, "new", "")] {
+    let (own_id, other) = ("AAAAAAAAAAAAAAAAAAAAAQ", "BBBBBBBBBBBBBBBBBBBBBQ");
+    assert!(!format(1, "old,", own_id) && !is_formatted("old") && !is_formatted("."));
+    assert!(format(1, "old", own_id) && is_formatted("old"));
+    for (node_id, directories, cluster_id) in [(1, "new,old", other), (2, "new,old", own_id), (1, "new", "")] {
         assert!(!format(node_id, directories, cluster_id) && !is_formatted("new"), "{node_id} '{cluster_id}'");
     }
 }
 
 #[test]
-fn cluster_upgrade_refuses_when_both_dir_and_bootstrap_are_given() {
+fn cluster_upgrade_fails_when_both_dir_and_bootstrap_are_given() {
     let out = gregor(&["cluster", "--dir", "nowhere", "upgrade", "--bootstrap", "localhost:1"]);
     assert_eq!(out.status.code(), Some(2), "{}", text(&out.stderr));
     assert!(text(&out.stderr).contains("--dir and --bootstrap"), "{}", text(&out.stderr));
 }
 
 #[test]
-fn what_is_no_link_is_not_written_over() {
-    let folder = Folder::new("no-link");
+fn install_tools_does_not_overwrite_regular_file() {
+    let folder = TempDir::new("no-link");
     std::fs::write(folder.path("kafka-topics.sh"), "mine").expect("a file");
-    let said = text(&gregor(&["install-tools", &folder.path("")]).stderr);
-    assert!(said.contains("is there and is no link"), "{said}");
+    let output = text(&gregor(&["install-tools", &folder.path("")]).stderr);
+    assert!(output.contains("is there and is no link"), "{output}");
     assert_eq!(std::fs::read(folder.path("kafka-topics.sh")).expect("a file"), b"mine");
 }
 
 #[test]
-fn a_command_is_run_beside_a_node_and_its_exit_code_is_kept() {
+fn test_command_runs_program_against_node_and_returns_its_exit_code() {
     let create = r#""$0" topic create orders -b "$KAFKA_BOOTSTRAP_SERVERS" && "$0" topic list && exit 7"#;
     let out = gregor(&["test", "--", "sh", "-c", create, env!("CARGO_BIN_EXE_gregor")]);
     assert_eq!(out.status.code(), Some(7), "{}", text(&out.stderr));
@@ -340,8 +340,8 @@ fn packaged(name: &str) -> String {
 }
 
 #[test]
-fn every_variable_of_the_compose_files_is_a_setting_with_an_effect() {
-    let folder = Folder::new("compose");
+fn compose_files_set_only_effective_configs() {
+    let folder = TempDir::new("compose");
     let file = folder.path("empty.properties");
     std::fs::write(&file, "").expect("a file");
     for (compose, size) in [("compose/single.yml", 1), ("compose/three.yml", 3)] {
@@ -350,22 +350,22 @@ fn every_variable_of_the_compose_files_is_a_setting_with_an_effect() {
         for (name, variables) in services {
             let pairs: Vec<(&str, &str)> =
                 variables.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
-            let shown = shown(&file, &["-o", "json"], &pairs);
-            assert_eq!((text(&shown.stderr).as_str(), shown.status.code()), ("", Some(0)), "{compose} {name}");
-            let rows: serde_json::Value = serde_json::from_slice(&shown.stdout).expect("JSON");
-            let settings = variables.iter().filter(|(key, _)| key.starts_with("KAFKA_")).count();
-            assert_eq!(rows.as_array().map(Vec::len), Some(settings), "{compose} {name}");
-            assert!(settings >= 9, "{compose} {name}: {variables:?}");
-            let ignored = self::shown(&file, &["--ignored", "-o", "json"], &pairs);
+            let out = config_show(&file, &["-o", "json"], &pairs);
+            assert_eq!((text(&out.stderr).as_str(), out.status.code()), ("", Some(0)), "{compose} {name}");
+            let rows: serde_json::Value = serde_json::from_slice(&out.stdout).expect("JSON");
+            let config_count = variables.iter().filter(|(key, _)| key.starts_with("KAFKA_")).count();
+            assert_eq!(rows.as_array().map(Vec::len), Some(config_count), "{compose} {name}");
+            assert!(config_count >= 9, "{compose} {name}: {variables:?}");
+            let ignored = self::config_show(&file, &["--ignored", "-o", "json"], &pairs);
             assert_eq!(text(&ignored.stdout).trim(), "[]", "{compose} {name}");
         }
     }
 }
 
 /// A node that a test runs in the background, ended with it.
-struct Node(std::process::Child);
+struct NodeProcess(std::process::Child);
 
-impl Drop for Node {
+impl Drop for NodeProcess {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -373,29 +373,29 @@ impl Drop for Node {
 }
 
 #[test]
-fn a_container_is_formatted_and_served_from_its_variables_and_logs_json() {
+fn container_mode_formats_and_starts_from_environment_with_json_logs() {
     use std::io::{BufRead, BufReader};
-    let folder = Folder::new("container");
+    let folder = TempDir::new("container");
     let free = || std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let listeners = [free(), free(), free()];
     let ports: Vec<String> =
         listeners.iter().map(|listener| listener.local_addr().expect("an address").port().to_string()).collect();
     drop(listeners);
     let mut compose = packaged("compose/single.yml").replace("/var/lib/gregor", &folder.path("data"));
-    for (there, here) in [
+    for (from, to) in [
         ("//broker:", "//127.0.0.1:"),
         ("1@broker:", "1@127.0.0.1:"),
         (":19092", &format!(":{}", ports[0])),
         (":29093", &format!(":{}", ports[1])),
         (":9092", &format!(":{}", ports[2])),
     ] {
-        compose = compose.replace(there, here);
+        compose = compose.replace(from, to);
     }
     let variables = services(&compose).remove("broker").expect("the service");
     let mut command = Command::new(env!("CARGO_BIN_EXE_gregor"));
     command.args(["--log", "info", "server", "--container"]).env_clear().envs(variables);
     command.env("GREGOR_LOG_FORMAT", "json").env("KAFKA_GREGOR_HTTP_LISTENER", "").stderr(std::process::Stdio::piped());
-    let mut node = Node(command.spawn().expect("the binary runs"));
+    let mut node = NodeProcess(command.spawn().expect("the binary runs"));
     let lines = BufReader::new(node.0.stderr.take().expect("it is piped")).lines();
     let mut seen = Vec::new();
     for line in lines {
@@ -413,7 +413,7 @@ fn a_container_is_formatted_and_served_from_its_variables_and_logs_json() {
 }
 
 #[test]
-fn a_reader_that_goes_away_is_no_failure_to_tell_of() {
+fn binary_exits_silently_on_broken_pipe() {
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
     let printing = Command::new(env!("CARGO_BIN_EXE_gregor"))
@@ -422,9 +422,9 @@ fn a_reader_that_goes_away_is_no_failure_to_tell_of() {
         .stderr(std::process::Stdio::piped())
         .spawn()
         .expect("the binary runs");
-    let ended = printing.wait_with_output().expect("it ends");
-    assert_eq!(ended.status.code(), Some(141), "{}", text(&ended.stderr));
-    assert_eq!(text(&ended.stderr), "");
+    let out = printing.wait_with_output().expect("it ends");
+    assert_eq!(out.status.code(), Some(141), "{}", text(&out.stderr));
+    assert_eq!(text(&out.stderr), "");
 }
 
 #[cfg(madsim)]
@@ -432,21 +432,21 @@ mod simulated {
     use super::*;
 
     #[test]
-    fn one_seed_gives_one_hash_in_any_surroundings() {
-        let answer = gregor(&["sim", "sweep", "--seeds", "3", "--twice", "--hashes"]);
-        let said = text(&answer.stdout);
-        assert!(answer.status.success(), "{said}");
-        assert!(said.contains("3 equal, 0 not"), "{said}");
+    fn sweep_produces_same_hash_when_seed_runs_twice() {
+        let out = gregor(&["sim", "sweep", "--seeds", "3", "--twice", "--hashes"]);
+        let output = text(&out.stdout);
+        assert!(out.status.success(), "{output}");
+        assert!(output.contains("3 equal, 0 not"), "{output}");
     }
 
     #[test]
-    fn a_planted_bug_is_found_and_replayed_elsewhere() {
+    fn sweep_finds_mutant_and_replay_reproduces_it_in_another_environment() {
         let folder = concat!(env!("CARGO_TARGET_TMPDIR"), "/gregor-runs");
         let found = gregor(&["sim", "sweep", "--seeds", "3", "--mutant", "S01", "--out", folder]);
-        let said = text(&found.stdout);
-        assert_eq!(found.status.code(), Some(1), "{said}");
+        let output = text(&found.stdout);
+        assert_eq!(found.status.code(), Some(1), "{output}");
         let token =
-            said.split("gregor sim replay ").nth(1).and_then(|rest| rest.lines().next()).expect("a replay line");
+            output.split("gregor sim replay ").nth(1).and_then(|rest| rest.lines().next()).expect("a replay line");
         let replayed = Command::new(env!("CARGO_BIN_EXE_gregor"))
             .args(["sim", "replay", token])
             .current_dir("/")
@@ -459,31 +459,32 @@ mod simulated {
     }
 
     #[test]
-    fn a_guided_search_is_the_same_on_any_number_of_cores_and_injects_every_fault() {
+    fn guided_search_is_independent_of_job_count_and_injects_every_fault() {
         let search = |jobs: &str| {
             let folder: &str = &format!("{}/search-{jobs}", env!("CARGO_TARGET_TMPDIR"));
             // One round, and two runs that it guides.
-            let answer = gregor(&[
+            let out = gregor(&[
                 "sim", "sweep", "--from", "59", "--seeds", "34", "--guided", "--hashes", "--out", folder, "--jobs",
                 jobs,
             ]);
-            let said = text(&answer.stdout);
-            assert!(answer.status.success(), "{said}");
-            said.replace(folder, "")
+            let output = text(&out.stdout);
+            assert!(out.status.success(), "{output}");
+            output.replace(folder, "")
         };
-        let hashes = |said: &str| said.lines().filter(|line| line.contains('@')).map(str::to_owned).collect::<Vec<_>>();
-        let (said, again) = std::thread::scope(|scope| {
+        let hashes =
+            |output: &str| output.lines().filter(|line| line.contains('@')).map(str::to_owned).collect::<Vec<_>>();
+        let (output, again) = std::thread::scope(|scope| {
             let on_two_cores = scope.spawn(|| search("2"));
             (search("1"), on_two_cores.join().expect("the search passes"))
         });
-        let found = hashes(&said);
+        let found = hashes(&output);
         assert_eq!(found, hashes(&again));
         assert!(found.len() == 34 && found.iter().any(|line| line.contains("guided-")), "{found:?}");
         for kind in sim::faults::all() {
-            let line = said
+            let line = output
                 .lines()
                 .find(|line| line.starts_with(kind.name))
-                .unwrap_or_else(|| panic!("{}: {said}", kind.name));
+                .unwrap_or_else(|| panic!("{}: {output}", kind.name));
             assert_ne!(line.split_whitespace().last(), Some("0"), "{line}");
         }
     }

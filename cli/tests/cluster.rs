@@ -2,7 +2,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "these tests run in the real world")]
 
-use enemy::Enemy;
+use enemy::RequestFuzzer;
 use std::{
     collections::BTreeSet,
     io::{Read, Write},
@@ -36,30 +36,30 @@ mod readme;
 mod versions;
 
 /// How many broken requests and batches each enemy sends.
-const ATTACKS: usize = 800;
-const ENEMIES: u64 = 4;
+const REQUESTS_PER_ATTACKER: usize = 800;
+const ATTACKERS: u64 = 4;
 /// How many connections announce much and send little.
-const BRAGGARTS: usize = 60;
+const PARTIAL_REQUESTS: usize = 60;
 /// What one node may take while it is under attack, in KiB.
 const RESIDENT_MAX_KIB: u64 = 200 << 10;
 
 /// Nodes of a test, gone with it.
-struct Nodes {
+struct TestCluster {
     folder: PathBuf,
     base_port: u16,
 }
 
-impl Nodes {
+impl TestCluster {
     fn start(name: &str, nodes: u16) -> Self {
         Self::start_with(name, nodes, &[])
     }
 
-    fn start_with(name: &str, nodes: u16, more: &[&str]) -> Self {
+    fn start_with(name: &str, nodes: u16, extra: &[&str]) -> Self {
         let folder = std::env::temp_dir().join(format!("gregor-{name}-{}", std::process::id()));
         let _ = std::fs::remove_dir_all(&folder);
         let started = Self { folder, base_port: free_ports(nodes) };
         let (nodes, port) = (nodes.to_string(), started.base_port.to_string());
-        let out = started.cluster(&[&["start", "-n", &nodes, "--base-port", &port], more].concat());
+        let out = started.cluster(&[&["start", "-n", &nodes, "--base-port", &port], extra].concat());
         assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
         started
     }
@@ -81,17 +81,17 @@ impl Nodes {
     }
 
     /// What the first node said, and its largest resident size so far in KiB: nothing if it does not run any more.
-    fn first(&self) -> (String, Option<u64>) {
+    fn log_and_peak_rss(&self) -> (String, Option<u64>) {
         let folder = self.folder.join("node-1");
-        let said = std::fs::read_to_string(folder.join("server.log")).unwrap_or_default();
+        let log = std::fs::read_to_string(folder.join("server.log")).unwrap_or_default();
         let pid = std::fs::read_to_string(folder.join("pid")).unwrap_or_default();
         let status = std::fs::read_to_string(format!("/proc/{}/status", pid.trim())).unwrap_or_default();
-        let largest = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-        (said, largest.and_then(|line| line.split_whitespace().next()?.parse().ok()))
+        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+        (log, peak.and_then(|line| line.split_whitespace().next()?.parse().ok()))
     }
 }
 
-impl Drop for Nodes {
+impl Drop for TestCluster {
     fn drop(&mut self) {
         self.cluster(&["stop"]);
         let _ = std::fs::remove_dir_all(&self.folder);
@@ -119,21 +119,21 @@ fn free_ports(nodes: u16) -> u16 {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_while_leaders_are_killed() {
-    let nodes = Nodes::start("kills", 3);
+fn cluster_loses_no_acknowledged_records_when_leaders_are_killed() {
+    let nodes = TestCluster::start("kills", 3);
     let dir = nodes.folder.to_string_lossy().into_owned();
     let verify = ["verify", "--dir", &dir, "--for", "6s", "--rate", "500", "--kill-every", "2s", "-o", "json"];
     let out = nodes.gregor(&verify).output().expect("the binary runs");
-    let said = String::from_utf8_lossy(&out.stdout);
-    assert!(out.status.success(), "{said}{}", String::from_utf8_lossy(&out.stderr));
-    let report: serde_json::Value = serde_json::from_str(&said).expect("a report");
-    let count = |what: &str| report[what].as_u64().unwrap_or_else(|| panic!("{what}: {said}"));
-    assert!(count("breaks") > 0 && count("acknowledged") > 0, "{said}");
-    assert_eq!(count("lost") + count("duplicated") + count("reordered"), 0, "{said}");
+    let output = String::from_utf8_lossy(&out.stdout);
+    assert!(out.status.success(), "{output}{}", String::from_utf8_lossy(&out.stderr));
+    let report: serde_json::Value = serde_json::from_str(&output).expect("a report");
+    let count = |field: &str| report[field].as_u64().unwrap_or_else(|| panic!("{field}: {output}"));
+    assert!(count("breaks") > 0 && count("acknowledged") > 0, "{output}");
+    assert_eq!(count("lost") + count("duplicated") + count("reordered"), 0, "{output}");
 }
 
 #[cfg(madsim)]
-const STORY: &str = r#"
+const SCENARIO: &str = r#"
 title = "A leader is killed, and its successor cut off"
 lasts = "9s"
 timeline = [
@@ -152,71 +152,73 @@ topic = "orders"
 
 #[cfg(madsim)]
 #[test]
-fn a_story_of_the_simulator_is_told_by_real_processes() {
+fn cluster_run_executes_scenario_on_real_processes() {
     let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("story.toml");
-    let run = |story: &str| {
-        std::fs::write(&file, story).expect("the file is written");
+    let run = |scenario: &str| {
+        std::fs::write(&file, scenario).expect("the file is written");
         let port = free_ports(3).to_string();
         let mut command = Command::new(env!("CARGO_BIN_EXE_gregor"));
         let out = command.args(["cluster", "run", "--base-port", &port]).arg(&file).output().expect("the binary runs");
         (out.status.code(), String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).into_owned())
     };
-    let (code, said) = run(STORY);
-    assert_eq!(code, Some(0), "{said}");
-    for told in ["FAULT       kill", "FAULT       isolate", "SETTLED", "every claim about what clients were told holds"]
+    let (code, output) = run(SCENARIO);
+    assert_eq!(code, Some(0), "{output}");
+    for expected in
+        ["FAULT       kill", "FAULT       isolate", "SETTLED", "every claim about what clients were told holds"]
     {
-        assert!(said.contains(told), "{told}: {said}");
+        assert!(output.contains(expected), "{expected}: {output}");
     }
-    let (code, said) = run(&STORY.replace("\"kill\"", "\"clock-jump\""));
-    assert_eq!(code, Some(2), "{said}");
-    assert!(said.contains("'clock-jump' cannot be done to real processes"), "{said}");
+    let (code, output) = run(&SCENARIO.replace("\"kill\"", "\"clock-jump\""));
+    assert_eq!(code, Some(2), "{output}");
+    assert!(output.contains("'clock-jump' cannot be done to real processes"), "{output}");
 }
 
 #[test]
-fn a_node_among_enemies_stays_small_and_serves_its_friends() {
-    let nodes = Nodes::start("enemies", 1);
-    let made = nodes.gregor(&["topic", "create", "orders"]).output().expect("the binary runs");
-    assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
-    let braggarts: Vec<TcpStream> = (0..BRAGGARTS).map(|at| brag(nodes.address(), at)).collect();
+fn node_bounds_memory_and_serves_clients_under_malformed_requests() {
+    let nodes = TestCluster::start("enemies", 1);
+    let created = nodes.gregor(&["topic", "create", "orders"]).output().expect("the binary runs");
+    assert!(created.status.success(), "{}", String::from_utf8_lossy(&created.stderr));
+    let partial_requests: Vec<TcpStream> =
+        (0..PARTIAL_REQUESTS).map(|at| send_partial_request(nodes.address(), at)).collect();
     let verify = ["verify", "-r", "1", "--for", "5s", "--rate", "300", "-o", "json"];
-    let friend = nodes.gregor(&verify).stdout(Stdio::piped()).spawn().expect("the binary runs");
+    let client = nodes.gregor(&verify).stdout(Stdio::piped()).spawn().expect("the binary runs");
     let address = nodes.address();
     std::thread::scope(|scope| {
-        for seed in 0..ENEMIES {
+        for seed in 0..ATTACKERS {
             scope.spawn(move || attack(address, seed));
         }
     });
-    let friend = friend.wait_with_output().expect("the binary ends");
-    let report = String::from_utf8_lossy(&friend.stdout);
-    assert!(friend.status.success(), "{report}");
-    drop(braggarts);
-    let (said, largest_kib) = nodes.first();
-    assert!(!said.contains("panicked"), "{said}");
-    let largest_kib = largest_kib.expect("the node runs");
-    println!("largest resident size: {largest_kib} KiB");
-    assert!(largest_kib < RESIDENT_MAX_KIB, "{largest_kib} KiB at most");
+    let client = client.wait_with_output().expect("the binary ends");
+    let report = String::from_utf8_lossy(&client.stdout);
+    assert!(client.status.success(), "{report}");
+    drop(partial_requests);
+    let (log, peak_kib) = nodes.log_and_peak_rss();
+    assert!(!log.contains("panicked"), "{log}");
+    let peak_kib = peak_kib.expect("the node runs");
+    println!("largest resident size: {peak_kib} KiB");
+    assert!(peak_kib < RESIDENT_MAX_KIB, "{peak_kib} KiB at most");
 }
 
 /// Runs one of Kafka's scripts on a cluster: what it says, and whether all went well.
-fn script(nodes: &Nodes, name: &str, arguments: &[&str], input: &str) -> (String, bool) {
+fn run_tool(nodes: &TestCluster, name: &str, arguments: &[&str], input: &str) -> (String, bool) {
     let mut command = Command::new(nodes.folder.join("bin").join(name));
     command.args(["--bootstrap-server", &format!("localhost:{}", nodes.base_port)]).args(arguments);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut running = command.spawn().expect("the link runs");
-    running.stdin.take().expect("it is piped").write_all(input.as_bytes()).expect("it reads");
-    let out = running.wait_with_output().expect("the script ends");
-    let said = String::from_utf8_lossy(&out.stdout).into_owned() + &String::from_utf8_lossy(&out.stderr);
-    (said, out.status.success())
+    let mut child = command.spawn().expect("the link runs");
+    child.stdin.take().expect("it is piped").write_all(input.as_bytes()).expect("it reads");
+    let out = child.wait_with_output().expect("the script ends");
+    let output = String::from_utf8_lossy(&out.stdout).into_owned() + &String::from_utf8_lossy(&out.stderr);
+    (output, out.status.success())
 }
 
 #[test]
-fn kafkas_scripts_work_on_a_cluster_whose_controllers_are_apart() {
-    let nodes = Nodes::start_with("scripts", 2, &["--controllers", "3", "-o", "json"]);
+fn kafka_tools_work_on_cluster_with_dedicated_controllers() {
+    let nodes = TestCluster::start_with("scripts", 2, &["--controllers", "3", "-o", "json"]);
     let bin = nodes.folder.join("bin");
     assert!(nodes.gregor(&["install-tools", &bin.to_string_lossy()]).status().expect("the binary runs").success());
     let run = |name: &str, line: &str, input: &str| {
         let arguments: Vec<&str> = line.split_whitespace().collect();
-        script(&nodes, name, &arguments, input)
+        run_tool(&nodes, name, &arguments, input)
     };
     let create = "--create --topic orders --replica-assignment 2:1,1:2 --config retention.ms=1000000";
     assert_eq!(run("kafka-topics.sh", create, ""), ("Created topic orders.\n".to_owned(), true));
@@ -238,8 +240,8 @@ fn kafkas_scripts_work_on_a_cluster_whose_controllers_are_apart() {
     );
     let keyed = "--topic orders --property parse.key=true --property key.separator=: --compression-codec";
     assert_eq!(run("kafka-console-producer.sh", keyed, "k:a\nk:b\nk:c\n"), (String::new(), true));
-    let (wrong, ok) = run("kafka-console-producer.sh", keyed, "nothing\n");
-    assert_eq!((wrong.as_str(), ok), ("No key separator found on line number 1: 'nothing'\n", false));
+    let (error, ok) = run("kafka-console-producer.sh", keyed, "nothing\n");
+    assert_eq!((error.as_str(), ok), ("No key separator found on line number 1: 'nothing'\n", false));
     let all = "--topic orders --from-beginning --max-messages 3 --property print.key=true --property print.offset=true";
     let (read, _) = run("kafka-console-consumer.sh", all, "");
     assert_eq!(read, "Offset:0\tk\ta\nOffset:1\tk\tb\nOffset:2\tk\tc\nProcessed a total of 3 messages\n");
@@ -258,19 +260,19 @@ fn kafkas_scripts_work_on_a_cluster_whose_controllers_are_apart() {
     assert_eq!(run("kafka-configs.sh", "--describe --entity-type topics --entity-name orders", "").0, expected);
     assert_configs_of_other_entities(&|arguments| run("kafka-configs.sh", arguments, ""));
     let rolled = nodes.cluster(&["restart", "--rolling"]);
-    let said = String::from_utf8_lossy(&rolled.stdout);
-    assert!(rolled.status.success() && said.starts_with("node 101 is running"), "{said}");
+    let output = String::from_utf8_lossy(&rolled.stdout);
+    assert!(rolled.status.success() && output.starts_with("node 101 is running"), "{output}");
     assert!(run("kafka-topics.sh", "--delete --topic orders", "").1);
     // What the group has committed stays.
     assert_eq!(run("kafka-topics.sh", "--list", ""), ("__consumer_offsets\n".to_owned(), true));
 }
 
 /// Writes lines to the topic `orders`. What went wrong, if anything did.
-fn write_lines(nodes: &Nodes, lines: &str) -> String {
+fn write_lines(nodes: &TestCluster, lines: &str) -> String {
     let mut command = nodes.gregor(&["produce", "orders"]);
-    let mut running = command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary runs");
-    running.stdin.take().expect("it is piped").write_all(lines.as_bytes()).expect("it reads");
-    String::from_utf8_lossy(&running.wait_with_output().expect("the binary ends").stderr).into_owned()
+    let mut child = command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary runs");
+    child.stdin.take().expect("it is piped").write_all(lines.as_bytes()).expect("it reads");
+    String::from_utf8_lossy(&child.wait_with_output().expect("the binary ends").stderr).into_owned()
 }
 
 /// The metrics that the expressions of a dashboard name.
@@ -287,16 +289,16 @@ fn metrics_of(dashboard: &serde_json::Value) -> BTreeSet<String> {
 fn http_get(port: u16, path: &str) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
     write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").expect("a request");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("an answer");
-    answer
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("an answer");
+    response
 }
 
 #[test]
-fn a_node_tells_how_it_is_and_everything_that_the_dashboard_shows() {
-    let nodes = Nodes::start("health", 1);
-    let made = nodes.gregor(&["topic", "create", "orders"]).output().expect("the binary runs");
-    assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+fn node_serves_health_checks_and_all_dashboard_metrics() {
+    let nodes = TestCluster::start("health", 1);
+    let created = nodes.gregor(&["topic", "create", "orders"]).output().expect("the binary runs");
+    assert!(created.status.success(), "{}", String::from_utf8_lossy(&created.stderr));
     // Created is what the controllers know; acknowledged is what the broker leads.
     assert_eq!(write_lines(&nodes, "hello\n"), "");
     let port = nodes.base_port + 552;
@@ -314,7 +316,7 @@ fn a_node_tells_how_it_is_and_everything_that_the_dashboard_shows() {
 }
 
 /// A connection that announces a hundred megabytes and sends a few bytes of them.
-fn brag(address: SocketAddr, at: usize) -> TcpStream {
+fn send_partial_request(address: SocketAddr, at: usize) -> TcpStream {
     let mut stream = TcpStream::connect(address).expect("a connection");
     stream.write_all(&(100i32 << 20).to_be_bytes()).expect("a few bytes");
     stream.write_all(&vec![0; 64 * at]).expect("a few bytes");
@@ -323,17 +325,17 @@ fn brag(address: SocketAddr, at: usize) -> TcpStream {
 
 /// Sends broken requests, over as many connections as it takes.
 fn attack(address: SocketAddr, seed: u64) {
-    let mut enemy = Enemy::new(seed);
+    let mut enemy = RequestFuzzer::new(seed);
     let mut stream = None;
-    for case in 0..ATTACKS {
+    for case in 0..REQUESTS_PER_ATTACKER {
         let frame = enemy.next();
         let open = stream.take().map_or_else(|| TcpStream::connect(address), Ok);
         let Ok(mut open) = open else { continue };
         open.set_read_timeout(Some(Duration::from_millis(20))).expect("a timeout");
         let sent = open.write_all(&frame);
         // An answer, the end of the connection, or nothing for a request that waits: whatever comes is right.
-        let ended = matches!(open.read(&mut [0; 4_096]), Ok(0));
-        if sent.is_ok() && !ended && case % 20 != 0 {
+        let closed = matches!(open.read(&mut [0; 4_096]), Ok(0));
+        if sent.is_ok() && !closed && case % 20 != 0 {
             stream = Some(open);
         }
     }
@@ -341,14 +343,14 @@ fn attack(address: SocketAddr, seed: u64) {
 
 /// `kafka-configs` alters and lists groups and client metrics subscriptions, and finds no quotas.
 fn assert_configs_of_other_entities(configs: &dyn Fn(&str) -> (String, bool)) {
-    for (entity_type, setting, source) in [
+    for (entity_type, config, source) in [
         ("groups", "consumer.session.timeout.ms=50000", "DYNAMIC_GROUP_CONFIG"),
         ("client-metrics", "interval.ms=1000", "DYNAMIC_CLIENT_METRICS_CONFIG"),
     ] {
-        assert!(configs(&format!("--alter --entity-type {entity_type} --entity-name tuned --add-config {setting}")).1);
+        assert!(configs(&format!("--alter --entity-type {entity_type} --entity-name tuned --add-config {config}")).1);
         let describe = format!("--describe --entity-type {entity_type}");
         // The broker may apply the change after it has responded.
-        let is_described = (0..50).any(|_| configs(&describe).0.contains(&format!("{source}:{setting}")));
+        let is_described = (0..50).any(|_| configs(&describe).0.contains(&format!("{source}:{config}")));
         assert!(is_described, "{:?}", configs(&describe));
     }
     for entity in ["--entity-type users", "--user alice", "--entity-type clients"] {

@@ -2,7 +2,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "a test reads the source tree")]
 
-use metadata::config::keys::{self, Scope, Treatment};
+use metadata::config::keys::{self, ConfigScope, KeyTreatment};
 use std::{
     collections::BTreeMap,
     fs,
@@ -11,7 +11,7 @@ use std::{
 
 /// Crates that do something with a setting, and parts of them that only list keys.
 const READERS: &[&str] = &["broker", "controller", "storage", "cli", "metadata"];
-const LISTS: &[&str] = &[
+const EXCLUDED_PATHS: &[&str] = &[
     "metadata/src/config/keys",
     "metadata/src/config/dynamic.rs",
     "metadata/src/config/limits.rs",
@@ -35,7 +35,7 @@ fn sources() -> BTreeMap<String, String> {
             let is_test = name.ends_with("tests.rs") || name.contains("/tests/");
             if path.is_dir() {
                 folders.push(path);
-            } else if name.ends_with(".rs") && !is_test && !LISTS.iter().any(|list| name.starts_with(list)) {
+            } else if name.ends_with(".rs") && !is_test && !EXCLUDED_PATHS.iter().any(|list| name.starts_with(list)) {
                 let text = fs::read_to_string(&path).expect("a source file is UTF-8");
                 let code = text.split("\n#[cfg(test)]\nmod tests").next().unwrap_or_default().to_owned();
                 found.insert(name, code);
@@ -62,7 +62,7 @@ fn has_word(text: &str, word: &str) -> bool {
 fn every_honoured_key_is_read() {
     let sources = sources();
     assert!(sources.len() > 100, "{}", sources.len());
-    let named = |name: &str| sources.values().any(|text| text.contains(&format!("\"{name}\"")));
+    let has_literal = |name: &str| sources.values().any(|text| text.contains(&format!("\"{name}\"")));
     // What a topic's settings come to has a field for each key: somebody but the table has to ask for it.
     let field = |name: &str| {
         let field = name.trim_start_matches("internal.").replace('.', "_");
@@ -71,30 +71,30 @@ fn every_honoured_key_is_read() {
         let field = field.replace("unclean_leader_election_enable", "unclean_recovery_strategy");
         sources.iter().any(|(path, text)| !path.starts_with("metadata/") && has_word(text, &field))
     };
-    let honoured = |scope| keys::all(scope).filter(|key| key.treatment == Treatment::Honoured);
+    let honoured = |scope| keys::all(scope).filter(|key| key.treatment == KeyTreatment::Honoured);
     let mut unread = Vec::new();
-    for key in honoured(Scope::Topic) {
-        if !named(key.name) && !field(key.name) {
+    for key in honoured(ConfigScope::Topic) {
+        if !has_literal(key.name) && !field(key.name) {
             unread.push(key.name);
         }
     }
-    for key in honoured(Scope::Broker) {
-        let through_topics = keys::stands_in_for(key.name).any(|topic_key| {
-            let key = keys::find(Scope::Topic, topic_key).expect("a stand-in is for a topic key");
-            key.treatment == Treatment::Honoured && (named(topic_key) || field(topic_key))
+    for key in honoured(ConfigScope::Broker) {
+        let through_topics = keys::topic_keys_for(key.name).any(|topic_key| {
+            let key = keys::find(ConfigScope::Topic, topic_key).expect("a stand-in is for a topic key");
+            key.treatment == KeyTreatment::Honoured && (has_literal(topic_key) || field(topic_key))
         });
-        if !named(key.name) && !field(key.name) && !through_topics {
+        if !has_literal(key.name) && !field(key.name) && !through_topics {
             unread.push(key.name);
         }
     }
-    unread.extend(honoured(Scope::Group).map(|key| key.name).filter(|name| !named(name)));
+    unread.extend(honoured(ConfigScope::Group).map(|key| key.name).filter(|name| !has_literal(name)));
     assert!(unread.is_empty(), "called honoured, and nobody reads them: {unread:#?}");
 }
 
 #[test]
-fn no_key_without_effect_is_read() {
+fn no_ignored_key_is_read() {
     let sources = sources();
-    let ignored = keys::all(Scope::Broker).filter(|key| key.treatment == Treatment::Ignored);
+    let ignored = keys::all(ConfigScope::Broker).filter(|key| key.treatment == KeyTreatment::Ignored);
     let named = |name: &str| sources.iter().find(|(_, text)| text.contains(&format!("\"{name}\"")));
     let read: Vec<_> = ignored.filter_map(|key| Some((key.name, named(key.name)?.0))).collect();
     assert!(read.is_empty(), "called ignored, and read: {read:#?}");

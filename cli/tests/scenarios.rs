@@ -3,7 +3,7 @@
 #![cfg(madsim)]
 
 use sim::{
-    run::{self, Options},
+    run::{self, RunOptions},
     scenario::Scenario,
     token::SCENARIOS,
 };
@@ -18,32 +18,32 @@ use std::{
 };
 
 #[test]
-fn kept_stories_are_as_they_were() {
+fn scenarios_pass_and_event_logs_match_snapshots() {
     let next = AtomicUsize::new(0);
-    let stories: Mutex<BTreeMap<&str, String>> = Mutex::default();
-    let tells = || {
+    let event_logs: Mutex<BTreeMap<&str, String>> = Mutex::default();
+    let worker = || {
         while let Some((name, text)) = SCENARIOS.get(next.fetch_add(1, Ordering::Relaxed)) {
             let scenario = Scenario::parse(text).expect("a kept scenario is valid");
             let seed = scenario.seeds[0];
-            let outcome = run::run(&scenario, seed, Options::default());
+            let outcome = run::run(&scenario, seed, RunOptions::default());
             assert!(outcome.failure.is_none(), "{name}: {:?}", outcome.failure);
             for other in &scenario.seeds[1..] {
-                let failure = run::run(&scenario, *other, Options::default()).failure;
+                let failure = run::run(&scenario, *other, RunOptions::default()).failure;
                 assert!(failure.is_none(), "{name}, seed {other}: {failure:?}");
             }
-            let story = format!("{name}  seed {seed}\n{}", outcome.story.join("\n"));
-            stories.lock().expect("nobody panicked").insert(name, story);
+            let event_log = format!("{name}  seed {seed}\n{}", outcome.event_log.join("\n"));
+            event_logs.lock().expect("nobody panicked").insert(name, event_log);
         }
     };
     thread::scope(|scope| {
         for _ in 0..thread::available_parallelism().map_or(1, NonZero::get) {
-            scope.spawn(tells);
+            scope.spawn(worker);
         }
     });
-    for (name, story) in stories.into_inner().expect("nobody panicked") {
+    for (name, event_log) in event_logs.into_inner().expect("nobody panicked") {
         let mut settings = insta::Settings::clone_current();
         settings.set_snapshot_path("../../scenarios/snapshots");
         settings.set_prepend_module_to_snapshot(false);
-        settings.bind(|| insta::assert_snapshot!(name.replace('/', "_"), story));
+        settings.bind(|| insta::assert_snapshot!(name.replace('/', "_"), event_log));
     }
 }

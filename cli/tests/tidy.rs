@@ -9,7 +9,7 @@ use std::{
 };
 
 /// Who may import whom of ours. `cli` may import everybody.
-const MAY_IMPORT: &[(&str, &[&str])] = &[
+const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("protocol", &[]),
     ("runtime", &[]),
     ("metadata", &["protocol"]),
@@ -22,7 +22,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
 ];
 
 /// Crates that only some may name.
-const RESERVED: &[(&str, &[&str])] = &[
+const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
     ("tokio", &["runtime"]),
     ("madsim", &["runtime"]),
     ("openraft", &["controller"]),
@@ -33,7 +33,7 @@ const RESERVED: &[(&str, &[&str])] = &[
 ];
 
 /// The floors of `broker`: a file may name modules of its own floor and of lower ones.
-const BROKER_FLOORS: &[(&str, u32)] = &[
+const BROKER_LAYERS: &[(&str, u32)] = &[
     ("lib", 6),
     ("server", 5),
     ("report", 5),
@@ -80,7 +80,7 @@ fn root() -> PathBuf {
 }
 
 fn crates() -> Vec<&'static str> {
-    MAY_IMPORT.iter().map(|(name, _)| *name).chain(["cli"]).collect()
+    ALLOWED_DEPENDENCIES.iter().map(|(name, _)| *name).chain(["cli"]).collect()
 }
 
 /// Every Rust file of the crates' `src` folders, by its path from the root.
@@ -97,7 +97,7 @@ fn collect(folder: &Path, into: &mut BTreeMap<String, String>) {
         let path = entry.expect("a source folder is readable").path();
         if path.is_dir() {
             collect(&path, into);
-        } else if path.extension().is_some_and(|ending| ending == "rs") {
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
             let name = path.strip_prefix(root()).expect("below the root").to_string_lossy().into_owned();
             into.insert(name, fs::read_to_string(&path).expect("a source file is UTF-8"));
         }
@@ -129,8 +129,8 @@ fn dependencies(manifest: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn no_arrow_between_crates_runs_up() {
-    for (name, allowed) in MAY_IMPORT {
+fn crates_depend_only_on_allowed_lower_layers() {
+    for (name, allowed) in ALLOWED_DEPENDENCIES {
         let manifest = fs::read_to_string(root().join(name).join("Cargo.toml")).expect("a crate has a manifest");
         for dependency in dependencies(&manifest).iter().filter(|dependency| crates().contains(&dependency.as_str())) {
             assert!(allowed.contains(&dependency.as_str()), "{name} may not import {dependency}");
@@ -139,31 +139,31 @@ fn no_arrow_between_crates_runs_up() {
 }
 
 #[test]
-fn reserved_crates_are_named_by_their_owners_only() {
+fn restricted_crates_are_used_only_by_their_owners() {
     for name in crates() {
         let manifest = fs::read_to_string(root().join(name).join("Cargo.toml")).expect("a crate has a manifest");
         let named = dependencies(&manifest);
-        for (dependency, owners) in RESERVED {
+        for (dependency, owners) in RESTRICTED_CRATES {
             assert!(owners.contains(&name) || !named.contains(*dependency), "{name} may not name {dependency}");
         }
     }
 }
 
 #[test]
-fn pure_files_know_no_world() {
+fn pure_files_use_no_io_clock_async_or_hash_collections() {
     for (name, text) in sources().iter().filter(|(_, text)| text.starts_with("//! Pure.")) {
         for (number, line) in
             without_tests(text).lines().enumerate().filter(|(_, line)| !line.trim_start().starts_with("//"))
         {
             // Macros that mark a place are not the world; they are empty in what users deploy.
-            let marks = [
+            let instrumentation = [
                 "runtime::mutant",
                 "runtime::sometimes",
                 "runtime::reachable",
                 "runtime::buggify",
                 "runtime::observe::Digest",
             ];
-            if marks.iter().any(|mark| line.contains(mark)) || line.contains("use runtime::observe") {
+            if instrumentation.iter().any(|pattern| line.contains(pattern)) || line.contains("use runtime::observe") {
                 continue;
             }
             for impure in IMPURE {
@@ -174,18 +174,18 @@ fn pure_files_know_no_world() {
 }
 
 #[test]
-fn the_floors_of_the_broker_hold() {
-    let floor = |module: &str| BROKER_FLOORS.iter().find(|(name, _)| *name == module).map(|(_, floor)| *floor);
+fn broker_modules_do_not_depend_on_higher_layers() {
+    let layer = |module: &str| BROKER_LAYERS.iter().find(|(name, _)| *name == module).map(|(_, layer)| *layer);
     for (name, text) in sources().iter().filter(|(name, _)| name.starts_with("broker/src/") && !is_test(name)) {
         let inside = name.trim_start_matches("broker/src/").trim_end_matches(".rs");
         let module = inside.split('/').next().expect("a path has a first part");
-        let own = floor(module).unwrap_or_else(|| panic!("{name}: the floor table does not know '{module}'"));
+        let own = layer(module).unwrap_or_else(|| panic!("{name}: the floor table does not know '{module}'"));
         for (number, line) in without_tests(text).lines().enumerate() {
             for named in line
                 .match_indices("crate::")
                 .filter_map(|(at, _)| line[at + 7..].split([':', ';', ' ', ',', '(']).next())
             {
-                let Some(other) = floor(named) else { continue };
+                let Some(other) = layer(named) else { continue };
                 assert!(other <= own, "{name}:{} is on floor {own} and names {named} on floor {other}", number + 1);
             }
         }
@@ -193,7 +193,7 @@ fn the_floors_of_the_broker_hold() {
 }
 
 #[test]
-fn no_file_is_too_long() {
+fn files_stay_within_line_limit() {
     for (name, text) in sources().iter().filter(|(name, _)| !is_test(name)) {
         let lines = without_tests(text).lines().count();
         let cap = LONGER_FILES.iter().find(|(known, _)| known == name).map_or(FILE_LINES_MAX, |(_, cap)| *cap);
@@ -202,13 +202,13 @@ fn no_file_is_too_long() {
 }
 
 #[test]
-fn no_function_is_too_long() {
+fn functions_stay_within_line_limit() {
     for (name, text) in sources().iter().filter(|(name, _)| !is_test(name)) {
         let mut open: Option<(usize, usize, String)> = None;
         for (number, line) in without_tests(text).lines().enumerate() {
             let indent = line.len() - line.trim_start().len();
-            let words = line.trim_start();
-            let begins = [
+            let trimmed = line.trim_start();
+            let prefixes = [
                 "fn ",
                 "pub fn ",
                 "pub(crate) fn ",
@@ -218,20 +218,21 @@ fn no_function_is_too_long() {
                 "pub(crate) async fn ",
                 "const fn ",
             ];
-            if open.is_none() && begins.iter().any(|begin| words.starts_with(begin)) && !words.ends_with(';') {
-                let title = words.split('(').next().unwrap_or(words).rsplit(' ').next().unwrap_or(words).to_string();
-                open = Some((number, indent, title));
+            if open.is_none() && prefixes.iter().any(|prefix| trimmed.starts_with(prefix)) && !trimmed.ends_with(';') {
+                let function =
+                    trimmed.split('(').next().unwrap_or(trimmed).rsplit(' ').next().unwrap_or(trimmed).to_string();
+                open = Some((number, indent, function));
             }
-            if let Some((since, own, title)) = &open
-                && words == "}"
+            if let Some((start, own, function)) = &open
+                && trimmed == "}"
                 && indent == *own
             {
-                let (length, place) = (number - since + 1, format!("{name}:{title}"));
+                let (length, location) = (number - start + 1, format!("{name}:{function}"));
                 let cap = LONGER_FUNCTIONS
                     .iter()
-                    .find(|(known, _)| *known == place)
+                    .find(|(known, _)| *known == location)
                     .map_or(FUNCTION_LINES_MAX, |(_, cap)| *cap);
-                assert!(length <= cap, "{place} has {length} lines, {cap} are allowed");
+                assert!(length <= cap, "{location} has {length} lines, {cap} are allowed");
                 open = None;
             }
         }
@@ -239,10 +240,10 @@ fn no_function_is_too_long() {
 }
 
 #[test]
-fn nothing_is_left_unfinished() {
+fn sources_contain_no_unfinished_work_markers() {
     for (name, text) in sources() {
-        for mark in ["todo!(", "unimplemented!(", "dbg!(", "FIXME", "XXX", "for now", "#[ignore"] {
-            assert!(!text.contains(mark), "{name} holds '{mark}'");
+        for pattern in ["todo!(", "unimplemented!(", "dbg!(", "FIXME", "XXX", "for now", "#[ignore"] {
+            assert!(!text.contains(pattern), "{name} holds '{pattern}'");
         }
     }
 }

@@ -10,7 +10,7 @@
 //! ```
 
 use client::consumer::{
-    ClassicProtocol, Consumer, ConsumerOptions, Generation, GroupProtocol, RebalanceListener, group::Told,
+    ClassicProtocol, Consumer, ConsumerOptions, Generation, GroupProtocol, RebalanceListener, group::ListenerFuture,
 };
 use client::{Assignor, Cluster, ClusterOptions, Connection, ConnectionOptions, GroupOptions, PartitionName};
 use protocol::error_code::ErrorCode;
@@ -38,9 +38,9 @@ use std::{
 const COMMIT_VERSION: i16 = 9;
 const FETCH_VERSION: i16 = 9;
 /// How long to wait before what a node was not ready for is tried again.
-const AGAIN: Duration = Duration::from_millis(2);
+const RETRY_BACKOFF: Duration = Duration::from_millis(2);
 /// How long anything may take.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn main() {
     let arguments: Vec<String> = env::args().skip(1).collect();
@@ -51,7 +51,7 @@ fn main() {
             block_on_real(load.commit(number(rate)));
         }
         ["answers", address, topic, groups, partitions, count] => {
-            block_on_real(Load::new(address, topic, groups, partitions, count).answered());
+            block_on_real(Load::new(address, topic, groups, partitions, count).verify_offsets());
         }
         ["members", address, topic, members, heartbeat_ms] => {
             let heartbeat = Duration::from_millis(number(heartbeat_ms));
@@ -84,53 +84,53 @@ impl Load {
     /// The groups commit side by side, each on its own connection, one commit after another. What should have been sent while
     /// the one before it was under way counts from when it should have been: nothing hides that a node falls behind.
     async fn commit(self, rate: u64) {
-        let begin = time::now();
+        let start = time::now();
         let interval = (rate > 0).then(|| Duration::from_secs(self.groups).div_f64(rate as f64));
         let groups: Vec<_> =
-            (0..self.groups).map(|group| task::spawn(self.clone().commit_one(group, begin, interval))).collect();
-        let mut took = Vec::new();
+            (0..self.groups).map(|group| task::spawn(self.clone().commit_one(group, start, interval))).collect();
+        let mut latencies = Vec::new();
         for group in groups {
-            took.extend(group.await.expect("a group commits"));
+            latencies.extend(group.await.expect("a group commits"));
         }
-        let seconds = begin.elapsed().as_secs_f64();
-        took.sort_unstable();
-        let at = |share: f64| took[((took.len() - 1) as f64 * share) as usize].as_secs_f64() * 1000.0;
+        let seconds = start.elapsed().as_secs_f64();
+        latencies.sort_unstable();
+        let at = |quantile: f64| latencies[((latencies.len() - 1) as f64 * quantile) as usize].as_secs_f64() * 1000.0;
         println!(
             "{} commits in {seconds:.2} s, {:.0} a second; p50 {:.2} ms, p99 {:.2} ms, the longest {:.1} ms",
-            took.len(),
-            took.len() as f64 / seconds,
+            latencies.len(),
+            latencies.len() as f64 / seconds,
             at(0.5),
             at(0.99),
             at(1.0),
         );
     }
 
-    async fn commit_one(self, group: u64, begin: Instant, interval: Option<Duration>) -> Vec<Duration> {
+    async fn commit_one(self, group: u64, start: Instant, interval: Option<Duration>) -> Vec<Duration> {
         let connection =
             Connection::connect(&self.address, ConnectionOptions::default()).await.expect("the node is there");
         // It is what creates `__consumer_offsets`.
-        let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![name_of(group).0]);
+        let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![group_id(group).0]);
         connection.call(&find).await.expect("a node tells who coordinates");
-        let mut took = Vec::new();
+        let mut latencies = Vec::new();
         for nth in 0..self.count / self.groups {
             let mut due = time::now();
             if let Some(interval) = interval {
                 // Not all groups at once.
-                due = begin + interval.mul_f64(nth as f64 + group as f64 / self.groups as f64);
+                due = start + interval.mul_f64(nth as f64 + group as f64 / self.groups as f64);
                 time::sleep_until(due).await;
             }
             let request = self.request(group, nth);
             loop {
-                let answer = connection.call_at(COMMIT_VERSION, &request).await.expect("a commit is answered");
-                match ErrorCode::from_wire(answer.topics[0].partitions[0].error_code) {
+                let response = connection.call_at(COMMIT_VERSION, &request).await.expect("a commit is answered");
+                match ErrorCode::from_wire(response.topics[0].partitions[0].error_code) {
                     ErrorCode::None => break,
                     code => assert!(code.is_retriable(), "commit {nth} of group {group}: {code}"),
                 }
-                time::sleep(AGAIN).await;
+                time::sleep(RETRY_BACKOFF).await;
             }
-            took.push(due.elapsed());
+            latencies.push(due.elapsed());
         }
-        took
+        latencies
     }
 
     /// The group's Nth commit: that it has come to N in one partition after another.
@@ -140,87 +140,94 @@ impl Load {
             .with_committed_offset(i64::try_from(nth).expect("so many commits take too long"));
         let topic = topic_name(&self.topic);
         OffsetCommitRequest::default()
-            .with_group_id(name_of(group))
+            .with_group_id(group_id(group))
             .with_generation_id_or_member_epoch(-1)
             .with_topics(vec![OffsetCommitRequestTopic::default().with_name(topic).with_partitions(vec![partition])])
     }
 
     /// Asks for all that the groups have committed, again and again until all of it is there.
-    async fn answered(self) {
-        let begin = time::now();
+    async fn verify_offsets(self) {
+        let start = time::now();
         let mut groups = (0..self.groups).collect::<BTreeSet<u64>>();
         while !groups.is_empty() {
-            assert!(begin.elapsed() < PATIENCE, "{} groups have not answered", groups.len());
+            assert!(start.elapsed() < TIMEOUT, "{} groups have not answered", groups.len());
             if let Ok(connection) = Connection::connect(&self.address, ConnectionOptions::default()).await {
                 for group in groups.clone() {
-                    if self.is_answered(&connection, group).await {
+                    if self.has_offsets(&connection, group).await {
                         groups.remove(&group);
                     }
                 }
             }
-            time::sleep(AGAIN).await;
+            time::sleep(RETRY_BACKOFF).await;
         }
         println!("{} keys of {} groups are as they were committed last", self.groups * self.partitions, self.groups);
     }
 
-    async fn is_answered(&self, connection: &Connection, group: u64) -> bool {
-        let asked = OffsetFetchRequestGroup::default().with_group_id(name_of(group)).with_topics(None);
-        let request = OffsetFetchRequest::default().with_groups(vec![asked]);
+    async fn has_offsets(&self, connection: &Connection, group: u64) -> bool {
+        let group_request = OffsetFetchRequestGroup::default().with_group_id(group_id(group)).with_topics(None);
+        let request = OffsetFetchRequest::default().with_groups(vec![group_request]);
         let Ok(response) = connection.call_at(FETCH_VERSION, &request).await else { return false };
-        let told = &response.groups[0];
-        if told.error_code != 0 {
+        let fetched = &response.groups[0];
+        if fetched.error_code != 0 {
             return false;
         }
         let commits = self.count / self.groups;
-        let partitions: Vec<_> = told.topics.iter().flat_map(|topic| &topic.partitions).collect();
+        let partitions: Vec<_> = fetched.topics.iter().flat_map(|topic| &topic.partitions).collect();
         assert!(partitions.len() as u64 == self.partitions, "group {group} knows {} partitions", partitions.len());
         for partition in partitions {
             let (index, offset) = (i64::from(partition.partition_index), partition.committed_offset);
             let last = commits as i64 - self.partitions as i64..commits as i64;
-            let is_its_own = (offset - index) % self.partitions as i64 == 0;
-            assert!(last.contains(&offset) && is_its_own, "group {group} stands at {offset} of partition {index}");
+            let matches_partition = (offset - index) % self.partitions as i64 == 0;
+            assert!(
+                last.contains(&offset) && matches_partition,
+                "group {group} stands at {offset} of partition {index}"
+            );
         }
         true
     }
 }
 
-fn name_of(group: u64) -> GroupId {
+fn group_id(group: u64) -> GroupId {
     GroupId(StrBytes::from_string(format!("group-{group}")))
 }
 
 /// In which generation each member has got its partitions, and when.
-type Board = Arc<Lock<BTreeMap<usize, (Generation, Instant, BTreeSet<PartitionName>)>>>;
+type AssignmentTable = Arc<Lock<BTreeMap<usize, (Generation, Instant, BTreeSet<PartitionName>)>>>;
 
 /// Writes on the board what its member is assigned.
-struct Assigned {
+struct AssignmentRecorder {
     member: usize,
-    board: Board,
+    table: AssignmentTable,
 }
 
-impl RebalanceListener for Assigned {
-    fn assigned<'a>(&'a self, consumer: &'a Consumer, partitions: &'a BTreeSet<PartitionName>) -> Told<'a> {
+impl RebalanceListener for AssignmentRecorder {
+    fn on_partitions_assigned<'a>(
+        &'a self,
+        consumer: &'a Consumer,
+        partitions: &'a BTreeSet<PartitionName>,
+    ) -> ListenerFuture<'a> {
         let generation = consumer.group_metadata().expect("it has a group").generation;
-        self.board.lock().insert(self.member, (generation, time::now(), partitions.clone()));
+        self.table.lock().insert(self.member, (generation, time::now(), partitions.clone()));
         Box::pin(ready(()))
     }
 }
 
 /// A group with as many members as the topic has partitions: how long it takes until all are in one generation.
 async fn rebalances(address: &str, topic: &str, count: usize, heartbeat: Duration) {
-    let board: Board = Arc::new(Lock::new(10, BTreeMap::new()));
-    let member = |member| Member::start(address, topic, heartbeat, member, &board);
-    let begin = time::now();
+    let table: AssignmentTable = Arc::new(Lock::new(10, BTreeMap::new()));
+    let member = |member| Member::start(address, topic, heartbeat, member, &table);
+    let start = time::now();
     let mut members: Vec<Member> = (0..count).map(member).collect();
-    settled(&format!("{count} members come"), begin, &board, count).await;
+    await_stable(&format!("{count} members come"), start, &table, count).await;
 
-    let begin = time::now();
+    let start = time::now();
     members.push(member(count));
-    settled("one more comes", begin, &board, count + 1).await;
+    await_stable("one more comes", start, &table, count + 1).await;
 
-    let begin = time::now();
+    let start = time::now();
     members.pop().expect("it has just come").leave().await;
-    board.lock().remove(&count);
-    settled("it leaves", begin, &board, count).await;
+    table.lock().remove(&count);
+    await_stable("it leaves", start, &table, count).await;
 }
 
 /// One consumer, with connections of its own, that polls until it leaves.
@@ -230,7 +237,7 @@ struct Member {
 }
 
 impl Member {
-    fn start(address: &str, topic: &str, heartbeat: Duration, member: usize, board: &Board) -> Self {
+    fn start(address: &str, topic: &str, heartbeat: Duration, member: usize, table: &AssignmentTable) -> Self {
         let group = GroupOptions {
             protocol: GroupProtocol::Classic(ClassicProtocol {
                 heartbeat_interval: heartbeat,
@@ -241,12 +248,14 @@ impl Member {
         };
         let options = ConsumerOptions { group: Some(group), ..ConsumerOptions::default() };
         let consumer = Arc::new(Consumer::new(Cluster::new(ClusterOptions::new([address])), options));
-        consumer.set_rebalance_listener(Arc::new(Assigned { member, board: board.clone() })).expect("it has a group");
+        consumer
+            .set_rebalance_listener(Arc::new(AssignmentRecorder { member, table: table.clone() }))
+            .expect("it has a group");
         consumer.subscribe([topic]).expect("it has a group");
         let polled = consumer.clone();
         let polling = task::spawn(async move {
             loop {
-                polled.poll(PATIENCE).await.expect("a member polls");
+                polled.poll(TIMEOUT).await.expect("a member polls");
             }
         });
         Self { consumer, polling }
@@ -254,30 +263,30 @@ impl Member {
 
     async fn leave(self) {
         self.polling.abort();
-        self.consumer.close(PATIENCE).await;
+        self.consumer.close(TIMEOUT).await;
     }
 }
 
 /// Waits until all of the members are in one generation that began after `begin`, and says how long that was.
-async fn settled(what: &str, begin: Instant, board: &Board, count: usize) {
+async fn await_stable(what: &str, start: Instant, table: &AssignmentTable, count: usize) {
     loop {
-        assert!(begin.elapsed() < PATIENCE, "{what}: not in {PATIENCE:?}");
+        assert!(start.elapsed() < TIMEOUT, "{what}: not in {TIMEOUT:?}");
         {
-            let board = board.lock();
-            let generations: BTreeSet<Generation> = board.values().map(|(generation, ..)| *generation).collect();
-            if board.len() == count && generations.len() == 1 && board.values().all(|(_, at, _)| *at > begin) {
-                let shared: BTreeSet<&PartitionName> =
-                    board.values().flat_map(|(_, _, partitions)| partitions).collect();
-                let last = board.values().map(|(_, at, _)| *at).max().expect("there are members");
+            let table = table.lock();
+            let generations: BTreeSet<Generation> = table.values().map(|(generation, ..)| *generation).collect();
+            if table.len() == count && generations.len() == 1 && table.values().all(|(_, at, _)| *at > start) {
+                let assigned: BTreeSet<&PartitionName> =
+                    table.values().flat_map(|(_, _, partitions)| partitions).collect();
+                let last = table.values().map(|(_, at, _)| *at).max().expect("there are members");
                 let generation = generations.first().expect("there is one").0;
                 println!(
                     "{what}: {} partitions are shared anew after {:.3} s, in generation {generation}",
-                    shared.len(),
-                    (last - begin).as_secs_f64()
+                    assigned.len(),
+                    (last - start).as_secs_f64()
                 );
                 return;
             }
         }
-        time::sleep(AGAIN).await;
+        time::sleep(RETRY_BACKOFF).await;
     }
 }

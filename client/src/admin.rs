@@ -9,24 +9,24 @@ mod deletion;
 mod description;
 mod features;
 mod groups;
-mod moving;
 mod quotas;
+mod reassignment;
 mod scram;
 mod unread;
 
 pub use description::{
-    BrokerDescription, ClusterDescription, ConfigChange, ConfigChanges, ConfigDescription, ConfigEntry, ConfigResource,
-    ConfigSynonym, CreatedTopic, NewTopic, PartitionDescription, TopicDescription, TopicListing,
+    AlterConfigOp, AlterConfigOps, BrokerDescription, ClusterDescription, ConfigDescription, ConfigEntry,
+    ConfigResource, ConfigSynonym, CreatedTopic, NewTopic, PartitionDescription, TopicDescription, TopicListing,
 };
 pub use groups::{
-    GroupDescription, GroupEpoch, GroupListing, GroupState, GroupType, MemberDescription, MemberEpoch,
-    PartitionOutcomes,
+    DescribedMemberEpoch, GroupDescription, GroupEpoch, GroupListing, GroupState, GroupType, MemberDescription,
+    PartitionResults,
 };
-pub use moving::ElectionType;
 pub use quotas::{ClientQuota, QuotaMatch};
-pub use scram::ScramCredential;
+pub use reassignment::ElectionType;
+pub use scram::ScramCredentialInfo;
 
-use crate::cluster::{Cluster, Lane};
+use crate::cluster::{Cluster, ConnectionPurpose};
 use crate::connection::Connection;
 use crate::error::ClientError;
 use crate::retry::Backoff;
@@ -50,13 +50,13 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_
 /// How long one broker may take, within a call's timeout.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Partitions in one answer of DescribeTopicPartitions: what Kafka's own tools ask for.
-const PARTITIONS_A_PAGE: i32 = 2000;
+const PARTITIONS_PER_PAGE: i32 = 2000;
 
 /// The first version of DeleteTopics whose entries are structs of a name or an id.
 const NAMES_OR_IDS_FROM: i16 = 6;
 
 /// What became of each of several things, by name.
-pub type Outcomes<T> = BTreeMap<String, Result<T, ClientError>>;
+pub type AdminResults<T> = BTreeMap<String, Result<T, ClientError>>;
 
 /// An administrator's view of a cluster. Cheap to clone.
 #[derive(Clone)]
@@ -81,28 +81,29 @@ impl Admin {
         &self,
         topics: &[NewTopic],
         validate_only: bool,
-    ) -> Result<Outcomes<CreatedTopic>, ClientError> {
+    ) -> Result<AdminResults<CreatedTopic>, ClientError> {
         let deadline = time::now() + self.timeout;
-        let mut outcomes = Outcomes::new();
-        let mut left: BTreeMap<&str, &NewTopic> = topics.iter().map(|topic| (topic.name.as_str(), topic)).collect();
+        let mut results = AdminResults::new();
+        let mut remaining: BTreeMap<&str, &NewTopic> =
+            topics.iter().map(|topic| (topic.name.as_str(), topic)).collect();
         let mut failures = 0u32;
         loop {
             let request = CreateTopicsRequest::default()
-                .with_topics(left.values().map(|topic| topic.to_wire()).collect())
-                .with_timeout_ms(self.attempt_ms())
+                .with_topics(remaining.values().map(|topic| topic.to_wire()).collect())
+                .with_timeout_ms(self.attempt_timeout_ms())
                 .with_validate_only(validate_only);
             let response = self.call(&request, deadline).await?;
             for topic in &response.topics {
                 let message = topic.error_message.as_ref().map(ToString::to_string);
-                let outcome = match ClientError::from_code(topic.error_code, message) {
+                let result = match ClientError::from_code(topic.error_code, message) {
                     None => Ok(CreatedTopic::from_wire(topic)),
                     Some(error) => Err(error),
                 };
-                outcomes.insert(topic.name.to_string(), outcome);
+                results.insert(topic.name.to_string(), result);
             }
-            left.retain(|name, _| !outcomes.get(*name).is_none_or(is_settled));
-            if left.is_empty() || !wait_before(deadline, &mut failures).await {
-                return Ok(outcomes);
+            remaining.retain(|name, _| !results.get(*name).is_none_or(is_final));
+            if remaining.is_empty() || !back_off(deadline, &mut failures).await {
+                return Ok(results);
             }
         }
     }
@@ -118,28 +119,28 @@ impl Admin {
         &self,
         counts: &BTreeMap<String, i32>,
         validate_only: bool,
-    ) -> Result<Outcomes<()>, ClientError> {
+    ) -> Result<AdminResults<()>, ClientError> {
         let deadline = time::now() + self.timeout;
-        let mut outcomes = Outcomes::new();
-        let mut left = counts.clone();
+        let mut results = AdminResults::new();
+        let mut remaining = counts.clone();
         let mut failures = 0u32;
         loop {
             let topic = |(name, count): (&String, &i32)| {
                 CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(*count).with_assignments(None)
             };
             let request = CreatePartitionsRequest::default()
-                .with_topics(left.iter().map(topic).collect())
-                .with_timeout_ms(self.attempt_ms())
+                .with_topics(remaining.iter().map(topic).collect())
+                .with_timeout_ms(self.attempt_timeout_ms())
                 .with_validate_only(validate_only);
             let response = self.call(&request, deadline).await?;
             for topic in &response.results {
                 let message = topic.error_message.as_ref().map(ToString::to_string);
-                let outcome = ClientError::from_code(topic.error_code, message).map_or(Ok(()), Err);
-                outcomes.insert(topic.name.to_string(), outcome);
+                let result = ClientError::from_code(topic.error_code, message).map_or(Ok(()), Err);
+                results.insert(topic.name.to_string(), result);
             }
-            left.retain(|name, _| !outcomes.get(name).is_none_or(is_settled));
-            if left.is_empty() || !wait_before(deadline, &mut failures).await {
-                return Ok(outcomes);
+            remaining.retain(|name, _| !results.get(name).is_none_or(is_final));
+            if remaining.is_empty() || !back_off(deadline, &mut failures).await {
+                return Ok(results);
             }
         }
     }
@@ -148,30 +149,30 @@ impl Admin {
     ///
     /// # Errors
     /// When nobody answers. What a controller says against one topic is that topic's outcome.
-    pub async fn delete_topics(&self, topics: &[String]) -> Result<Outcomes<()>, ClientError> {
+    pub async fn delete_topics(&self, topics: &[String]) -> Result<AdminResults<()>, ClientError> {
         let deadline = time::now() + self.timeout;
-        let mut outcomes = Outcomes::new();
-        let mut left: BTreeSet<&str> = topics.iter().map(String::as_str).collect();
+        let mut results = AdminResults::new();
+        let mut remaining: BTreeSet<&str> = topics.iter().map(String::as_str).collect();
         let mut failures = 0u32;
         loop {
             let request = |version| {
-                let request = DeleteTopicsRequest::default().with_timeout_ms(self.attempt_ms());
-                let names = left.iter().map(|name| topic_name(name));
+                let request = DeleteTopicsRequest::default().with_timeout_ms(self.attempt_timeout_ms());
+                let names = remaining.iter().map(|name| topic_name(name));
                 if version < NAMES_OR_IDS_FROM {
                     return request.with_topic_names(names.collect());
                 }
                 request.with_topics(names.map(|name| DeleteTopicState::default().with_name(Some(name))).collect())
             };
-            let connect = |left| self.cluster.any_connection(left);
-            let response = self.call_by(request, deadline, connect).await?;
+            let connect = |remaining| self.cluster.any_connection(remaining);
+            let response = self.call_with(request, deadline, connect).await?;
             for topic in &response.responses {
                 let message = topic.error_message.as_ref().map(ToString::to_string);
                 let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
-                outcomes.insert(name, ClientError::from_code(topic.error_code, message).map_or(Ok(()), Err));
+                results.insert(name, ClientError::from_code(topic.error_code, message).map_or(Ok(()), Err));
             }
-            left.retain(|name| !outcomes.get(*name).is_none_or(is_settled));
-            if left.is_empty() || !wait_before(deadline, &mut failures).await {
-                return Ok(outcomes);
+            remaining.retain(|name| !results.get(*name).is_none_or(is_final));
+            if remaining.is_empty() || !back_off(deadline, &mut failures).await {
+                return Ok(results);
             }
         }
     }
@@ -193,7 +194,7 @@ impl Admin {
     ///
     /// # Errors
     /// When nobody answers. What a broker says against one topic is that topic's outcome.
-    pub async fn describe_topics(&self, topics: &[String]) -> Result<Outcomes<TopicDescription>, ClientError> {
+    pub async fn describe_topics(&self, topics: &[String]) -> Result<AdminResults<TopicDescription>, ClientError> {
         let deadline = time::now() + self.timeout;
         let paged = self.describe_paged(topics, deadline).await;
         match paged {
@@ -212,23 +213,23 @@ impl Admin {
         &self,
         topics: &[String],
         deadline: time::Instant,
-    ) -> Result<Outcomes<TopicDescription>, ClientError> {
+    ) -> Result<AdminResults<TopicDescription>, ClientError> {
         // A page begins where the last one ended, so the topics are asked in order.
         let mut names: Vec<&String> = topics.iter().collect();
         names.sort();
-        let mut described: Outcomes<TopicDescription> = Outcomes::new();
+        let mut described: AdminResults<TopicDescription> = AdminResults::new();
         let mut cursor: Option<Cursor> = None;
         loop {
             let request = DescribeTopicPartitionsRequest::default()
                 .with_topics(names.iter().map(|name| TopicRequest::default().with_name(topic_name(name))).collect())
-                .with_response_partition_limit(PARTITIONS_A_PAGE)
+                .with_response_partition_limit(PARTITIONS_PER_PAGE)
                 .with_cursor(cursor.take());
             let response = self.call(&request, deadline).await?;
             for topic in &response.topics {
-                let Some((name, outcome)) = TopicDescription::from_page(topic) else { continue };
-                match (described.get_mut(&name), outcome) {
+                let Some((name, result)) = TopicDescription::from_page(topic) else { continue };
+                match (described.get_mut(&name), result) {
                     (Some(Ok(known)), Ok(more)) => known.partitions.extend(more.partitions),
-                    (_, outcome) => drop(described.insert(name, outcome)),
+                    (_, result) => drop(described.insert(name, result)),
                 }
             }
             let Some(next) = response.next_cursor else { return Ok(described) };
@@ -284,9 +285,9 @@ impl Admin {
     ///
     /// # Errors
     /// When nobody answers. What is said against one resource is that resource's outcome.
-    pub async fn alter_configs(
+    pub async fn incremental_alter_configs(
         &self,
-        changes: &BTreeMap<ConfigResource, ConfigChanges>,
+        changes: &BTreeMap<ConfigResource, AlterConfigOps>,
         validate_only: bool,
     ) -> Result<BTreeMap<ConfigResource, Result<(), ClientError>>, ClientError> {
         let deadline = time::now() + self.timeout;
@@ -294,7 +295,7 @@ impl Admin {
         for (resource, changes) in changes {
             by_broker.entry(resource.broker()).or_default().push(resource.to_alter(changes));
         }
-        let mut outcomes = BTreeMap::new();
+        let mut results = BTreeMap::new();
         for (broker, resources) in by_broker {
             let request =
                 IncrementalAlterConfigsRequest::default().with_resources(resources).with_validate_only(validate_only);
@@ -304,18 +305,18 @@ impl Admin {
             };
             for altered in &response.responses {
                 let message = altered.error_message.as_ref().map(ToString::to_string);
-                let outcome = ClientError::from_code(altered.error_code, message).map_or(Ok(()), Err);
+                let result = ClientError::from_code(altered.error_code, message).map_or(Ok(()), Err);
                 if let Some(resource) = ConfigResource::from_wire(altered.resource_type, &altered.resource_name) {
-                    outcomes.insert(resource, outcome);
+                    results.insert(resource, result);
                 }
             }
         }
-        Ok(outcomes)
+        Ok(results)
     }
 
     /// One call to any broker, repeated elsewhere until the deadline while nobody can answer.
     async fn call<R: Request + Clone>(&self, request: &R, deadline: time::Instant) -> Result<R::Response, ClientError> {
-        self.call_by(|_| request.clone(), deadline, |left| self.cluster.any_connection(left)).await
+        self.call_with(|_| request.clone(), deadline, |remaining| self.cluster.any_connection(remaining)).await
     }
 
     /// One call to this broker, repeated until the deadline while it cannot answer.
@@ -325,12 +326,12 @@ impl Admin {
         request: &R,
         deadline: time::Instant,
     ) -> Result<R::Response, ClientError> {
-        self.call_by(|_| request.clone(), deadline, |left| self.connection_to(broker, left)).await
+        self.call_with(|_| request.clone(), deadline, |remaining| self.connection_to(broker, remaining)).await
     }
 
-    async fn connection_to(&self, broker: BrokerId, left: Duration) -> Result<Connection, ClientError> {
+    async fn connection_to(&self, broker: BrokerId, remaining: Duration) -> Result<Connection, ClientError> {
         // A broker is known by its metadata.
-        match self.cluster.connection(broker, Lane::Ask, left).await {
+        match self.cluster.connection(broker, ConnectionPurpose::General, remaining).await {
             Err(error @ ClientError::NoBroker { .. }) => {
                 self.cluster.refresh().await?;
                 Err(error)
@@ -340,7 +341,7 @@ impl Admin {
     }
 
     /// One call, of the request that `make` makes for the version, on the connection that `connect` finds.
-    async fn call_by<R: Request, F>(
+    async fn call_with<R: Request, F>(
         &self,
         make: impl Fn(i16) -> R,
         deadline: time::Instant,
@@ -351,21 +352,21 @@ impl Admin {
     {
         let mut failures = 0u32;
         loop {
-            let answer = self.attempt(&make, deadline, &connect).await;
-            match answer {
+            let result = self.call_once(&make, deadline, &connect).await;
+            match result {
                 Err(error) if error.is_retriable() => {
                     tracing::debug!(%error, failures, "asking again");
-                    if !wait_before(deadline, &mut failures).await {
+                    if !back_off(deadline, &mut failures).await {
                         return Err(error);
                     }
                 }
-                settled => return settled,
+                other => return other,
             }
         }
     }
 
     /// One call, made once.
-    async fn attempt<R: Request, F>(
+    async fn call_once<R: Request, F>(
         &self,
         make: &impl Fn(i16) -> R,
         deadline: time::Instant,
@@ -380,23 +381,23 @@ impl Admin {
         };
         let version = connection.version_of::<R>()?;
         let timeout = (deadline - time::now()).min(ATTEMPT_TIMEOUT);
-        let answer = connection.submit(version, &make(version), timeout)?.wait().await;
-        answer.inspect_err(|error| error.close(&connection))
+        let result = connection.submit(version, &make(version), timeout)?.wait().await;
+        result.inspect_err(|error| error.close_on_timeout(&connection))
     }
 
-    fn attempt_ms(&self) -> i32 {
+    fn attempt_timeout_ms(&self) -> i32 {
         i32::try_from(self.timeout.min(ATTEMPT_TIMEOUT).as_millis()).unwrap_or(i32::MAX)
     }
 }
 
 /// Whether asking again would change nothing. An unknown topic is not asked for again, though a fetch of it would be.
-fn is_settled<T>(outcome: &Result<T, ClientError>) -> bool {
-    let code = outcome.as_ref().err().and_then(ClientError::code);
+fn is_final<T>(result: &Result<T, ClientError>) -> bool {
+    let code = result.as_ref().err().and_then(ClientError::code);
     !matches!(code, Some(ErrorCode::NotController | ErrorCode::BrokerNotAvailable | ErrorCode::ThrottlingQuotaExceeded))
 }
 
 /// Waits before another attempt. False when there is no time for one.
-async fn wait_before(deadline: time::Instant, failures: &mut u32) -> bool {
+async fn back_off(deadline: time::Instant, failures: &mut u32) -> bool {
     *failures = failures.saturating_add(1);
     let until = time::now() + BACKOFF.after(*failures, rand::next());
     if until >= deadline {

@@ -8,14 +8,14 @@ mod pool;
 mod refresh;
 pub mod view;
 
-pub use pool::Lane;
-pub use view::{BrokerAddress, ClusterView, Leader, Partition, Topic};
+pub use pool::ConnectionPurpose;
+pub use view::{BrokerAddress, ClusterView, Leader, PartitionMetadata, TopicMetadata};
 
 use crate::PartitionName;
 use crate::connection::{Connection, ConnectionOptions};
 use crate::error::ClientError;
 use crate::retry::Backoff;
-use pool::{Attempt, Found, Pool};
+use pool::{ConnectAttemptId, ConnectionPool, PoolLookup};
 use protocol::ids::{BrokerId, MonotonicMillis, TopicId};
 use runtime::sync::{Lock, Notify, watch};
 use runtime::{rand, task, time};
@@ -29,7 +29,7 @@ use std::time::Duration;
 const RANK: u8 = 80;
 
 /// After how long without an answer a broker that is being connected to may lead no longer.
-const DOUBT_AFTER: Duration = Duration::from_secs(1);
+const CONNECT_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Where to find a cluster, and how to follow it.
 #[derive(Clone, Debug)]
@@ -84,16 +84,16 @@ struct Shared {
     state: Lock<State>,
     /// Counts every change of the view and of a connection.
     changes: watch::Sender<u64>,
-    refreshes: watch::Sender<Refreshed>,
+    refreshes: watch::Sender<RefreshResult>,
     /// Somebody wants newer metadata. A permit left here makes the next refresh follow at once.
-    wanted: Notify,
+    refresh_requested: Notify,
     /// Woken once, at the end.
     closing: Notify,
 }
 
 struct State {
     view: ClusterView,
-    pool: Pool<Connection>,
+    pool: ConnectionPool<Connection>,
     /// The topics that somebody has asked for.
     tracked: BTreeSet<Arc<str>>,
     /// Somebody wants to know of all topics.
@@ -104,7 +104,7 @@ struct State {
 
 /// How the newest refresh ended.
 #[derive(Clone, Debug)]
-struct Refreshed {
+struct RefreshResult {
     /// Which refresh it was, counted from 1; 0 before the first.
     number: u64,
     error: Option<ClientError>,
@@ -113,7 +113,7 @@ struct Refreshed {
 impl Cluster {
     /// Starts to follow the cluster. Nothing is asked before somebody wants something.
     pub fn new(options: ClusterOptions) -> Self {
-        let pool = Pool::new(options.reconnect_backoff);
+        let pool = ConnectionPool::new(options.reconnect_backoff);
         let state = State {
             view: ClusterView::default(),
             pool,
@@ -126,11 +126,11 @@ impl Cluster {
             options,
             state: Lock::new(RANK, state),
             changes: watch::channel(0).0,
-            refreshes: watch::channel(Refreshed { number: 0, error: None }).0,
-            wanted: Notify::new(),
+            refreshes: watch::channel(RefreshResult { number: 0, error: None }).0,
+            refresh_requested: Notify::new(),
             closing: Notify::new(),
         });
-        task::spawn(refresh::follow(shared.clone()));
+        task::spawn(refresh::run(shared.clone()));
         Self { handle: Arc::new(Handle { shared }) }
     }
 
@@ -140,12 +140,12 @@ impl Cluster {
     }
 
     /// The name of the topic with this identity, if it is known. Asks nobody.
-    pub fn name_of(&self, topic_id: TopicId) -> Option<Arc<str>> {
-        self.handle.shared.state.lock().view.name_of(topic_id).cloned()
+    pub fn topic_name(&self, topic_id: TopicId) -> Option<Arc<str>> {
+        self.handle.shared.state.lock().view.topic_name(topic_id).cloned()
     }
 
     /// A topic that is known already. Asks nobody.
-    pub fn known_topic(&self, name: &str) -> Option<Arc<Topic>> {
+    pub fn cached_topic(&self, name: &str) -> Option<Arc<TopicMetadata>> {
         self.handle.shared.state.lock().view.topic(name).cloned()
     }
 
@@ -154,8 +154,8 @@ impl Cluster {
     /// # Errors
     /// [`ClientError::UnknownTopic`] when brokers answer without it until the timeout, what the cluster says against it when
     /// that is for good (a bad name, no authorization), and [`ClientError::NoBroker`] when none answers.
-    pub async fn topic(&self, name: &str, timeout: Duration) -> Result<Arc<Topic>, ClientError> {
-        if let Some(topic) = self.known_topic(name) {
+    pub async fn topic(&self, name: &str, timeout: Duration) -> Result<Arc<TopicMetadata>, ClientError> {
+        if let Some(topic) = self.cached_topic(name) {
             return Ok(topic);
         }
         self.track(name);
@@ -200,9 +200,9 @@ impl Cluster {
     }
 
     /// The names of the topics that exist, as far as is known, for which `is_wanted` holds. Asks nobody.
-    pub fn topics_where(&self, mut is_wanted: impl FnMut(&str, &Topic) -> bool) -> BTreeSet<Arc<str>> {
+    pub fn topics_where(&self, mut predicate: impl FnMut(&str, &TopicMetadata) -> bool) -> BTreeSet<Arc<str>> {
         let state = self.handle.shared.state.lock();
-        state.view.existing().filter(|(name, topic)| is_wanted(name, topic)).map(|(name, _)| name.clone()).collect()
+        state.view.existing().filter(|(name, topic)| predicate(name, topic)).map(|(name, _)| name.clone()).collect()
     }
 
     /// How many partitions each of these topics has, as far as is known. One that does not exist is left out. Asks nobody.
@@ -233,21 +233,21 @@ impl Cluster {
     }
 
     /// Takes in a leader that a broker named in an error (KIP-951), for a request about the topic with `topic_id`.
-    pub fn learn_leader(
+    pub fn update_leader(
         &self,
         partition: &PartitionName,
         topic_id: TopicId,
         leader: Leader,
         address: Option<BrokerAddress>,
     ) {
-        if self.handle.shared.state.lock().view.learn_leader(partition, topic_id, leader, address) {
+        if self.handle.shared.state.lock().view.update_leader(partition, topic_id, leader, address) {
             self.handle.shared.changed();
         }
     }
 
     /// Wants newer metadata soon, without waiting for it.
     pub fn request_refresh(&self) {
-        self.handle.shared.wanted.notify_one();
+        self.handle.shared.refresh_requested.notify_one();
     }
 
     /// Waits for metadata that was asked for after this call began.
@@ -279,7 +279,7 @@ impl Cluster {
     }
 
     /// The connection to `broker` in `lane` if it is open now. Otherwise it is being opened: [`Cluster::changes`] tells.
-    pub fn open_connection(&self, broker: BrokerId, lane: Lane) -> Option<Connection> {
+    pub fn open_connection(&self, broker: BrokerId, purpose: ConnectionPurpose) -> Option<Connection> {
         let shared = &self.handle.shared;
         let found = {
             let mut state = shared.state.lock();
@@ -287,14 +287,14 @@ impl Cluster {
                 return None;
             }
             let endpoint = state.view.brokers().get(&broker)?.endpoint();
-            match state.pool.find(broker, lane, &endpoint, rand::next()) {
-                Found::Open(connection) => return Some(connection),
-                Found::Opening => return None,
-                Found::ToOpen(attempt, wait) => (endpoint, attempt, wait),
+            match state.pool.find(broker, purpose, &endpoint, rand::next()) {
+                PoolLookup::Open(connection) => return Some(connection),
+                PoolLookup::Opening => return None,
+                PoolLookup::ToOpen(attempt, wait) => (endpoint, attempt, wait),
             }
         };
         let (endpoint, attempt, wait) = found;
-        task::spawn(keep_open(shared.clone(), broker, lane, endpoint, attempt, wait));
+        task::spawn(run_connection(shared.clone(), broker, purpose, endpoint, attempt, wait));
         None
     }
 
@@ -302,8 +302,13 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ClientError::NoBroker`] when it is not open by then, [`ClientError::Stopped`] after [`Cluster::close`].
-    pub async fn connection(&self, broker: BrokerId, lane: Lane, timeout: Duration) -> Result<Connection, ClientError> {
-        connection(&self.handle.shared, broker, lane, timeout).await
+    pub async fn connection(
+        &self,
+        broker: BrokerId,
+        purpose: ConnectionPurpose,
+        timeout: Duration,
+    ) -> Result<Connection, ClientError> {
+        connection(&self.handle.shared, broker, purpose, timeout).await
     }
 
     /// A connection to any broker, in [`Lane::Ask`]. Finds brokers first if it knows none.
@@ -326,8 +331,10 @@ impl Cluster {
                 }
             }
             let from = rand::range(0..brokers.len() as u64) as usize;
-            let turned = brokers.iter().cycle().skip(from).take(brokers.len());
-            if let Some(connection) = turned.filter_map(|broker| self.open_connection(*broker, Lane::Ask)).next() {
+            let rotated = brokers.iter().cycle().skip(from).take(brokers.len());
+            if let Some(connection) =
+                rotated.filter_map(|broker| self.open_connection(*broker, ConnectionPurpose::General)).next()
+            {
                 return Ok(connection);
             }
             if time::timeout_at(deadline, changes.changed()).await.is_err() {
@@ -367,7 +374,7 @@ impl Shared {
         }
         self.closing.notify_waiters();
         self.refreshes.send_modify(|refreshed| {
-            *refreshed = Refreshed { number: u64::MAX, error: Some(ClientError::Stopped) };
+            *refreshed = RefreshResult { number: u64::MAX, error: Some(ClientError::Stopped) };
         });
         self.changed();
     }
@@ -378,12 +385,12 @@ fn now() -> MonotonicMillis {
 }
 
 /// Opens one connection, tells whoever waits for it, and waits for its end.
-async fn keep_open(
+async fn run_connection(
     shared: Arc<Shared>,
     broker: BrokerId,
-    lane: Lane,
+    purpose: ConnectionPurpose,
     endpoint: String,
-    attempt: Attempt,
+    attempt: ConnectAttemptId,
     wait: Duration,
 ) {
     if !wait.is_zero() {
@@ -392,11 +399,11 @@ async fn keep_open(
     match connect(&shared, &endpoint).await {
         Ok(connection) => {
             let closed = connection.closed();
-            let wanted = {
+            let is_current = {
                 let mut state = shared.state.lock();
-                !state.closed && state.pool.opened(broker, lane, attempt, connection, now())
+                !state.closed && state.pool.opened(broker, purpose, attempt, connection, now())
             };
-            if !wanted {
+            if !is_current {
                 return;
             }
             shared.changed();
@@ -405,11 +412,11 @@ async fn keep_open(
         }
         Err(error) => tracing::debug!(%broker, %error, "cannot reach a broker"),
     }
-    let ended = shared.state.lock().pool.ended(broker, lane, attempt, now());
+    let ended = shared.state.lock().pool.ended(broker, purpose, attempt, now());
     drop(ended);
     shared.changed();
     // Whoever was reached through it may have stopped leading.
-    shared.wanted.notify_one();
+    shared.refresh_requested.notify_one();
 }
 
 /// Opens a connection. As long as that takes, newer metadata is wanted now and then: a machine that has just lost its power
@@ -417,9 +424,9 @@ async fn keep_open(
 async fn connect(shared: &Shared, endpoint: &str) -> Result<Connection, ClientError> {
     let mut connecting = pin!(Connection::connect(endpoint, shared.options.connection.clone()));
     loop {
-        match time::timeout(DOUBT_AFTER, connecting.as_mut()).await {
+        match time::timeout(CONNECT_REFRESH_INTERVAL, connecting.as_mut()).await {
             Ok(connected) => return connected,
-            Err(_) => shared.wanted.notify_one(),
+            Err(_) => shared.refresh_requested.notify_one(),
         }
     }
 }
@@ -428,7 +435,7 @@ async fn connect(shared: &Shared, endpoint: &str) -> Result<Connection, ClientEr
 fn connection(
     shared: &Arc<Shared>,
     broker: BrokerId,
-    lane: Lane,
+    purpose: ConnectionPurpose,
     timeout: Duration,
 ) -> impl Future<Output = Result<Connection, ClientError>> + Send + use<> {
     let shared = shared.clone();
@@ -444,14 +451,14 @@ fn connection(
                 let endpoint = state.view.brokers().get(&broker).map(BrokerAddress::endpoint);
                 let endpoint =
                     endpoint.ok_or_else(|| ClientError::NoBroker { last: format!("broker {broker} is not known") })?;
-                match state.pool.find(broker, lane, &endpoint, rand::next()) {
-                    Found::Open(connection) => return Ok(connection),
-                    Found::Opening => None,
-                    Found::ToOpen(attempt, wait) => Some((endpoint, attempt, wait)),
+                match state.pool.find(broker, purpose, &endpoint, rand::next()) {
+                    PoolLookup::Open(connection) => return Ok(connection),
+                    PoolLookup::Opening => None,
+                    PoolLookup::ToOpen(attempt, wait) => Some((endpoint, attempt, wait)),
                 }
             };
             if let Some((endpoint, attempt, wait)) = to_open {
-                task::spawn(keep_open(shared.clone(), broker, lane, endpoint, attempt, wait));
+                task::spawn(run_connection(shared.clone(), broker, purpose, endpoint, attempt, wait));
             }
             if time::timeout_at(deadline, changes.changed()).await.is_err() {
                 return Err(ClientError::NoBroker { last: format!("no connection to broker {broker} in time") });

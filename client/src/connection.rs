@@ -9,13 +9,13 @@ mod outgoing;
 
 use crate::error::{ClientError, CloseCause};
 use bytes::Bytes;
-use handshake::{HandshakeError, PeerVersions, Wire};
-use outgoing::{Frame, Outgoing, Turn};
+use handshake::{HandshakeError, PeerVersions, RawConnection};
+use outgoing::{RequestFrame, SendQueue, WriteStep};
 use protocol::api::{self, ApiKey};
 use protocol::frame::{FrameReader, decode_response, encode_request, response_correlation_id};
 use protocol::messages::{Request, VersionRange};
-use runtime::hold::{Held, held};
-use runtime::net::{ReadHalf, Slice, Stream, WriteHalf};
+use runtime::hold::{HoldPoint, injected_delay};
+use runtime::net::{BodySlice, ReadHalf, Stream, WriteHalf};
 use runtime::sync::{Lock, Notify, oneshot};
 use runtime::{task, time};
 use std::collections::BTreeMap;
@@ -85,11 +85,11 @@ struct Shared {
 
 struct State {
     /// The queue of frames, and the writing half while nobody writes.
-    outgoing: Outgoing<WriteHalf>,
+    outgoing: SendQueue<WriteHalf>,
     /// Who waits for which correlation id.
     waiting: BTreeMap<i32, (i16, oneshot::Sender<Result<Bytes, ClientError>>)>,
     /// What nobody waits for any more and was not answered, and when the peer counts as silent for it.
-    given_up: BTreeMap<i32, time::Instant>,
+    abandoned: BTreeMap<i32, time::Instant>,
     /// The correlation id of the next request.
     correlation_next: i32,
     closed: Option<CloseCause>,
@@ -117,7 +117,7 @@ impl Connection {
         })?;
         let (read, write) = stream.into_split();
         let frames = FrameReader::new(options.frame_bytes_max);
-        let mut wire = Wire { read, write, buffer: bytes::BytesMut::new(), frames };
+        let mut wire = RawConnection { read, write, buffer: bytes::BytesMut::new(), frames };
         let versions = handshake::negotiate(&mut wire, &options).await.map_err(|error| match error {
             HandshakeError::Io(cause) => {
                 ClientError::Closed { address: address.to_owned(), cause: CloseCause::Io(cause), sent: false }
@@ -131,9 +131,9 @@ impl Connection {
             state: Lock::new(
                 RANK,
                 State {
-                    outgoing: Outgoing::new(wire.write),
+                    outgoing: SendQueue::new(wire.write),
                     waiting: BTreeMap::new(),
-                    given_up: BTreeMap::new(),
+                    abandoned: BTreeMap::new(),
                     correlation_next: 2,
                     closed: None,
                 },
@@ -142,7 +142,7 @@ impl Connection {
             written: Notify::new(),
             received_bytes: AtomicUsize::new(0),
         });
-        task::spawn(read_answers(shared.clone(), wire.read, wire.buffer, wire.frames));
+        task::spawn(read_responses(shared.clone(), wire.read, wire.buffer, wire.frames));
         Ok(Self { handle: Arc::new(Handle { shared }) })
     }
 
@@ -227,12 +227,12 @@ impl Connection {
         request: &R,
         timeout: Duration,
     ) -> Result<PendingResponse<R>, ClientError> {
-        let (answered, answer) = oneshot::channel();
-        let correlation_id = self.handle.shared.queue(version, request, Some(answered))?;
+        let (sender, receiver) = oneshot::channel();
+        let correlation_id = self.handle.shared.queue(version, request, Some(sender))?;
         flush(&self.handle.shared);
         let connection = self.clone();
         let deadline = time::now() + timeout;
-        Ok(PendingResponse { connection, correlation_id, version, deadline, timeout, answer, response: PhantomData })
+        Ok(PendingResponse { connection, correlation_id, version, deadline, timeout, receiver, response: PhantomData })
     }
 
     /// Queues a request that the peer does not answer: Produce with `acks=0`.
@@ -240,7 +240,7 @@ impl Connection {
     /// # Errors
     /// [`ClientError::Encode`], and [`ClientError::Closed`] when the connection is closed already. Success says only that the
     /// request was queued.
-    pub fn submit_unanswered<R: Request>(&self, version: i16, request: &R) -> Result<(), ClientError> {
+    pub fn submit_one_way<R: Request>(&self, version: i16, request: &R) -> Result<(), ClientError> {
         self.handle.shared.queue(version, request, None)?;
         flush(&self.handle.shared);
         Ok(())
@@ -250,14 +250,14 @@ impl Connection {
     ///
     /// # Errors
     /// As there, and [`ClientError::UnsupportedVersion`].
-    pub async fn send_unanswered<R: Request>(&self, request: &R) -> Result<(), ClientError> {
+    pub async fn send_one_way<R: Request>(&self, request: &R) -> Result<(), ClientError> {
         let version = self.version_of::<R>()?;
-        self.has_room().await;
-        self.submit_unanswered(version, request)
+        self.wait_for_capacity().await;
+        self.submit_one_way(version, request)
     }
 
     /// Waits until the peer has taken so much of what is queued that more may be, or the connection is closed.
-    pub async fn has_room(&self) {
+    pub async fn wait_for_capacity(&self) {
         let shared = &self.handle.shared;
         loop {
             let mut written = pin!(shared.written.notified());
@@ -317,7 +317,7 @@ pub struct PendingResponse<R: Request> {
     version: i16,
     deadline: time::Instant,
     timeout: Duration,
-    answer: oneshot::Receiver<Result<Bytes, ClientError>>,
+    receiver: oneshot::Receiver<Result<Bytes, ClientError>>,
     response: PhantomData<fn() -> R::Response>,
 }
 
@@ -339,22 +339,22 @@ impl<R: Request> PendingResponse<R> {
 
     async fn wait_extending(mut self, mut extends: impl FnMut() -> bool) -> Result<R::Response, ClientError> {
         let shared = self.connection.handle.shared.clone();
-        let mut waited = time::timeout_at(self.deadline, &mut self.answer).await;
+        let mut waited = time::timeout_at(self.deadline, &mut self.receiver).await;
         while waited.is_err() && extends() {
             self.deadline = time::now() + self.timeout;
-            waited = time::timeout_at(self.deadline, &mut self.answer).await;
+            waited = time::timeout_at(self.deadline, &mut self.receiver).await;
         }
-        let answer = match waited {
-            Ok(Ok(answer)) => answer?,
+        let frame = match waited {
+            Ok(Ok(frame)) => frame?,
             // The waiter was dropped unanswered: only a close does that.
             Ok(Err(_)) => return Err(shared.closed_error(true)),
             Err(_) => {
-                let sent = !self.take_back();
+                let sent = !self.cancel();
                 let address = shared.address.clone();
                 return Err(ClientError::Timeout { address, api: api_name::<R>(), after: self.timeout, sent });
             }
         };
-        decode_response::<R>(self.version, answer).map_err(|cause| {
+        decode_response::<R>(self.version, frame).map_err(|cause| {
             let cause = format!("{} version {}: {cause}", api_name::<R>(), self.version);
             shared.close(CloseCause::Protocol(cause.clone()));
             ClientError::Protocol { address: shared.address.clone(), cause }
@@ -363,16 +363,16 @@ impl<R: Request> PendingResponse<R> {
 }
 
 impl<R: Request> PendingResponse<R> {
-    fn take_back(&self) -> bool {
+    fn cancel(&self) -> bool {
         let shared = &self.connection.handle.shared;
-        let more = shared.options.request_timeout.saturating_sub(self.timeout);
-        shared.take_back(self.correlation_id, self.deadline + more)
+        let grace = shared.options.request_timeout.saturating_sub(self.timeout);
+        shared.cancel(self.correlation_id, self.deadline + grace)
     }
 }
 
 impl<R: Request> Drop for PendingResponse<R> {
     fn drop(&mut self) {
-        self.take_back();
+        self.cancel();
     }
 }
 
@@ -382,12 +382,12 @@ impl Shared {
         self: &Arc<Self>,
         version: i16,
         request: &R,
-        answered: Option<oneshot::Sender<Result<Bytes, ClientError>>>,
+        sender: Option<oneshot::Sender<Result<Bytes, ClientError>>>,
     ) -> Result<i32, ClientError> {
         // Encoded under a placeholder outside the lock; the correlation id goes in once it is known.
         let mut bytes = encode_request(0, Some(&self.options.client_id), version, request)
             .map_err(|cause| ClientError::Encode { api: api_name::<R>(), version, cause: cause.to_string() })?;
-        self.close_if_silent();
+        self.close_if_unresponsive();
         let mut state = self.state.lock();
         if let Some(cause) = &state.closed {
             return Err(ClientError::Closed { address: self.address.clone(), cause: cause.clone(), sent: false });
@@ -395,11 +395,11 @@ impl Shared {
         let correlation_id = state.correlation_next;
         state.correlation_next = correlation_id.checked_add(1).unwrap_or(0);
         bytes[CORRELATION_AT..CORRELATION_AT + 4].copy_from_slice(&correlation_id.to_be_bytes());
-        if let Some(answered) = answered {
-            state.waiting.insert(correlation_id, (R::KEY, answered));
+        if let Some(sender) = sender {
+            state.waiting.insert(correlation_id, (R::KEY, sender));
         }
-        let frame = Frame { correlation_id, bytes: bytes.freeze() };
-        match held(Held::Leaving, || Some(R::KEY)) {
+        let frame = RequestFrame { correlation_id, bytes: bytes.freeze() };
+        match injected_delay(HoldPoint::Outbound, || Some(R::KEY)) {
             None => state.outgoing.push(frame),
             Some(delay) => drop(task::spawn(self.clone().queue_later(frame, delay))),
         }
@@ -407,7 +407,7 @@ impl Shared {
     }
 
     /// Queues a request that the simulated world holds back, whether or not anybody still waits for its answer.
-    async fn queue_later(self: Arc<Self>, frame: Frame, delay: Duration) {
+    async fn queue_later(self: Arc<Self>, frame: RequestFrame, delay: Duration) {
         time::sleep(delay).await;
         {
             let mut state = self.state.lock();
@@ -428,8 +428,8 @@ impl Shared {
     }
 
     /// How long the simulated world holds this answer back.
-    fn answer_held(&self, frame: &Bytes) -> Option<Duration> {
-        held(Held::Arriving, || {
+    fn response_delay(&self, frame: &Bytes) -> Option<Duration> {
+        injected_delay(HoldPoint::Inbound, || {
             let correlation_id = response_correlation_id(frame).ok()?;
             self.state.lock().waiting.get(&correlation_id).map(|(key, _)| *key)
         })
@@ -437,23 +437,23 @@ impl Shared {
 
     /// Forgets who waits for `correlation_id`, and unqueues its request. True when nothing of the request has left; where it
     /// has, the peer has until `silent_at` to answer it.
-    fn take_back(&self, correlation_id: i32, silent_at: time::Instant) -> bool {
+    fn cancel(&self, correlation_id: i32, due_at: time::Instant) -> bool {
         let mut state = self.state.lock();
         if state.waiting.remove(&correlation_id).is_none() {
             return false;
         }
         let is_unsent = state.outgoing.remove(correlation_id);
         if !is_unsent {
-            state.given_up.insert(correlation_id, silent_at);
+            state.abandoned.insert(correlation_id, due_at);
         }
         is_unsent
     }
 
     /// Looked at whenever somebody asks something: a connection that nobody uses is nobody's trouble.
-    fn close_if_silent(&self) {
-        let is_silent = |state: &State| state.given_up.values().any(|silent_at| *silent_at <= time::now());
-        if is_silent(&self.state.lock()) {
-            self.close(CloseCause::Silent);
+    fn close_if_unresponsive(&self) {
+        let is_overdue = |state: &State| state.abandoned.values().any(|due_at| *due_at <= time::now());
+        if is_overdue(&self.state.lock()) {
+            self.close(CloseCause::Unresponsive);
         }
     }
 
@@ -474,11 +474,11 @@ impl Shared {
             (std::mem::take(&mut state.waiting), unsent, writer)
         };
         tracing::debug!(address = self.address, %cause, waiting = waiting.len(), "connection closed");
-        for (correlation_id, (_, answered)) in waiting {
+        for (correlation_id, (_, sender)) in waiting {
             let sent = !unsent.contains(&correlation_id);
             let error = ClientError::Closed { address: self.address.clone(), cause: cause.clone(), sent };
             // Nobody left to tell is nothing to worry about.
-            let _ = answered.send(Err(error));
+            let _ = sender.send(Err(error));
         }
         drop(writer);
         self.closing.notify_waiters();
@@ -499,11 +499,11 @@ impl Shared {
         let mut state = self.state.lock();
         let newest = state.correlation_next;
         let waiting = state.waiting.remove(&correlation_id);
-        state.given_up.remove(&correlation_id);
+        state.abandoned.remove(&correlation_id);
         drop(state);
         match waiting {
             // A caller that has gone away meanwhile is nothing to worry about.
-            Some((_, answered)) => drop(answered.send(Ok(frame))),
+            Some((_, sender)) => drop(sender.send(Ok(frame))),
             None if correlation_id < 0 || correlation_id >= newest => {
                 return Err(format!("an answer to request {correlation_id}, which nobody asked"));
             }
@@ -534,16 +534,16 @@ async fn write_queued(shared: Arc<Shared>, mut writer: WriteHalf) {
     let mut closing = pin!(shared.closing.notified());
     closing.as_mut().enable();
     loop {
-        let turn = shared.state.lock().outgoing.next_turn(writer);
-        let frames = match turn {
-            Turn::Write(taken, frames) => {
+        let step = shared.state.lock().outgoing.next_step(writer);
+        let frames = match step {
+            WriteStep::Write(taken, frames) => {
                 writer = taken;
                 frames
             }
-            Turn::Idle | Turn::Closed(_) => return,
+            WriteStep::Idle | WriteStep::Closed(_) => return,
         };
         let (head, rest) = frames.split_first().expect("a turn to write has at least one frame");
-        let rest: Vec<Slice> = rest.iter().cloned().map(Slice::Bytes).collect();
+        let rest: Vec<BodySlice> = rest.iter().cloned().map(BodySlice::Bytes).collect();
         let written = runtime::select! {
             written = writer.send(head, &rest) => written,
             // A peer that takes nothing would hold the half, and its socket, for ever.
@@ -556,7 +556,7 @@ async fn write_queued(shared: Arc<Shared>, mut writer: WriteHalf) {
     }
 }
 
-async fn read_answers(shared: Arc<Shared>, mut read: ReadHalf, mut buffer: bytes::BytesMut, frames: FrameReader) {
+async fn read_responses(shared: Arc<Shared>, mut read: ReadHalf, mut buffer: bytes::BytesMut, frames: FrameReader) {
     let closing = shared.clone();
     let mut closing = pin!(closing.closing.notified());
     closing.as_mut().enable();
@@ -564,7 +564,7 @@ async fn read_answers(shared: Arc<Shared>, mut read: ReadHalf, mut buffer: bytes
         loop {
             match frames.next(&mut buffer) {
                 Ok(Some(frame)) => {
-                    if let Some(delay) = shared.answer_held(&frame) {
+                    if let Some(delay) = shared.response_delay(&frame) {
                         drop(task::spawn(shared.clone().complete_later(frame, delay)));
                     } else if let Err(cause) = shared.complete(frame) {
                         return shared.close(CloseCause::Protocol(cause));

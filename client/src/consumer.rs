@@ -6,9 +6,9 @@
 //! consumes: `cli`, `sim`'s workloads.
 
 pub mod assignors;
+pub mod completed_fetch;
 pub mod consumer_protocol;
-pub mod fetched;
-mod fetching;
+mod fetcher;
 pub mod group;
 pub mod membership;
 mod offsets;
@@ -19,20 +19,20 @@ pub use group::{CommitError, OffsetAndMetadata, RebalanceListener};
 pub use membership::options::{
     ClassicProtocol, ConsumerProtocol, GroupOptions, GroupProtocol, InstanceId, InstanceIdError,
 };
-pub use membership::{Generation, GroupError, GroupMetadata, MemberId};
-pub use positions::{Position, PositionError, ResetTo};
+pub use membership::{ConsumerGroupMetadata, Generation, GroupError, MemberId};
+pub use positions::{FetchPosition, OffsetResetStrategy, PositionError};
 
 use crate::PartitionName;
 use crate::cluster::{Cluster, Leader};
 use crate::error::ClientError;
 use crate::retry::Backoff;
 use bytes::Bytes;
-use fetched::{Fetched, ReadRules};
-use group::Group;
-use offsets::{EARLIEST, LATEST, Listed};
-use positions::{Positions, Ticket};
+use completed_fetch::{CompletedFetch, FetchConfig};
+use group::GroupContext;
+use offsets::{EARLIEST, LATEST, ListedOffset};
+use positions::{FetchToken, SubscriptionState};
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionIndex, TopicId, WallMillis};
-use protocol::record_batch::{BatchError, Header, TimestampType};
+use protocol::record_batch::{BatchError, RecordHeader, TimestampType};
 use runtime::sync::{AsyncMutex, Lock, Notify};
 use runtime::{rand, time};
 use std::collections::{BTreeMap, VecDeque};
@@ -59,17 +59,17 @@ pub struct ConsumerOptions {
     /// Which records may be seen.
     pub isolation_level: IsolationLevel,
     /// Where to begin without a position, and when its data is gone (`auto.offset.reset`); nothing is `none`.
-    pub reset: Option<ResetTo>,
+    pub auto_offset_reset: Option<OffsetResetStrategy>,
     /// How long a leader may wait for records before it answers (`fetch.max.wait.ms`).
-    pub wait_max: Duration,
+    pub fetch_max_wait: Duration,
     /// Bytes that a leader waits for (`fetch.min.bytes`).
-    pub bytes_min: i32,
+    pub fetch_min_bytes: i32,
     /// Bytes that one answer may have (`fetch.max.bytes`); the first batch comes whole in any case.
-    pub bytes_max: i32,
+    pub fetch_max_bytes: i32,
     /// Bytes that one partition may have in it (`max.partition.fetch.bytes`).
-    pub partition_bytes_max: i32,
+    pub max_partition_fetch_bytes: i32,
     /// Records that one poll may return (`max.poll.records`).
-    pub poll_records_max: usize,
+    pub max_poll_records: usize,
     /// How long one request may take, beyond the wait asked of the leader (`request.timeout.ms`).
     pub request_timeout: Duration,
     /// The wait before a leader is asked again, unless there is a newer one.
@@ -86,12 +86,12 @@ impl Default for ConsumerOptions {
     fn default() -> Self {
         Self {
             isolation_level: IsolationLevel::ReadUncommitted,
-            reset: Some(ResetTo::Earliest),
-            wait_max: Duration::from_millis(500),
-            bytes_min: 1,
-            bytes_max: 50 << 20,
-            partition_bytes_max: 1 << 20,
-            poll_records_max: 500,
+            auto_offset_reset: Some(OffsetResetStrategy::Earliest),
+            fetch_max_wait: Duration::from_millis(500),
+            fetch_min_bytes: 1,
+            fetch_max_bytes: 50 << 20,
+            max_partition_fetch_bytes: 1 << 20,
+            max_poll_records: 500,
             request_timeout: Duration::from_secs(30),
             retry_backoff: Backoff::new(Duration::from_millis(50), Duration::from_secs(1)),
             check_crc: true,
@@ -123,12 +123,12 @@ pub struct ConsumerRecord {
     /// Its value.
     pub value: Option<Bytes>,
     /// What it carries beside.
-    pub headers: Vec<Header>,
+    pub headers: Vec<RecordHeader>,
 }
 
 impl ConsumerRecord {
     /// What to commit once it is processed, and of which partition: that what follows is read next.
-    pub fn processed(&self) -> (PartitionName, OffsetAndMetadata) {
+    pub fn offset_to_commit(&self) -> (PartitionName, OffsetAndMetadata) {
         let committed = OffsetAndMetadata {
             offset: self.offset.plus(1),
             leader_epoch: Some(self.leader_epoch),
@@ -151,7 +151,7 @@ pub enum ConsumerError {
     },
     /// A batch is damaged. The position stays before it; it is fetched anew by the next poll.
     #[error("{partition}: the batch at offset {offset} is damaged: {cause}")]
-    Damaged {
+    CorruptBatch {
         /// Which partition.
         partition: PartitionName,
         /// The position, which is in the batch or before it.
@@ -167,10 +167,10 @@ pub enum ConsumerError {
     NoGroup,
     /// The pattern is not a regular expression.
     #[error("not a pattern: {0}")]
-    BadPattern(String),
+    InvalidPattern(String),
     /// Only a coordinator by KIP-848 (`group.protocol=consumer`) knows which topics match a pattern.
     #[error("a coordinator of the classic protocol takes no pattern")]
-    PatternOfClassicGroup,
+    RemotePatternUnsupported,
     /// The consumer is closed.
     #[error(transparent)]
     Client(#[from] ClientError),
@@ -199,51 +199,51 @@ struct Shared {
     options: ConsumerOptions,
     state: Lock<State>,
     /// Something has arrived, or the poller has a duty.
-    arrived: Notify,
+    poll_wakeup: Notify,
     /// The membership has something to do.
-    group_wanted: Notify,
+    group_wakeup: Notify,
     /// What the membership waits for does not matter any more.
     group_interrupted: Notify,
     /// Held while a commit is under way, so that a later one does not overtake it.
-    committing: AsyncMutex<()>,
+    commit_lock: AsyncMutex<()>,
 }
 
 struct State {
-    positions: Positions,
-    group: Option<Group>,
+    positions: SubscriptionState,
+    group: Option<GroupContext>,
     is_closed: bool,
     /// What has arrived and is not all taken, the oldest first.
-    arrivals: VecDeque<Arrival>,
+    fetch_buffer: VecDeque<BufferedFetch>,
     /// Failures in a row of requests to each broker.
     failures: BTreeMap<BrokerId, u32>,
 }
 
 /// What one fetch brought for one partition.
-struct Arrival {
+struct BufferedFetch {
     partition: PartitionName,
     topic_id: TopicId,
-    ticket: Ticket,
-    fetched: Fetched,
+    token: FetchToken,
+    fetched: CompletedFetch,
 }
 
 impl Consumer {
     /// A consumer on a cluster, with nothing assigned.
     pub fn new(cluster: Cluster, options: ConsumerOptions) -> Self {
         let state = State {
-            positions: Positions::new(options.reset),
-            group: options.group.as_ref().map(|group| Group::new(group, options.retry_backoff)),
+            positions: SubscriptionState::new(options.auto_offset_reset),
+            group: options.group.as_ref().map(|group| GroupContext::new(group, options.retry_backoff)),
             is_closed: false,
-            arrivals: VecDeque::new(),
+            fetch_buffer: VecDeque::new(),
             failures: BTreeMap::new(),
         };
         let shared = Shared {
             cluster,
             options,
             state: Lock::new(RANK, state),
-            arrived: Notify::new(),
-            group_wanted: Notify::new(),
+            poll_wakeup: Notify::new(),
+            group_wakeup: Notify::new(),
             group_interrupted: Notify::new(),
-            committing: AsyncMutex::new(()),
+            commit_lock: AsyncMutex::new(()),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -275,24 +275,24 @@ impl Consumer {
 
     /// Goes to an offset. False when the partition is not assigned.
     pub fn seek(&self, partition: &PartitionName, offset: Offset) -> bool {
-        self.seek_to_position(partition, Position { offset, leader_epoch: None })
+        self.seek_to_position(partition, FetchPosition { offset, leader_epoch: None })
     }
 
     /// Goes to a position that was known before: with its leader epoch it is validated first, so that a truncation meanwhile
     /// is reported (KIP-320). False when the partition is not assigned.
-    pub fn seek_to_position(&self, partition: &PartitionName, position: Position) -> bool {
+    pub fn seek_to_position(&self, partition: &PartitionName, position: FetchPosition) -> bool {
         self.shared.reset_recreated();
         self.shared.state.lock().positions.seek(partition, position)
     }
 
     /// Goes to the first offset that the log still has. False when the partition is not assigned.
     pub fn seek_to_beginning(&self, partition: &PartitionName) -> bool {
-        self.shared.state.lock().positions.seek_to(partition, ResetTo::Earliest)
+        self.shared.state.lock().positions.seek_to(partition, OffsetResetStrategy::Earliest)
     }
 
     /// Goes behind the last record. False when the partition is not assigned.
     pub fn seek_to_end(&self, partition: &PartitionName) -> bool {
-        self.shared.state.lock().positions.seek_to(partition, ResetTo::Latest)
+        self.shared.state.lock().positions.seek_to(partition, OffsetResetStrategy::Latest)
     }
 
     /// Reads no records of a partition until it is resumed; it stays assigned. False when it is not assigned.
@@ -311,7 +311,7 @@ impl Consumer {
     }
 
     /// The next offset that will be read, nothing while it is not known: before the leader has said it, or after a failure.
-    pub fn position(&self, partition: &PartitionName) -> Option<Position> {
+    pub fn position(&self, partition: &PartitionName) -> Option<FetchPosition> {
         self.shared.state.lock().positions.position(partition)
     }
 
@@ -327,20 +327,20 @@ impl Consumer {
         let shared = &self.shared;
         let deadline = time::now() + timeout;
         let mut changes = shared.cluster.changes();
-        let _polling = group::Polling::begin(shared);
+        let _polling = group::PollGuard::new(shared);
         loop {
-            let mut arrived = pin!(shared.arrived.notified());
-            arrived.as_mut().enable();
+            let mut wakeup = pin!(shared.poll_wakeup.notified());
+            wakeup.as_mut().enable();
             changes.borrow_and_update();
             let commit_at = match &shared.options.group {
-                Some(_) => Box::pin(self.attend()).await?,
+                Some(_) => Box::pin(self.poll_group()).await?,
                 None => None,
             };
-            let wake_at = fetching::ask(shared).into_iter().chain(commit_at).min();
-            let records = self.take()?;
+            let wake_at = fetcher::send_requests(shared).into_iter().chain(commit_at).min();
+            let records = self.drain()?;
             if !records.is_empty() {
                 // What is drained now is fetched while the caller works.
-                fetching::ask(shared);
+                fetcher::send_requests(shared);
                 return Ok(records);
             }
             if time::now() >= deadline {
@@ -349,7 +349,7 @@ impl Consumer {
             let wake_at = wake_at.map(|at| time::now() + Duration::from_millis(at.since(now())));
             let until = wake_at.map_or(deadline, |at| at.min(deadline));
             runtime::select! {
-                () = arrived => {}
+                () = wakeup => {}
                 changed = changes.changed() => changed.map_err(|_| ClientError::Stopped)?,
                 () = time::sleep_until(until) => {}
             }
@@ -357,36 +357,36 @@ impl Consumer {
     }
 
     /// Takes records from what has arrived. An error that comes after some records waits for the next call.
-    fn take(&self) -> Result<Vec<ConsumerRecord>, ConsumerError> {
+    fn drain(&self) -> Result<Vec<ConsumerRecord>, ConsumerError> {
         let mut guard = self.shared.state.lock();
         let state = &mut *guard;
         let mut records = Vec::new();
-        while let Some(arrival) = state.arrivals.front_mut() {
-            if !state.positions.is_current(&arrival.partition, arrival.ticket) {
-                state.arrivals.pop_front();
+        while let Some(buffered) = state.fetch_buffer.front_mut() {
+            if !state.positions.is_current(&buffered.partition, buffered.token) {
+                state.fetch_buffer.pop_front();
                 continue;
             }
-            let room = self.shared.options.poll_records_max - records.len();
-            let ended = arrival.take(room, &mut records);
-            let position = arrival.fetched.position();
-            let is_drained = !matches!(ended, Ok(false));
-            state.positions.taken(&arrival.partition, arrival.ticket, position, is_drained);
-            let partition = arrival.partition.clone();
-            match ended {
+            let limit = self.shared.options.max_poll_records - records.len();
+            let result = buffered.drain(limit, &mut records);
+            let position = buffered.fetched.position();
+            let is_drained = !matches!(result, Ok(false));
+            state.positions.advance(&buffered.partition, buffered.token, position, is_drained);
+            let partition = buffered.partition.clone();
+            match result {
                 Ok(false) => break,
                 Ok(true) => {
-                    state.arrivals.pop_front();
+                    state.fetch_buffer.pop_front();
                     if records.is_empty() {
                         // The poll is about to wait, and has not sent the next fetch of this partition yet.
-                        self.shared.arrived.notify_one();
+                        self.shared.poll_wakeup.notify_one();
                     }
                 }
                 Err(cause) if records.is_empty() => {
-                    state.arrivals.pop_front();
-                    return Err(ConsumerError::Damaged { partition, offset: position.offset, cause });
+                    state.fetch_buffer.pop_front();
+                    return Err(ConsumerError::CorruptBatch { partition, offset: position.offset, cause });
                 }
                 // Fetched anew, and found damaged again, by the next poll.
-                Err(_) => drop(state.arrivals.pop_front()),
+                Err(_) => drop(state.fetch_buffer.pop_front()),
             }
         }
         if records.is_empty()
@@ -427,8 +427,8 @@ impl Consumer {
         timestamp: WallMillis,
         timeout: Duration,
     ) -> Result<BTreeMap<PartitionName, Offset>, ClientError> {
-        let wanted = partitions.iter().map(|partition| (partition.clone(), timestamp)).collect();
-        let listed = self.list(wanted, timeout).await?;
+        let pending = partitions.iter().map(|partition| (partition.clone(), timestamp)).collect();
+        let listed = self.list_offsets(pending, timeout).await?;
         Ok(listed.into_iter().filter_map(|(partition, listed)| Some((partition, listed.offset?))).collect())
     }
 
@@ -441,34 +441,34 @@ impl Consumer {
         timestamps: BTreeMap<PartitionName, WallMillis>,
         timeout: Duration,
     ) -> Result<BTreeMap<PartitionName, Option<OffsetAndTimestamp>>, ClientError> {
-        let listed = self.list(timestamps, timeout).await?;
+        let listed = self.list_offsets(timestamps, timeout).await?;
         let found = listed.into_iter().map(|(partition, listed)| {
-            let Listed { timestamp, leader_epoch, .. } = listed;
+            let ListedOffset { timestamp, leader_epoch, .. } = listed;
             (partition, listed.offset.map(|offset| OffsetAndTimestamp { offset, timestamp, leader_epoch }))
         });
         Ok(found.collect())
     }
 
     /// Asks the leaders until every partition has been answered.
-    async fn list(
+    async fn list_offsets(
         &self,
-        mut wanted: BTreeMap<PartitionName, WallMillis>,
+        mut pending: BTreeMap<PartitionName, WallMillis>,
         timeout: Duration,
-    ) -> Result<BTreeMap<PartitionName, Listed>, ClientError> {
+    ) -> Result<BTreeMap<PartitionName, ListedOffset>, ClientError> {
         let shared = &self.shared;
         let deadline = time::now() + timeout;
-        for partition in wanted.keys() {
+        for partition in pending.keys() {
             shared.cluster.track(&partition.topic);
         }
         let mut listed = BTreeMap::new();
         let mut failures = 0u32;
         loop {
-            let round = time::timeout_at(deadline, shared.list_once(&mut wanted, &mut listed)).await;
+            let round = time::timeout_at(deadline, shared.list_offsets_once(&mut pending, &mut listed)).await;
             let error = match round {
                 Ok(None) => return Ok(listed),
                 Ok(Some(error)) if !error.is_retriable() || time::now() >= deadline => return Err(error),
                 Ok(Some(error)) => error,
-                Err(_) => return Err(no_answer(&wanted, timeout)),
+                Err(_) => return Err(timeout_error(&pending, timeout)),
             };
             tracing::debug!(%error, "asking for offsets again");
             failures = failures.saturating_add(1);
@@ -481,27 +481,27 @@ impl Consumer {
 
 impl Drop for Consumer {
     fn drop(&mut self) {
-        self.shared.end();
+        self.shared.stop();
     }
 }
 
 impl Shared {
     /// Ends what goes on beside polls.
-    fn end(&self) {
+    fn stop(&self) {
         self.state.lock().is_closed = true;
         self.group_interrupted.notify_waiters();
-        self.group_wanted.notify_one();
+        self.group_wakeup.notify_one();
     }
 
     /// One request to each leader about what is still wanted. Returns an error when something is left.
-    async fn list_once(
+    async fn list_offsets_once(
         &self,
-        wanted: &mut BTreeMap<PartitionName, WallMillis>,
-        listed: &mut BTreeMap<PartitionName, Listed>,
+        pending: &mut BTreeMap<PartitionName, WallMillis>,
+        listed: &mut BTreeMap<PartitionName, ListedOffset>,
     ) -> Option<ClientError> {
         let mut last = None;
         let mut by_leader: BTreeMap<BrokerId, Vec<(PartitionName, Leader, WallMillis)>> = BTreeMap::new();
-        for (partition, timestamp) in wanted.iter() {
+        for (partition, timestamp) in pending.iter() {
             match self.cluster.leader(partition) {
                 Some(leader) => {
                     by_leader.entry(leader.broker).or_default().push((partition.clone(), leader, *timestamp));
@@ -512,15 +512,15 @@ impl Shared {
                 }
             }
         }
-        let is_committed_only = self.options.isolation_level == IsolationLevel::ReadCommitted;
+        let read_committed = self.options.isolation_level == IsolationLevel::ReadCommitted;
         for partitions in by_leader.into_values() {
-            let asked =
-                offsets::list_offsets(&self.cluster, &partitions, is_committed_only, self.options.request_timeout);
-            match asked.await {
-                Ok(answers) => {
-                    for (partition, answer) in answers {
-                        match answer {
-                            Ok(found) if wanted.remove(&partition).is_some() => {
+            let request =
+                offsets::list_offsets(&self.cluster, &partitions, read_committed, self.options.request_timeout);
+            match request.await {
+                Ok(results) => {
+                    for (partition, result) in results {
+                        match result {
+                            Ok(found) if pending.remove(&partition).is_some() => {
                                 listed.insert(partition, found);
                             }
                             Ok(_) => {}
@@ -533,33 +533,33 @@ impl Shared {
                 Err(error) => last = Some(error),
             }
         }
-        let left = wanted.keys().next();
+        let left = pending.keys().next();
         left.map(|partition| {
             let topic = partition.topic.to_string();
             last.unwrap_or(ClientError::NoLeader { topic, partition: partition.partition.0 })
         })
     }
 
-    fn rules(&self) -> ReadRules {
-        ReadRules {
-            is_committed_only: self.options.isolation_level == IsolationLevel::ReadCommitted,
+    fn fetch_config(&self) -> FetchConfig {
+        FetchConfig {
+            read_committed: self.options.isolation_level == IsolationLevel::ReadCommitted,
             check_crc: self.options.check_crc,
             batch_budget: self.options.batch_budget,
         }
     }
 
     /// The wait before a broker is asked again, after one more failure or, with none, after all's well.
-    fn wait_ms(&self, state: &mut State, broker: BrokerId, has_failed: bool) -> u64 {
+    fn backoff_ms(&self, state: &mut State, broker: BrokerId, has_failed: bool) -> u64 {
         let failures = if has_failed { state.failures.get(&broker).copied().unwrap_or(0).saturating_add(1) } else { 0 };
         state.failures.insert(broker, failures);
         u64::try_from(self.options.retry_backoff.after(failures, rand::next()).as_millis()).unwrap_or(u64::MAX)
     }
 }
 
-impl Arrival {
+impl BufferedFetch {
     /// Takes up to `room` records. True when there are no more.
-    fn take(&mut self, room: usize, records: &mut Vec<ConsumerRecord>) -> Result<bool, BatchError> {
-        for _ in 0..room {
+    fn drain(&mut self, limit: usize, records: &mut Vec<ConsumerRecord>) -> Result<bool, BatchError> {
+        for _ in 0..limit {
             let Some((leader_epoch, record)) = self.fetched.next_record()? else { return Ok(true) };
             records.push(ConsumerRecord {
                 topic: self.partition.topic.clone(),
@@ -578,8 +578,8 @@ impl Arrival {
     }
 }
 
-fn no_answer(wanted: &BTreeMap<PartitionName, WallMillis>, after: Duration) -> ClientError {
-    let address = wanted.keys().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+fn timeout_error(pending: &BTreeMap<PartitionName, WallMillis>, after: Duration) -> ClientError {
+    let address = pending.keys().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     ClientError::Timeout { address, api: "ListOffsets", after, sent: true }
 }
 

@@ -126,7 +126,7 @@ pub enum CloseCause {
     Io(String),
     /// A request was not answered in its time, nor in the time of any: the peer may be gone without a word.
     #[error("the peer is silent")]
-    Silent,
+    Unresponsive,
     /// The peer broke the protocol, so nothing more that it says can be trusted.
     #[error("the peer broke the protocol: {0}")]
     Protocol(String),
@@ -173,7 +173,7 @@ impl ClientError {
 
     /// Closes `connection` if this is a timeout on it: a broker answers each connection in order, so nothing asked behind this
     /// would be answered either, and a peer that is gone is noticed no other way.
-    pub fn close(&self, connection: &crate::Connection) {
+    pub fn close_on_timeout(&self, connection: &crate::Connection) {
         if matches!(self, Self::Timeout { .. }) {
             connection.close();
         }

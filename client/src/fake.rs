@@ -3,10 +3,10 @@
 //! All brokers share one log of each partition, so a change of leader loses nothing unless a test truncates. They know the
 //! rules that a client relies on (leadership, leader epochs, sequences) and no others. Only for this crate's tests.
 
-mod answers;
 mod consumer_group;
 mod group;
 mod group_admin;
+mod handlers;
 mod partition;
 
 pub(crate) use group_admin::GROUP;
@@ -30,19 +30,19 @@ pub(crate) const TOPIC: &str = "orders";
 
 /// What a broker does with the next request of a kind, other than answering it well.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub(crate) enum RequestFault {
     /// It answers with this error, and does nothing.
-    Refuse(ErrorCode),
+    Reject(ErrorCode),
     /// It does what was asked, and answers with this error.
-    DoAndRefuse(ErrorCode),
+    ApplyAndReject(ErrorCode),
     /// It closes the connection, and does nothing.
-    Drop,
+    Disconnect,
     /// It does what was asked, and closes the connection.
-    DoAndDrop,
+    ApplyAndDisconnect,
     /// It waits before it does anything.
-    Wait(Duration),
+    Delay(Duration),
     /// It does what was asked, and waits before it answers.
-    DoAndWait(Duration),
+    ApplyAndDelay(Duration),
 }
 
 /// A handle on the cluster. Cheap to clone.
@@ -58,10 +58,10 @@ struct Shared {
 }
 
 struct State {
-    brokers: BTreeMap<BrokerId, Running>,
+    brokers: BTreeMap<BrokerId, RunningBroker>,
     topic_id: TopicId,
     partitions: BTreeMap<PartitionIndex, FakePartition>,
-    faults: BTreeMap<ApiKey, VecDeque<Fault>>,
+    faults: BTreeMap<ApiKey, VecDeque<RequestFault>>,
     /// Every request that was read, with its broker and version.
     requests: Vec<(BrokerId, ApiKey, i16)>,
     /// The newest ApiVersions that is understood.
@@ -71,12 +71,12 @@ struct State {
     producer_ids: i64,
     group: group::FakeGroup,
     /// So many listings of all topics leave out [`TOPIC`]: the broker that is asked has not heard of it.
-    listings_without: u32,
+    stale_listings: u32,
     /// Topics created through the wire.
     created: BTreeMap<String, i32>,
 }
 
-struct Running {
+struct RunningBroker {
     port: u16,
     stop: ShutdownTrigger,
 }
@@ -94,7 +94,7 @@ impl FakeCluster {
             versions_max: BTreeMap::new(),
             producer_ids: 1000,
             group: group::FakeGroup::new(),
-            listings_without: 0,
+            stale_listings: 0,
             created: BTreeMap::new(),
         };
         let cluster = Self { shared: Arc::new(Shared { state: Lock::new(95, state), appended: Notify::new() }) };
@@ -108,7 +108,7 @@ impl FakeCluster {
         let listener = Listener::bind("127.0.0.1:0").await.expect("the system has a port");
         let port = listener.local_address().port();
         let (stop, stopped) = shutdown();
-        self.shared.state.lock().brokers.insert(broker, Running { port, stop });
+        self.shared.state.lock().brokers.insert(broker, RunningBroker { port, stop });
         task::spawn(accept(self.clone(), broker, listener, stopped));
     }
 
@@ -129,7 +129,7 @@ impl FakeCluster {
 
     /// Elects a leader in the next leader epoch.
     pub(crate) fn elect(&self, partition: PartitionIndex, leader: BrokerId) {
-        self.with(partition, |partition| partition.elect(Some(leader)));
+        self.with_partition(partition, |partition| partition.elect(Some(leader)));
     }
 
     /// Deletes [`TOPIC`] and creates it again with a new id, empty and led by broker 1.
@@ -140,12 +140,12 @@ impl FakeCluster {
     }
 
     /// Looks at a partition, or changes it.
-    pub(crate) fn with<T>(&self, partition: PartitionIndex, look: impl FnOnce(&mut FakePartition) -> T) -> T {
-        look(self.shared.state.lock().partitions.get_mut(&partition).expect("the partition exists"))
+    pub(crate) fn with_partition<T>(&self, partition: PartitionIndex, f: impl FnOnce(&mut FakePartition) -> T) -> T {
+        f(self.shared.state.lock().partitions.get_mut(&partition).expect("the partition exists"))
     }
 
     /// What the next requests of this kind meet, one after another.
-    pub(crate) fn script(&self, api: ApiKey, faults: impl IntoIterator<Item = Fault>) {
+    pub(crate) fn inject(&self, api: ApiKey, faults: impl IntoIterator<Item = RequestFault>) {
         self.shared.state.lock().faults.entry(api).or_default().extend(faults);
     }
 
@@ -159,8 +159,8 @@ impl FakeCluster {
     }
 
     /// The next listings of all topics are behind, and leave out [`TOPIC`].
-    pub(crate) fn leave_out_of_listings(&self, listings: u32) {
-        self.shared.state.lock().listings_without = listings;
+    pub(crate) fn omit_from_listings(&self, listings: u32) {
+        self.shared.state.lock().stale_listings = listings;
     }
 
     /// The versions in which requests of this kind were sent.
@@ -170,7 +170,7 @@ impl FakeCluster {
     }
 
     /// How many heartbeats a broker has read.
-    pub(crate) fn heartbeats_of(&self, broker: BrokerId) -> usize {
+    pub(crate) fn heartbeat_count(&self, broker: BrokerId) -> usize {
         let state = self.shared.state.lock();
         let is_heartbeat = |key: ApiKey| key == api::HEARTBEAT || key == api::CONSUMER_GROUP_HEARTBEAT;
         state.requests.iter().filter(|(to, key, _)| *to == broker && is_heartbeat(*key)).count()
@@ -178,7 +178,8 @@ impl FakeCluster {
 
     /// Appends records as some producer would, and tells waiting fetches.
     pub(crate) fn append(&self, partition: PartitionIndex, batch: &Bytes) -> Offset {
-        let offset = self.with(partition, |partition| partition.append(batch)).expect("the batch is in order");
+        let offset =
+            self.with_partition(partition, |partition| partition.append(batch)).expect("the batch is in order");
         self.shared.appended.notify_waiters();
         offset
     }
@@ -222,21 +223,21 @@ async fn serve(cluster: FakeCluster, broker: BrokerId, stream: Stream) {
                 state.requests.push((broker, head.api_key, head.api_version));
                 state.faults.get_mut(&head.api_key).and_then(VecDeque::pop_front)
             };
-            if let Some(Fault::Wait(wait)) = fault {
+            if let Some(RequestFault::Delay(wait)) = fault {
                 time::sleep(wait).await;
             }
-            if fault == Some(Fault::Drop) {
+            if fault == Some(RequestFault::Disconnect) {
                 return;
             }
-            let answer = answers::answer(&cluster, broker, &head, fault).await;
-            if let Some(Fault::DoAndWait(wait)) = fault {
+            let response = handlers::response(&cluster, broker, &head, fault).await;
+            if let Some(RequestFault::ApplyAndDelay(wait)) = fault {
                 time::sleep(wait).await;
             }
-            if fault == Some(Fault::DoAndDrop) {
+            if fault == Some(RequestFault::ApplyAndDisconnect) {
                 return;
             }
-            if let Some(answer) = answer
-                && write.send(&answer, &[]).await.is_err()
+            if let Some(response) = response
+                && write.send(&response, &[]).await.is_err()
             {
                 return;
             }
@@ -248,14 +249,14 @@ async fn serve(cluster: FakeCluster, broker: BrokerId, stream: Stream) {
 }
 
 /// Runs a test over real sockets, and in simulated worlds of several seeds.
-pub(crate) fn in_both_worlds<F>(test: fn() -> F)
+pub(crate) fn run_real_and_simulated<F>(test: fn() -> F)
 where
     F: Future<Output = ()> + 'static,
 {
     task::block_on_real(test());
     #[cfg(madsim)]
     for seed in 1..=5 {
-        let outcome = runtime::simulation::run(seed, runtime::simulation::Options::default(), test);
+        let outcome = runtime::simulation::run(seed, runtime::simulation::SimOptions::default(), test);
         if let Err(failure) = outcome.result {
             panic!("seed {seed}: {failure}");
         }
@@ -263,9 +264,9 @@ where
 }
 
 /// Waits until something holds; a test that waits in vain fails.
-pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
+pub(crate) async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = time::now() + Duration::from_secs(20);
-    while !holds() {
+    while !condition() {
         assert!(time::now() < deadline, "waited in vain until {what}");
         time::sleep(Duration::from_millis(5)).await;
     }

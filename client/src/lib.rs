@@ -20,9 +20,9 @@ pub use admin::Admin;
 pub use cluster::{Cluster, ClusterOptions};
 pub use connection::{Connection, ConnectionOptions, PendingResponse};
 pub use consumer::{
-    Assignor, ClassicProtocol, CommitError, Consumer, ConsumerError, ConsumerOptions, ConsumerProtocol, ConsumerRecord,
-    GroupError, GroupMetadata, GroupOptions, GroupProtocol, InstanceId, InstanceIdError, OffsetAndMetadata,
-    RebalanceListener,
+    Assignor, ClassicProtocol, CommitError, Consumer, ConsumerError, ConsumerGroupMetadata, ConsumerOptions,
+    ConsumerProtocol, ConsumerRecord, GroupError, GroupOptions, GroupProtocol, InstanceId, InstanceIdError,
+    OffsetAndMetadata, RebalanceListener,
 };
 pub use error::{ClientError, CloseCause};
 pub use producer::{Acks, ProduceError, Producer, ProducerOptions, ProducerRecord, RecordMetadata};

@@ -3,11 +3,11 @@
 //! One task asks the machine in [`batches`] what to send, and sends it; each request has a task that waits for its answer. It
 //! has no opinion on retries and sequences: the machines do. Driven by whoever produces: `cli`, `sim`'s workloads.
 
+pub mod accumulator;
 pub mod batch;
-pub mod batches;
 pub mod outcome;
 pub mod partitioner;
-mod sending;
+mod sender;
 pub mod sequence;
 
 pub use outcome::{ProduceError, ProduceErrorKind, RecordMetadata};
@@ -16,14 +16,14 @@ use crate::PartitionName;
 use crate::cluster::Cluster;
 use crate::error::ClientError;
 use crate::retry::Backoff;
+use accumulator::{AccumulatorConfig, CompletedBatch, RecordAccumulator};
 use batch::RecordParts;
-use batches::{BatchSettings, Batches, Finished};
 use bytes::Bytes;
-use partitioner::Sticky;
+use partitioner::StickyPartitioner;
 use protocol::compression::Compression;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{MonotonicMillis, PartitionIndex, WallMillis};
-use protocol::record_batch::Header;
+use protocol::record_batch::RecordHeader;
 use runtime::sync::{Lock, Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use runtime::{rand, task, time};
 use std::collections::BTreeMap;
@@ -112,13 +112,13 @@ impl Default for ProducerOptions {
 }
 
 /// The most batches of one producer and partition that a broker remembers (`ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
-const REMEMBERED_BATCHES: usize = 5;
+const NUM_BATCHES_TO_RETAIN: usize = 5;
 
 impl ProducerOptions {
-    fn settings(&self) -> BatchSettings {
+    fn accumulator_config(&self) -> AccumulatorConfig {
         let idempotent = self.idempotent && self.acks == Acks::All;
-        let in_flight_max = if idempotent { self.in_flight_max.min(REMEMBERED_BATCHES) } else { self.in_flight_max };
-        BatchSettings {
+        let in_flight_max = if idempotent { self.in_flight_max.min(NUM_BATCHES_TO_RETAIN) } else { self.in_flight_max };
+        AccumulatorConfig {
             batch_bytes: self.batch_bytes,
             request_bytes: self.request_bytes,
             linger_ms: millis(self.linger),
@@ -139,7 +139,7 @@ pub struct ProducerRecord {
     /// What it says; nothing deletes the key on a compacted topic.
     pub value: Option<Bytes>,
     /// What it carries beside.
-    pub headers: Vec<Header>,
+    pub headers: Vec<RecordHeader>,
     /// When it happened; now, if it does not say.
     pub timestamp: Option<WallMillis>,
 }
@@ -183,8 +183,8 @@ struct Shared {
 }
 
 struct State {
-    batches: Batches<Waiter>,
-    sticky: BTreeMap<Arc<str>, Sticky>,
+    batches: RecordAccumulator<Waiter>,
+    sticky: BTreeMap<Arc<str>, StickyPartitioner>,
     /// Somebody is asking a broker for a producer id.
     acquiring: bool,
     /// Why nothing more is taken.
@@ -194,23 +194,23 @@ struct State {
 /// Who waits for one record, and the room that the record takes meanwhile.
 #[derive(Debug)]
 struct Waiter {
-    answered: oneshot::Sender<Result<RecordMetadata, ProduceError>>,
-    _room: OwnedSemaphorePermit,
+    sender: oneshot::Sender<Result<RecordMetadata, ProduceError>>,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// What will become of one record. Records enqueued one after another to one partition are appended in that order.
 #[derive(Debug)]
-pub struct Delivery {
-    answer: oneshot::Receiver<Result<RecordMetadata, ProduceError>>,
+pub struct FutureRecordMetadata {
+    receiver: oneshot::Receiver<Result<RecordMetadata, ProduceError>>,
 }
 
-impl Future for Delivery {
+impl Future for FutureRecordMetadata {
     type Output = Result<RecordMetadata, ProduceError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.answer).poll(context).map(|answer| {
+        Pin::new(&mut self.receiver).poll(context).map(|result| {
             let unknown = ProduceError { kind: ProduceErrorKind::Unknown, cause: ClientError::Stopped };
-            answer.unwrap_or(Err(unknown))
+            result.unwrap_or(Err(unknown))
         })
     }
 }
@@ -218,19 +218,19 @@ impl Future for Delivery {
 impl Producer {
     /// Starts a producer on a cluster.
     pub fn new(cluster: Cluster, options: ProducerOptions) -> Self {
-        let room = options.buffer_bytes.min(Semaphore::MAX_PERMITS);
-        let batches = Batches::new(options.settings());
+        let capacity = options.buffer_bytes.min(Semaphore::MAX_PERMITS);
+        let batches = RecordAccumulator::new(options.accumulator_config());
         let state = State { batches, sticky: BTreeMap::new(), acquiring: false, stopped: None };
         let shared = Arc::new(Shared {
             cluster,
             options,
             state: Lock::new(RANK, state),
-            buffer: Arc::new(Semaphore::new(room)),
+            buffer: Arc::new(Semaphore::new(capacity)),
             wake: Notify::new(),
             progress: Notify::new(),
             closing: Notify::new(),
         });
-        task::spawn(sending::send_for_ever(shared.clone()));
+        task::spawn(sender::run(shared.clone()));
         Self { handle: Arc::new(Handle { shared }) }
     }
 
@@ -256,31 +256,31 @@ impl Producer {
         topic: &str,
         partition: Option<PartitionIndex>,
         record: ProducerRecord,
-    ) -> Result<Delivery, ProduceError> {
+    ) -> Result<FutureRecordMetadata, ProduceError> {
         let shared = &self.handle.shared;
-        shared.check_open().map_err(ProduceError::refused)?;
-        let partition = shared.partition_of(topic, partition, &record).await.map_err(ProduceError::refused)?;
+        shared.check_open().map_err(ProduceError::rejected)?;
+        let partition = shared.partition_of(topic, partition, &record).await.map_err(ProduceError::rejected)?;
         let bytes = record.parts().bytes_max();
-        let room = shared.room(bytes).await.map_err(ProduceError::refused)?;
-        let (answered, answer) = oneshot::channel();
-        let waiter = Waiter { answered, _room: room };
+        let buffer_permit = shared.buffer_permit(bytes).await.map_err(ProduceError::rejected)?;
+        let (sender, receiver) = oneshot::channel();
+        let waiter = Waiter { sender, _permit: buffer_permit };
         let mut state = shared.state.lock();
         if let Some(error) = &state.stopped {
-            return Err(ProduceError::refused(error.clone()));
+            return Err(ProduceError::rejected(error.clone()));
         }
-        let is_news = state.batches.append(&partition, record.parts(), waiter, now());
+        let should_wake = state.batches.append(&partition, record.parts(), waiter, now());
         drop(state);
-        if is_news {
+        if should_wake {
             shared.wake.notify_one();
         }
-        Ok(Delivery { answer })
+        Ok(FutureRecordMetadata { receiver })
     }
 
     /// Sends what is in line without lingering, and waits until all of it is finished, one way or the other.
     pub async fn flush(&self) {
         let shared = &self.handle.shared;
-        let newest = shared.state.lock().batches.flush_begun();
-        let _ends = FlushEnds(shared);
+        let newest = shared.state.lock().batches.begin_flush();
+        let _guard = FlushGuard(shared);
         shared.wake.notify_one();
         loop {
             let mut progress = pin!(shared.progress.notified());
@@ -307,11 +307,11 @@ impl Drop for Handle {
 }
 
 /// Ends a flush, also one that is given up.
-struct FlushEnds<'a>(&'a Shared);
+struct FlushGuard<'a>(&'a Shared);
 
-impl Drop for FlushEnds<'_> {
+impl Drop for FlushGuard<'_> {
     fn drop(&mut self) {
-        self.0.state.lock().batches.flush_ended();
+        self.0.state.lock().batches.end_flush();
     }
 }
 
@@ -357,29 +357,29 @@ impl Shared {
         if let Some(key) = &record.key {
             return Ok(PartitionName::new(topic, partitioner::for_key(key, partitions)));
         }
-        let led = || {
-            let led = known.partitions.iter().filter(|(_, partition)| partition.leader.is_some());
-            led.map(|(index, _)| *index).collect()
+        let available = || {
+            let available = known.partitions.iter().filter(|(_, partition)| partition.leader.is_some());
+            available.map(|(index, _)| *index).collect()
         };
         let bytes = record.parts().bytes_max();
         let mut state = self.state.lock();
         let name = state.sticky.get_key_value(topic).map_or_else(|| Arc::from(topic), |(name, _)| name.clone());
         let sticky = state.sticky.entry(Arc::clone(&name)).or_default();
-        let partition = sticky.choose(partitions, led, bytes, self.options.batch_bytes, rand::next());
+        let partition = sticky.choose(partitions, available, bytes, self.options.batch_bytes, rand::next());
         Ok(PartitionName { topic: name, partition })
     }
 
     /// Room for a record in the buffer.
-    async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit, ClientError> {
+    async fn buffer_permit(&self, bytes: usize) -> Result<OwnedSemaphorePermit, ClientError> {
         let limit = self.options.request_bytes.min(self.options.buffer_bytes);
         if bytes > limit {
             let message = Some(format!("a record of {bytes} bytes is larger than {limit}"));
             return Err(ClientError::Broker { code: ErrorCode::MessageTooLarge, message });
         }
         let permits = u32::try_from(bytes).map_err(|_| ClientError::Stopped)?;
-        let room = self.buffer.clone().acquire_many_owned(permits);
-        match time::timeout(self.options.block_max, room).await {
-            Ok(Ok(room)) => Ok(room),
+        let buffer_permit = self.buffer.clone().acquire_many_owned(permits);
+        match time::timeout(self.options.block_max, buffer_permit).await {
+            Ok(Ok(buffer_permit)) => Ok(buffer_permit),
             Ok(Err(_)) => Err(ClientError::Stopped),
             Err(_) => Err(ClientError::Timeout {
                 address: "the producer's buffer".to_owned(),
@@ -391,7 +391,7 @@ impl Shared {
     }
 
     /// Tells the waiters of finished batches.
-    fn tell(&self, finished: Vec<Finished<Waiter>>) {
+    fn complete_batches(&self, finished: Vec<CompletedBatch<Waiter>>) {
         if finished.is_empty() {
             return;
         }
@@ -407,7 +407,7 @@ impl Shared {
                     log_append_time,
                 });
                 // Whoever no longer wants to know is nothing to worry about.
-                let _ = waiter.answered.send(result);
+                let _ = waiter.sender.send(result);
             }
         }
         self.progress.notify_waiters();
@@ -420,7 +420,7 @@ impl Shared {
             state.stopped.get_or_insert(ClientError::Stopped);
             state.batches.fail_waiting(&ClientError::Stopped)
         };
-        self.tell(finished);
+        self.complete_batches(finished);
         self.closing.notify_waiters();
         self.buffer.close();
     }

@@ -11,9 +11,9 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
     /// The wait after the first failure.
-    pub first: Duration,
+    pub initial: Duration,
     /// The wait that no number of failures goes past, before its spread.
-    pub longest: Duration,
+    pub max: Duration,
 }
 
 impl Backoff {
@@ -21,9 +21,9 @@ impl Backoff {
     ///
     /// # Panics
     /// When `first` is longer than `longest`.
-    pub const fn new(first: Duration, longest: Duration) -> Self {
-        assert!(first.as_nanos() <= longest.as_nanos(), "the first wait is not longer than the longest");
-        Self { first, longest }
+    pub const fn new(initial: Duration, max: Duration) -> Self {
+        assert!(initial.as_nanos() <= max.as_nanos(), "the first wait is not longer than the longest");
+        Self { initial, max }
     }
 
     /// The wait after `failures` failures in a row, given a number that is uniform over all of `u64`.
@@ -34,7 +34,7 @@ impl Backoff {
             return Duration::ZERO;
         }
         let doublings = (failures - 1).min(30);
-        let wait = self.first.saturating_mul(1 << doublings).min(self.longest);
+        let wait = self.initial.saturating_mul(1 << doublings).min(self.max);
         // From 80 to 120 percent, in thousandths.
         let thousandths = 800 + (random % 401);
         let nanos = wait.as_nanos().saturating_mul(u128::from(thousandths)) / 1000;
@@ -50,14 +50,14 @@ mod tests {
     const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(1000));
 
     #[test]
-    fn each_failure_doubles_the_wait_until_the_longest() {
+    fn backoff_doubles_per_failure_up_to_maximum() {
         let waits: Vec<_> = (0..8).map(|failures| BACKOFF.after(failures, 200).as_millis()).collect();
         assert_eq!(waits, [0, 50, 100, 200, 400, 800, 1000, 1000]);
     }
 
     proptest! {
         #[test]
-        fn a_wait_stays_within_a_fifth_of_its_step(failures in 1u32..100, random: u64) {
+        fn jitter_stays_within_twenty_percent(failures in 1u32..100, random: u64) {
             let wait = BACKOFF.after(failures, random);
             let step = BACKOFF.after(failures, 200);
             prop_assert!(wait >= step.mul_f64(0.8) && wait <= step.mul_f64(1.2), "{wait:?} around {step:?}");

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_are_those_of_the_keys() {
+    fn config_uses_key_defaults_when_properties_are_empty() {
         let config = config(Properties::new());
         assert_eq!(config.broker_session_timeout, Duration::from_secs(3));
         assert_eq!(config.inter_broker_listener, "PLAINTEXT");
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_set_is_taken() {
+    fn config_reads_values_from_properties() {
         let properties = Properties::new()
             .with("inter.broker.listener.name", "INTERNAL")
             .and_then(|all| all.with("controller.quorum.election.timeout.ms", "2000"))

@@ -14,7 +14,7 @@
 //!   a timer          control.sessions_mut().tick(now)        -> effects: probe, fence
 //! ```
 
-mod alteration;
+mod alter_configs;
 mod brokers;
 mod configs;
 mod directories;
@@ -28,10 +28,10 @@ mod sessions;
 mod slices;
 mod topics;
 
-pub use partitions::unclean_election;
-pub use sessions::{ProbeAnswer, SessionEffect, Sessions};
+pub use partitions::is_unclean_election;
+pub use sessions::{BrokerSessions, ProbeResult, SessionEffect};
 
-use draft::Draft;
+use draft::MetadataDraft;
 use metadata::config::Properties;
 use metadata::image::{Image, METADATA_VERSION, supported_metadata_versions};
 use metadata::record::{FeatureRange, Record};
@@ -48,12 +48,12 @@ use protocol::messages::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, UpdateFeaturesRequest,
     UpdateFeaturesResponse,
 };
-use recoveries::Recoveries;
+use recoveries::RecoveryTracker;
 use std::{collections::BTreeMap, sync::Arc};
 
 /// What a controller is told once.
 #[derive(Clone, Debug)]
-pub struct ControlSettings {
+pub struct ControllerStateConfig {
     /// The cluster that brokers must mean, as `meta.properties` has it.
     pub cluster_id: String,
     /// This node's static settings: the defaults of topics, and what an administrator may do.
@@ -209,18 +209,18 @@ pub struct Decision {
 
 /// See the module.
 #[derive(Debug)]
-pub struct Control {
-    settings: ControlSettings,
-    sessions: Sessions,
-    recoveries: Recoveries,
+pub struct ControllerState {
+    config: ControllerStateConfig,
+    sessions: BrokerSessions,
+    recoveries: RecoveryTracker,
     term_id: Option<TermId>,
 }
 
-impl Control {
+impl ControllerState {
     /// A controller that is not active and knows of no broker.
-    pub fn new(settings: ControlSettings) -> Self {
-        let sessions = Sessions::new(settings.session_timeout_ms);
-        Self { settings, sessions, recoveries: Recoveries::default(), term_id: None }
+    pub fn new(config: ControllerStateConfig) -> Self {
+        let sessions = BrokerSessions::new(config.session_timeout_ms);
+        Self { config, sessions, recoveries: RecoveryTracker::default(), term_id: None }
     }
 
     /// This controller leads a new term, which [`ControlRequest::Bootstrap`] records under this random id.
@@ -229,12 +229,12 @@ impl Control {
     }
 
     /// Who was heard from.
-    pub fn sessions(&self) -> &Sessions {
+    pub fn sessions(&self) -> &BrokerSessions {
         &self.sessions
     }
 
     /// Who was heard from, to be told of probes and broken connections.
-    pub fn sessions_mut(&mut self) -> &mut Sessions {
+    pub fn sessions_mut(&mut self) -> &mut BrokerSessions {
         &mut self.sessions
     }
 
@@ -242,7 +242,7 @@ impl Control {
     pub fn activate(&mut self, image: &Image, now: MonotonicMillis) -> Vec<SessionEffect> {
         self.recoveries.clear();
         if partitions::is_recovering_from_restore(image) {
-            self.recoveries.note_restore(now);
+            self.recoveries.record_restore(now);
         }
         self.sessions.activate(image, now)
     }
@@ -259,27 +259,31 @@ impl Control {
             self.sessions.heartbeat(image, heartbeat, now);
             sender = Some(BrokerId::from(heartbeat.broker_id));
         }
-        if let ControlRequest::ReplicaLogInfo(told) = &request {
-            self.recoveries.note(image, told, now);
+        if let ControlRequest::ReplicaLogInfo(report) = &request {
+            self.recoveries.record_reports(image, report, now);
         }
-        let checkpoint =
-            if let ControlRequest::RegisterBroker(request) = &request { MetadataCheckpoint::of(request) } else { None };
+        let checkpoint = if let ControlRequest::RegisterBroker(request) = &request {
+            MetadataCheckpoint::from_request(request)
+        } else {
+            None
+        };
         let decision = self.decide(image, request, now);
-        if !decision.records.is_empty() && checkpoint.is_some_and(|checkpoint| partitions::is_lost(image, &checkpoint))
+        if !decision.records.is_empty()
+            && checkpoint.is_some_and(|checkpoint| partitions::is_metadata_lost(image, &checkpoint))
         {
-            self.recoveries.note_restore(now);
+            self.recoveries.record_restore(now);
         }
         if let (Some(broker_id), ControlResponse::Heartbeat(response)) = (sender, &decision.response)
             && response.should_shut_down
         {
-            self.sessions.let_go(broker_id);
+            self.sessions.end_session(broker_id);
         }
         decision
     }
 
     /// Decides a request against an image. Changes nothing, and never fails: a refusal is an answer.
     pub fn decide(&self, image: &Image, request: ControlRequest, now: MonotonicMillis) -> Decision {
-        let mut draft = Draft::new(image, &self.settings.properties);
+        let mut draft = MetadataDraft::new(image, &self.config.properties);
         let response = match request {
             ControlRequest::Bootstrap => {
                 bootstrap(&mut draft, self.term_id);
@@ -326,10 +330,10 @@ impl Control {
                 ControlResponse::UpdateFeatures(response)
             }
             ControlRequest::AlterConfigs(request) => {
-                ControlResponse::AlterConfigs(alteration::replace(&mut draft, &request))
+                ControlResponse::AlterConfigs(alter_configs::legacy_alter(&mut draft, &request))
             }
             ControlRequest::IncrementalAlterConfigs(request) => {
-                ControlResponse::IncrementalAlterConfigs(alteration::change(&mut draft, &request))
+                ControlResponse::IncrementalAlterConfigs(alter_configs::incremental_alter(&mut draft, &request))
             }
             ControlRequest::FenceBroker { broker_id, broker_epoch } => {
                 brokers::fence_registration(&mut draft, broker_id, broker_epoch);
@@ -348,12 +352,12 @@ impl Control {
 
     fn register(
         &self,
-        draft: &mut Draft<'_>,
+        draft: &mut MetadataDraft<'_>,
         request: &BrokerRegistrationRequest,
         now: MonotonicMillis,
     ) -> ControlResponse {
         let live = |broker_id, broker_epoch| self.sessions.is_live(broker_id, broker_epoch, now);
-        let mut response = brokers::register(draft, &self.settings.cluster_id, live, request);
+        let mut response = brokers::register(draft, &self.config.cluster_id, live, request);
         if response.error_code == ErrorCode::DuplicateBrokerRegistration.code()
             && let Some(age_ms) = self.sessions.heartbeat_age_ms(request.broker_id.into(), now)
         {
@@ -365,19 +369,19 @@ impl Control {
 
 /// What a new cluster needs: the level of its metadata. Nothing else is finalized, so no client uses what is not served.
 /// And what an older one needs whose static settings changed with this controller's start.
-fn bootstrap(draft: &mut Draft<'_>, term_id: Option<TermId>) {
+fn bootstrap(draft: &mut MetadataDraft<'_>, term_id: Option<TermId>) {
     if draft.image().features.is_empty() {
         let level = supported_metadata_versions(draft.properties()).max;
         draft.push(Record::FeatureLevel { name: METADATA_VERSION.to_owned(), level });
     }
     features::record_term(draft, term_id);
-    alteration::share_min_insync_replicas(draft);
-    partitions::settle_eligible(draft);
+    alter_configs::set_cluster_min_isr(draft);
+    partitions::update_elrs(draft);
 }
 
 #[cfg(test)]
-mod invariants;
+mod fixture;
 #[cfg(test)]
-mod stories;
+mod invariants;
 #[cfg(test)]
 mod tests;

@@ -16,19 +16,19 @@ mod raft;
 mod server;
 
 pub use config::ControllerConfig;
-pub use raft::{Leadership, OpenError, QuorumOptions, StartError};
+pub use raft::{Leadership, LogOpenError, QuorumOptions, RaftStartError};
 
-use control::{Control, ControlSettings};
+use control::{ControllerState, ControllerStateConfig};
 use metadata::image::{Image, supported_metadata_versions};
 use protocol::ids::BrokerId;
-use raft::{Quorum, Raft};
+use raft::{QuorumConfig, Raft};
 use runtime::{
     disk::{DirectoryLock, Disk},
     net::Listener,
     sync::{Shutdown, ShutdownTrigger, shutdown},
     task::{self, JoinHandle},
 };
-use server::{Authorizer, Decider, Decisions, Handlers, Limits, Prober};
+use server::{ActiveController, Authorizer, BrokerProber, ConnectionLimits, ControllerApis, ControllerHandle};
 use std::{io, net::SocketAddr, sync::Arc};
 use thiserror::Error;
 
@@ -58,7 +58,7 @@ pub enum ControllerError {
     },
     /// Raft does not start with what is on the disk.
     #[error(transparent)]
-    Raft(#[from] StartError),
+    Raft(#[from] RaftStartError),
 }
 
 /// A running controller. Dropping it stops it without ceremony; [`Controller::stop`] hands its leadership over first.
@@ -66,9 +66,9 @@ pub struct Controller {
     node_id: BrokerId,
     address: SocketAddr,
     raft: Raft,
-    stop_deciding: ShutdownTrigger,
+    stop_event_loop: ShutdownTrigger,
     stop_serving: Arc<ShutdownTrigger>,
-    deciding: JoinHandle<()>,
+    event_loop: JoinHandle<()>,
     serving: Vec<JoinHandle<()>>,
     _lock: DirectoryLock,
 }
@@ -97,44 +97,49 @@ impl Controller {
         }
         let lock = lock(&disk)?;
         let (cluster_id, voters) = (config.cluster_id.clone(), config.voters.clone());
-        let quorum =
-            Quorum { node_id, cluster_id, voters, metadata_versions: supported_metadata_versions(&config.properties) };
+        let quorum = QuorumConfig {
+            node_id,
+            cluster_id,
+            voters,
+            metadata_versions: supported_metadata_versions(&config.properties),
+        };
         let raft = Raft::start(&disk, quorum.clone(), config.quorum.clone()).await?;
-        let (stop_deciding, deciding) = shutdown();
+        let (stop_event_loop, event_loop) = shutdown();
         let (stop_serving, serving) = shutdown();
         let stop_serving = Arc::new(stop_serving);
-        let (decisions, commands) = Decisions::channel();
-        let prober = Arc::new(Prober::new(&config));
-        let decider = Decider {
+        let (decisions, commands) = ControllerHandle::channel();
+        let prober = Arc::new(BrokerProber::new(&config));
+        let active_controller = ActiveController {
             raft: raft.clone(),
-            control: Control::new(ControlSettings {
+            control: ControllerState::new(ControllerStateConfig {
                 cluster_id: config.cluster_id.clone(),
                 properties: config.properties.clone(),
                 session_timeout_ms: config.broker_session_timeout.as_millis() as u64,
             }),
             commands,
-            decisions: decisions.clone(),
+            handle: decisions.clone(),
             prober: prober.clone(),
             quorum_timeout: config.quorum_timeout,
             balance_interval: config.balance_interval,
-            shutdown: deciding,
+            shutdown: event_loop,
         };
-        let handlers = Arc::new(Handlers {
+        let handlers = Arc::new(ControllerApis {
             listener: config.listener.as_str().into(),
             quorum,
             raft: raft.clone(),
-            decisions: decisions.clone(),
+            controller: decisions.clone(),
             authorizer: Authorizer::new(&config.properties),
             request_timeout: config.request_timeout,
             properties: config.properties.clone(),
         });
-        let limits = Limits { frame_bytes_max: config.frame_bytes_max, idle_max: config.idle_max };
+        let limits = ConnectionLimits { frame_bytes_max: config.frame_bytes_max, idle_max: config.idle_max };
         let address = listener.local_address();
         tracing::info!(%node_id, %address, "controller started");
         let serve = server::serve(listener, handlers, decisions, limits, serving.clone());
-        let serving = vec![task::spawn_critical(serve), spawn_vital(&raft, upkeep(raft.clone(), prober, serving))];
-        let deciding = spawn_vital(&raft, decide(decider, stop_serving.clone()));
-        Ok(Self { node_id, address, raft, stop_deciding, stop_serving, deciding, serving, _lock: lock })
+        let serving =
+            vec![task::spawn_critical(serve), spawn_vital(&raft, run_background_tasks(raft.clone(), prober, serving))];
+        let event_loop = spawn_vital(&raft, run_event_loop(active_controller, stop_serving.clone()));
+        Ok(Self { node_id, address, raft, stop_event_loop, stop_serving, event_loop, serving, _lock: lock })
     }
 
     /// Where it listens.
@@ -171,24 +176,24 @@ impl Controller {
     /// nobody then, and nothing can be done but to stop it and start another.
     pub async fn failed(&self) -> String {
         let mut leadership = self.raft.leadership();
-        let mut led = leadership.current().leads;
+        let mut was_leader = leadership.current().is_leader;
         while leadership.changed().await {
-            let leads = leadership.current().leads;
-            if led && !leads && runtime::mutant!("S36") {
+            let is_leader = leadership.current().is_leader;
+            if was_leader && !is_leader && runtime::mutant!("S36") {
                 runtime::mutant_diverged!("S36");
                 return "it is not the active controller any more".to_owned();
             }
-            led = leads;
+            was_leader = is_leader;
         }
         self.raft.failure().unwrap_or_else(|| "it was stopped".to_owned())
     }
 
     /// Stops in good order: decides nothing more, hands leadership to another controller, writes everything to the device.
     pub async fn stop(self) {
-        self.stop_deciding.request();
+        self.stop_event_loop.request();
         // A task that panicked has said so already; there is nothing left to stop in it.
-        let _ = self.deciding.await;
-        self.raft.hand_over().await;
+        let _ = self.event_loop.await;
+        self.raft.transfer_leadership().await;
         self.raft.stop().await;
         self.stop_serving.request();
         for task in self.serving {
@@ -207,18 +212,18 @@ fn lock(disk: &Disk) -> Result<DirectoryLock, ControllerError> {
 
 /// Decides to the end. When that is because Raft stopped by itself, nobody is served any more: what this node knows grows
 /// old, and it would still name the leader that it knew last.
-async fn decide(decider: Decider, stop_serving: Arc<ShutdownTrigger>) {
-    if let Err(failure) = decider.run().await {
+async fn run_event_loop(active_controller: ActiveController, stop_serving: Arc<ShutdownTrigger>) {
+    if let Err(failure) = active_controller.run().await {
         tracing::error!(failure, "Raft has stopped by itself: this controller takes no further part");
         stop_serving.request();
     }
 }
 
 /// What every controller does in the background, active or not.
-async fn upkeep(raft: Raft, prober: Arc<Prober>, shutdown: Shutdown) {
+async fn run_background_tasks(raft: Raft, prober: Arc<BrokerProber>, shutdown: Shutdown) {
     runtime::select! {
         () = shutdown.requested() => {}
-        () = raft.run_upkeep() => {}
+        () = raft.run_background_tasks() => {}
         () = prober.probe_new_brokers(raft.applied()) => {}
     }
 }

@@ -4,18 +4,18 @@
 
 mod admission;
 pub mod applied;
+mod background;
 mod log_store;
 mod network;
 mod parts;
 mod state_machine;
 mod types;
-mod upkeep;
 mod voter;
 
 use admission::{Participation, VoterSet};
-use applied::Applied;
+use applied::AppliedMetadata;
 use bytes::Bytes;
-use log_store::{Identity, LogStore};
+use log_store::{LogOwner, LogStore};
 use metadata::record::FeatureRange;
 use network::{PeerOptions, Peers, SnapshotMessage};
 use openraft::{
@@ -30,7 +30,7 @@ use parts::{MessagePart, Reassembly};
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, MetadataOffset},
-    internal::RaftKind,
+    internal::RaftMessageType,
 };
 use runtime::{
     disk::Disk,
@@ -41,10 +41,10 @@ use serde::{Serialize, de::DeserializeOwned};
 use state_machine::StateMachine;
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 use thiserror::Error;
-use types::{Batch, Encoded, Outcome, Snapshot, Types};
+use types::{ApplyResult, EncodedBytes, MetadataBatch, RaftTypes, Snapshot};
 use voter::LocalVoter;
 
-pub use log_store::OpenError;
+pub use log_store::LogOpenError;
 
 /// Where the log is kept: Kafka's name for the metadata log's directory.
 pub const DIRECTORY: &str = "__cluster_metadata-0";
@@ -66,7 +66,7 @@ pub struct QuorumOptions {
     /// Or how many bytes of records, if that comes first.
     pub snapshot_bytes: usize,
     /// How many entries that a snapshot covers are kept for followers that are a little behind.
-    pub kept_entries: u64,
+    pub retained_entries: u64,
     /// How large a file of the log grows.
     pub segment_bytes: u64,
     /// How many bytes of records that a snapshot covers are kept for brokers that are a little behind.
@@ -81,7 +81,7 @@ impl Default for QuorumOptions {
             election_timeout_max: Duration::from_millis(500),
             snapshot_entries: 5_000,
             snapshot_bytes: 20 << 20,
-            kept_entries: 1_000,
+            retained_entries: 1_000,
             segment_bytes: 8 << 20,
             recent_bytes: 8 << 20,
         }
@@ -105,7 +105,7 @@ impl QuorumOptions {
 
 /// Who this controller is, and who votes.
 #[derive(Clone, Debug)]
-pub struct Quorum {
+pub struct QuorumConfig {
     /// `node.id`.
     pub node_id: BrokerId,
     /// `cluster.id`.
@@ -116,7 +116,7 @@ pub struct Quorum {
     pub metadata_versions: FeatureRange,
 }
 
-impl Quorum {
+impl QuorumConfig {
     fn voter_set(&self) -> VoterSet {
         VoterSet(self.voters.keys().copied().collect())
     }
@@ -124,10 +124,10 @@ impl Quorum {
 
 /// Why Raft could not start.
 #[derive(Debug, Error)]
-pub enum StartError {
+pub enum RaftStartError {
     /// The log cannot be opened.
     #[error("the metadata log cannot be opened")]
-    Log(#[from] OpenError),
+    Log(#[from] LogOpenError),
     /// The snapshot cannot be read.
     #[error("the metadata snapshot cannot be read")]
     Snapshot(#[source] io::Error),
@@ -205,7 +205,7 @@ pub struct Leadership {
     /// The leader.
     pub leader: Option<BrokerId>,
     /// Whether that is this controller.
-    pub leads: bool,
+    pub is_leader: bool,
 }
 
 /// The quorum, as its leader sees it. Offsets are those of the Raft log, whose entries are batches of records.
@@ -216,20 +216,20 @@ pub struct QuorumState {
     /// One past the last committed entry.
     pub committed_end: i64,
     /// Who votes, the leader included.
-    pub members: BTreeMap<BrokerId, MemberState>,
+    pub voters: BTreeMap<BrokerId, VoterState>,
 }
 
 /// One voter, as the leader sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MemberState {
+pub struct VoterState {
     /// One past the last entry that it is known to have.
     pub log_end: i64,
     /// How long ago it was heard from, if ever.
-    pub heard: Option<Duration>,
+    pub since_contact: Option<Duration>,
 }
 
 /// Tells when leadership changes.
-pub struct LeadershipWatch(watch::Receiver<RaftServerMetrics<Types>>);
+pub struct LeadershipWatch(watch::Receiver<RaftServerMetrics<RaftTypes>>);
 
 impl LeadershipWatch {
     /// Who leads now.
@@ -238,7 +238,7 @@ impl LeadershipWatch {
         Leadership {
             term: metrics.vote.leader_id.term(),
             leader: metrics.current_leader,
-            leads: metrics.state == ServerState::Leader,
+            is_leader: metrics.state == ServerState::Leader,
         }
     }
 
@@ -251,13 +251,13 @@ impl LeadershipWatch {
 /// This node's part in the quorum. Clones are the same.
 #[derive(Clone)]
 pub struct Raft {
-    raft: openraft::Raft<Types, StateMachine>,
+    raft: openraft::Raft<RaftTypes, StateMachine>,
     machine: StateMachine,
     log: LogStore,
     voter: Arc<LocalVoter>,
     peers: Peers,
     reassembly: Arc<Lock<Reassembly>>,
-    quorum: Arc<Quorum>,
+    quorum: Arc<QuorumConfig>,
     options: Arc<QuorumOptions>,
 }
 
@@ -266,11 +266,11 @@ impl Raft {
     ///
     /// # Errors
     /// [`StartError`].
-    pub async fn start(disk: &Disk, quorum: Quorum, options: QuorumOptions) -> Result<Self, StartError> {
-        let identity = Identity { cluster_id: quorum.cluster_id.clone(), node_id: quorum.node_id };
+    pub async fn start(disk: &Disk, quorum: QuorumConfig, options: QuorumOptions) -> Result<Self, RaftStartError> {
+        let identity = LogOwner { cluster_id: quorum.cluster_id.clone(), node_id: quorum.node_id };
         let log = LogStore::open(disk, DIRECTORY, &identity, options.segment_bytes).await?;
         let machine = StateMachine::open(disk, DIRECTORY, options.recent_bytes, quorum.metadata_versions);
-        let machine = machine.map_err(StartError::Snapshot)?;
+        let machine = machine.map_err(RaftStartError::Snapshot)?;
         let (in_log, in_snapshot) =
             (log.replace_voters(&quorum.voter_set()), machine.replace_voters(&quorum.voter_set()));
         let stores = (log.clone(), machine.applied().clone());
@@ -278,18 +278,18 @@ impl Raft {
         let peers = PeerOptions {
             node_id: quorum.node_id,
             cluster_id: quorum.cluster_id.clone(),
-            patience: options.election_timeout_max,
+            peer_timeout: options.election_timeout_max,
         };
         let peers = Peers::new(peers, &quorum.voters, &voter);
         let config = Config { enable_elect: voter.is_voting(), ..config(&quorum, &options) };
-        let config = config.validate().map_err(|error| StartError::Options(error.to_string()))?;
+        let config = config.validate().map_err(|error| RaftStartError::Options(error.to_string()))?;
         let raft = openraft::Raft::new(quorum.node_id, Arc::new(config), peers.clone(), log.clone(), machine.clone())
             .await
-            .map_err(|error| StartError::Raft(error.to_string()))?;
-        if let Err(refusal) = voter.begin_change().await {
+            .map_err(|error| RaftStartError::Raft(error.to_string()))?;
+        if let Err(error) = voter.begin_change().await {
             // The refusal says more than an error of the shutdown could.
             let _ = raft.shutdown().await;
-            return Err(refusal);
+            return Err(error);
         }
         let reassembly = Arc::new(Lock::new(REASSEMBLY_RANK, Reassembly::default()));
         Ok(Self { raft, machine, log, voter, peers, reassembly, quorum: Arc::new(quorum), options: Arc::new(options) })
@@ -308,7 +308,7 @@ impl Raft {
     }
 
     /// What is committed and applied.
-    pub fn applied(&self) -> &Applied {
+    pub fn applied(&self) -> &AppliedMetadata {
         self.machine.applied()
     }
 
@@ -318,7 +318,7 @@ impl Raft {
     }
 
     /// Whether a majority has answered this leader within `age`: if not, another may lead already.
-    pub fn heard_from_quorum_within(&self, age: Duration) -> bool {
+    pub fn quorum_acked_within(&self, age: Duration) -> bool {
         if self.quorum.voters.len() == 1 {
             return true;
         }
@@ -337,16 +337,17 @@ impl Raft {
         let (replication, heartbeat) = (metrics.replication.unwrap_or_default(), metrics.heartbeat.unwrap_or_default());
         let member = |id: &BrokerId| {
             if *id == self.quorum.node_id {
-                return MemberState { log_end: end(metrics.last_log_index), heard: Some(Duration::ZERO) };
+                return VoterState { log_end: end(metrics.last_log_index), since_contact: Some(Duration::ZERO) };
             }
             let matched = replication.get(id).and_then(|matched| matched.as_ref().map(|log_id| log_id.index));
-            let heard = heartbeat.get(id).copied().flatten().map(|heard| heard.into_inner().elapsed());
-            MemberState { log_end: end(matched), heard }
+            let since_contact =
+                heartbeat.get(id).copied().flatten().map(|since_contact| since_contact.into_inner().elapsed());
+            VoterState { log_end: end(matched), since_contact }
         };
         Some(QuorumState {
             term: metrics.vote.leader_id.term(),
             committed_end: end(metrics.local_committed.as_ref().map(|log_id| log_id.index)),
-            members: self.quorum.voters.keys().map(|id| (*id, member(id))).collect(),
+            voters: self.quorum.voters.keys().map(|id| (*id, member(id))).collect(),
         })
     }
 
@@ -380,15 +381,15 @@ impl Raft {
         first: MetadataOffset,
         records: Vec<Bytes>,
     ) -> Result<MetadataOffset, CommitError> {
-        let records = records.into_iter().map(Encoded).collect();
-        let leader: openraft::alias::CommittedLeaderIdOf<Types> = term.into();
+        let records = records.into_iter().map(EncodedBytes).collect();
+        let leader: openraft::alias::CommittedLeaderIdOf<RaftTypes> = term.into();
         let (responder, outcome) = ProgressResponder::complete_only();
-        let write = self.raft.write(Batch { term, first, records }).with_leader(leader).responder(responder);
+        let write = self.raft.write(MetadataBatch { term, first, records }).with_leader(leader).responder(responder);
         write.await.map_err(stopped)?;
         let outcome = outcome.await.map_err(|_| CommitError::Stopped("it dropped what was proposed".to_owned()))?;
         match outcome.map_err(|error| commit_error(error, term))?.data {
-            Outcome::Applied(first) => Ok(first),
-            Outcome::Stale => Err(CommitError::Stale { expected: first }),
+            ApplyResult::Applied(first) => Ok(first),
+            ApplyResult::Stale => Err(CommitError::Stale { expected: first }),
         }
     }
 
@@ -397,61 +398,61 @@ impl Raft {
     /// # Errors
     /// `INVALID_REQUEST` when the message cannot be read, `BROKER_NOT_AVAILABLE` when Raft has stopped or this controller may not
     /// take part yet, `INCONSISTENT_CLUSTER_ID` for entries of another history.
-    pub async fn handle(&self, kind: RaftKind, body: Bytes) -> Result<Bytes, ErrorCode> {
+    pub async fn handle(&self, kind: RaftMessageType, body: Bytes) -> Result<Bytes, ErrorCode> {
         self.voter.unless_stopped(self.dispatch(kind, body)).await.unwrap_or(Err(ErrorCode::BrokerNotAvailable))
     }
 
-    async fn dispatch(&self, kind: RaftKind, body: Bytes) -> Result<Bytes, ErrorCode> {
+    async fn dispatch(&self, kind: RaftMessageType, body: Bytes) -> Result<Bytes, ErrorCode> {
         let Some((kind, body)) = self.reassemble(kind, body)? else { return Ok(Bytes::new()) };
         let diverged = |_| ErrorCode::InconsistentClusterId;
         match kind {
-            RaftKind::Part => Err(ErrorCode::InvalidRequest),
-            RaftKind::Status => {
+            RaftMessageType::Part => Err(ErrorCode::InvalidRequest),
+            RaftMessageType::Status => {
                 // The sender comes to the same result with the response, and closes the connection.
-                let _ = self.voter.check_peer(&read(&body)?);
-                answer::<_, ErrorCode>(Ok(self.voter.status()))
+                let _ = self.voter.check_peer(&decode(&body)?);
+                response::<_, ErrorCode>(Ok(self.voter.status()))
             }
-            RaftKind::Vote => answer(self.raft.vote(self.admit_candidate(&body).await?).await),
-            RaftKind::PreVote => answer(self.raft.pre_vote(self.admit_candidate(&body).await?).await),
-            RaftKind::AppendEntries => {
+            RaftMessageType::Vote => response(self.raft.vote(self.admit_candidate(&body).await?).await),
+            RaftMessageType::PreVote => response(self.raft.pre_vote(self.admit_candidate(&body).await?).await),
+            RaftMessageType::AppendEntries => {
                 self.require(|participation| participation != Participation::Discovering)?;
-                let request: AppendEntriesRequest<Types> = read(&body)?;
+                let request: AppendEntriesRequest<RaftTypes> = decode(&body)?;
                 let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
                 self.voter.check_entries(&request.vote, ids).map_err(diverged)?;
-                answer(self.raft.append_entries(request).await)
+                response(self.raft.append_entries(request).await)
             }
-            RaftKind::TransferLeader => {
+            RaftMessageType::TransferLeader => {
                 self.require(|participation| participation == Participation::Voting)?;
-                answer(self.raft.handle_transfer_leader(read(&body)?).await)
+                response(self.raft.handle_transfer_leader(decode(&body)?).await)
             }
-            RaftKind::Snapshot => {
+            RaftMessageType::Snapshot => {
                 self.require(|participation| participation != Participation::Discovering)?;
-                let SnapshotMessage { vote, meta, image } = read(&body)?;
+                let SnapshotMessage { vote, meta, image } = decode(&body)?;
                 self.voter.check_entries(&vote, meta.last_log_id.into_iter()).map_err(diverged)?;
-                answer(self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot: image.0 }).await)
+                response(self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot: image.0 }).await)
             }
         }
     }
 
     /// The whole message; `None` while parts of it are missing.
-    fn reassemble(&self, kind: RaftKind, body: Bytes) -> Result<Option<(RaftKind, Bytes)>, ErrorCode> {
-        if kind != RaftKind::Part {
+    fn reassemble(&self, kind: RaftMessageType, body: Bytes) -> Result<Option<(RaftMessageType, Bytes)>, ErrorCode> {
+        if kind != RaftMessageType::Part {
             return Ok(Some((kind, body)));
         }
         self.require(|participation| participation != Participation::Discovering)?;
-        let part: MessagePart = read(&body)?;
+        let part: MessagePart = decode(&body)?;
         if !self.quorum.voters.contains_key(&part.sender) {
             return Err(ErrorCode::InvalidRequest);
         }
         self.reassembly.lock().add(part)
     }
 
-    async fn admit_candidate(&self, body: &[u8]) -> Result<VoteRequest<Types>, ErrorCode> {
-        let request: VoteRequest<Types> = read(body)?;
+    async fn admit_candidate(&self, body: &[u8]) -> Result<VoteRequest<RaftTypes>, ErrorCode> {
+        let request: VoteRequest<RaftTypes> = decode(body)?;
         // The first candidate of a new cluster may be one poll ahead of this controller.
         let mut participation = self.voter.participation.subscribe();
         let discovered = participation.wait_for(|participation| *participation != Participation::Discovering);
-        drop(time::timeout(2 * upkeep::POLL_INTERVAL, discovered).await);
+        drop(time::timeout(2 * background::POLL_INTERVAL, discovered).await);
         self.require(|participation| participation.may_vote_for(request.last_log_id))?;
         Ok(request)
     }
@@ -462,9 +463,9 @@ impl Raft {
 
     /// Hands leadership to the follower that has the most of the log, if this controller leads, and waits a little until
     /// it has taken it.
-    pub async fn hand_over(&self) {
+    pub async fn transfer_leadership(&self) {
         let mut watch = self.leadership();
-        if !watch.current().leads {
+        if !watch.current().is_leader {
             return;
         }
         let replication = self.raft.metrics().borrow().replication.clone().unwrap_or_default();
@@ -476,9 +477,9 @@ impl Raft {
         if self.raft.trigger().transfer_leader(successor).await.is_err() {
             return;
         }
-        let taken = async { while watch.current().leads && watch.changed().await {} };
+        let transferred = async { while watch.current().is_leader && watch.changed().await {} };
         // A successor that does not take it is found out by the others' election timeout.
-        let _ = time::timeout(self.options.election_timeout_max, taken).await;
+        let _ = time::timeout(self.options.election_timeout_max, transferred).await;
     }
 
     /// Stops taking part, with everything written on the device.
@@ -494,14 +495,17 @@ impl Raft {
 }
 
 /// How often snapshots are taken where that is drawn to be often, in entries, and how many entries are kept then.
-const SNAPSHOT_ENTRIES_FEW: u64 = 12;
-const KEPT_ENTRIES_FEW: u64 = 4;
+const FREQUENT_SNAPSHOT_ENTRIES: u64 = 12;
+const FREQUENT_RETAINED_ENTRIES: u64 = 4;
 
-fn config(quorum: &Quorum, options: &QuorumOptions) -> Config {
+fn config(quorum: &QuorumConfig, options: &QuorumOptions) -> Config {
     // What is snapshotted every now and then in years is snapshotted again and again in seconds.
-    let few = runtime::buggify!("controller: snapshots of the metadata are taken often");
-    let (snapshot_entries, kept_entries) =
-        if few { (SNAPSHOT_ENTRIES_FEW, KEPT_ENTRIES_FEW) } else { (options.snapshot_entries, options.kept_entries) };
+    let frequent = runtime::buggify!("controller: snapshots of the metadata are taken often");
+    let (snapshot_entries, retained_entries) = if frequent {
+        (FREQUENT_SNAPSHOT_ENTRIES, FREQUENT_RETAINED_ENTRIES)
+    } else {
+        (options.snapshot_entries, options.retained_entries)
+    };
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     Config {
         cluster_name: quorum.cluster_id.clone(),
@@ -512,9 +516,9 @@ fn config(quorum: &Quorum, options: &QuorumOptions) -> Config {
         allow_log_reversion: Some(true),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_entries),
         // A follower that lags is brought up by entries as long as there are any.
-        replication_lag_threshold: snapshot_entries + kept_entries,
-        max_in_snapshot_log_to_keep: kept_entries,
-        purge_batch_size: (kept_entries / 2).max(1),
+        replication_lag_threshold: snapshot_entries + retained_entries,
+        max_in_snapshot_log_to_keep: retained_entries,
+        purge_batch_size: (retained_entries / 2).max(1),
         backoff: "50ms 100ms 200ms ..400ms".to_owned(),
         enable_pre_vote: Some(true),
         // A restarted leader asks for votes like anybody else: its sessions are gone, and its term must tell.
@@ -523,11 +527,11 @@ fn config(quorum: &Quorum, options: &QuorumOptions) -> Config {
     }
 }
 
-fn stopped(fatal: openraft::errors::Fatal<Types>) -> CommitError {
+fn stopped(fatal: openraft::errors::Fatal<RaftTypes>) -> CommitError {
     CommitError::Stopped(fatal.to_string())
 }
 
-fn commit_error(error: ClientWriteError<Types>, term: u64) -> CommitError {
+fn commit_error(error: ClientWriteError<RaftTypes>, term: u64) -> CommitError {
     match error {
         ClientWriteError::LogEntryDiscarded(_) => CommitError::Unknown { term },
         ClientWriteError::ForwardToLeader(_)
@@ -536,16 +540,16 @@ fn commit_error(error: ClientWriteError<Types>, term: u64) -> CommitError {
     }
 }
 
-fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, ErrorCode> {
+fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, ErrorCode> {
     postcard::from_bytes(body).map_err(|error| {
         tracing::warn!(%error, "a controller's message cannot be read");
         ErrorCode::InvalidRequest
     })
 }
 
-fn answer<A: Serialize, E: std::fmt::Display>(answer: Result<A, E>) -> Result<Bytes, ErrorCode> {
-    match answer {
-        Ok(answer) => Ok(postcard::to_stdvec(&answer).expect("openraft's answers have a form").into()),
+fn response<A: Serialize, E: std::fmt::Display>(response: Result<A, E>) -> Result<Bytes, ErrorCode> {
+    match response {
+        Ok(response) => Ok(postcard::to_stdvec(&response).expect("openraft's answers have a form").into()),
         Err(error) => {
             tracing::warn!(%error, "Raft has stopped");
             Err(ErrorCode::BrokerNotAvailable)

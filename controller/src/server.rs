@@ -9,11 +9,11 @@ mod decisions;
 mod handlers;
 mod probe;
 
-pub(crate) use connection::Limits;
+pub(crate) use connection::ConnectionLimits;
 pub(crate) use context::Authorizer;
-pub(crate) use decisions::{Decider, Decisions};
-pub(crate) use handlers::Handlers;
-pub(crate) use probe::Prober;
+pub(crate) use decisions::{ActiveController, ControllerHandle};
+pub(crate) use handlers::ControllerApis;
+pub(crate) use probe::BrokerProber;
 
 use runtime::{
     net::Listener,
@@ -24,14 +24,14 @@ use runtime::{
 use std::{sync::Arc, time::Duration};
 
 /// The pause after a connection could not be accepted: too many files are open, for instance.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Accepts and serves connections until the shutdown.
 pub(crate) async fn serve(
     listener: Listener,
-    handlers: Arc<Handlers>,
-    decisions: Decisions,
-    limits: Limits,
+    handlers: Arc<ControllerApis>,
+    decisions: ControllerHandle,
+    limits: ConnectionLimits,
     shutdown: Shutdown,
 ) {
     loop {
@@ -43,15 +43,15 @@ pub(crate) async fn serve(
             Ok((stream, _)) => {
                 let (handlers, decisions, shutdown) = (handlers.clone(), decisions.clone(), shutdown.clone());
                 task::spawn(async move {
-                    let carried = connection::serve(stream, handlers, limits, shutdown).await;
-                    for broker_id in carried {
-                        decisions.broke(broker_id).await;
+                    let heartbeat_senders = connection::serve(stream, handlers, limits, shutdown).await;
+                    for broker_id in heartbeat_senders {
+                        decisions.report_disconnect(broker_id).await;
                     }
                 });
             }
             Err(error) => {
                 tracing::warn!(%error, "a connection cannot be accepted");
-                let until: Instant = time::now() + ACCEPT_PAUSE;
+                let until: Instant = time::now() + ACCEPT_BACKOFF;
                 let _ = time::timeout_at(until, shutdown.requested()).await;
             }
         }

@@ -5,7 +5,7 @@
 mod dispatch;
 
 use bytes::BytesMut;
-use dispatch::{request_again, response_again};
+use dispatch::{reencode_request, reencode_response};
 use libfuzzer_sys::fuzz_target;
 use protocol::api::{API_TABLE, Plane};
 use protocol::frame::{FrameReader, parse_request_head};
@@ -16,13 +16,13 @@ fuzz_target!(|data: &[u8]| {
     while let Ok(Some(frame)) = reader.next(&mut buffer) {
         for plane in [Plane::Client, Plane::InterBroker, Plane::Controller] {
             if let Ok(head) = parse_request_head(frame.clone(), plane) {
-                let _ = request_again(&head);
+                let _ = reencode_request(&head);
             }
         }
         // The length of the frame picks whose response it is taken for.
         let api = &API_TABLE[frame.len() % API_TABLE.len()];
         for version in api.min..=api.max {
-            let _ = response_again(api.key.0, version, frame.clone());
+            let _ = reencode_response(api.key.0, version, frame.clone());
         }
     }
 });

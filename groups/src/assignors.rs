@@ -4,7 +4,7 @@
 //! looks at what members hold at the moment: to get from there to here without reading twice is `consumer::reconcile`'s. It
 //! ignores racks, as Kafka's do since 4.0.
 
-mod balance;
+mod heterogeneous;
 mod range;
 mod uniform;
 
@@ -47,7 +47,7 @@ impl Assignor {
     pub fn assign(self, group: &GroupSpec) -> BTreeMap<MemberId, TopicPartitions> {
         match self {
             Self::Uniform if group.is_homogeneous() => uniform::assign(group),
-            Self::Uniform => balance::assign(group),
+            Self::Uniform => heterogeneous::assign(group),
             Self::Range => range::assign(group),
         }
     }
@@ -88,11 +88,11 @@ impl GroupSpec {
 
     /// What each member may keep of what it was to have: partitions that exist, of topics that it asks for, and that no member
     /// before it keeps.
-    fn kept(&self) -> Vec<Vec<(TopicId, PartitionIndex)>> {
+    fn retained(&self) -> Vec<Vec<(TopicId, PartitionIndex)>> {
         let mut taken = BTreeSet::new();
         let keep = |member: &MemberSpec| {
-            let asked = member.target.iter().filter(|(topic, _)| member.topics.contains(topic));
-            asked
+            let subscribed = member.target.iter().filter(|(topic, _)| member.topics.contains(topic));
+            subscribed
                 .flat_map(|(topic, partitions)| {
                     let count = self.partition_counts.get(topic).copied().unwrap_or(0);
                     let exists =

@@ -22,33 +22,33 @@ mod describe;
 mod heartbeat;
 mod join;
 mod leave;
+mod members;
 mod messages;
 mod migration;
 mod offsets;
 mod rebalance;
-mod roster;
 mod subscription;
 mod sync;
 #[cfg(test)]
 mod tests;
 
-pub use describe::{Description, MemberDescription, Overview};
+pub use describe::{ClassicGroupDescription, ClassicGroupListing, ClassicMemberDescription};
 pub(crate) use join::distinct;
-pub use leave::Left;
+pub use leave::LeaveResult;
+pub(crate) use members::record_bytes as member_record_bytes;
 pub(crate) use messages::rebalance_timeout_ms;
-pub use messages::{Answer, JoinAnswer, JoinMember, JoinRequest, MemberIdentity, SyncAnswer, SyncRequest};
-pub(crate) use migration::Legacy;
-pub use offsets::{CommitClaim, OffsetExpiration};
-pub(crate) use roster::said as member_record_bytes;
+pub use messages::{DelayedResponse, JoinMember, JoinRequest, JoinResponse, MemberIdentity, SyncRequest, SyncResponse};
+pub(crate) use migration::ClassicConversion;
+pub use offsets::{ClassicCommitter, OffsetExpiration};
 
 use crate::effects::Effects;
 use crate::ids::{Generation, GroupId, MemberId, TopicName};
 use crate::record::{ClassicGroupValue, ClassicMemberValue, Record};
 use bytes::Bytes;
+use members::{Member, Members};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{MonotonicMillis, WallMillis};
 use rebalance::JoinPhase;
-use roster::{Member, Roster};
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -57,7 +57,7 @@ pub const CONSUMER: &str = "consumer";
 
 /// What a broker's settings say of classic groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Config {
+pub struct ClassicGroupConfig {
     /// How long an empty group waits for more members after the first: `group.initial.rebalance.delay.ms` (KIP-134).
     pub initial_rebalance_delay_ms: i32,
     /// The least session timeout that a member may ask for: `group.min.session.timeout.ms`.
@@ -74,7 +74,7 @@ pub struct Config {
     pub record_bytes_max: usize,
 }
 
-impl Default for Config {
+impl Default for ClassicGroupConfig {
     fn default() -> Self {
         Self {
             initial_rebalance_delay_ms: 3_000,
@@ -89,14 +89,14 @@ impl Default for Config {
 
 /// When something happens, on both clocks.
 #[derive(Clone, Copy, Debug)]
-struct Moment {
+struct Timestamps {
     now: MonotonicMillis,
     wall: WallMillis,
 }
 
 /// What a group is doing (`ClassicGroupState`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum State {
+pub enum ClassicGroupState {
     /// Nobody is a member. Offsets may be kept, and members may be on their way.
     Empty,
     /// It waits for its members to join.
@@ -109,7 +109,7 @@ pub enum State {
     Dead,
 }
 
-impl State {
+impl ClassicGroupState {
     /// Kafka's name, as it is told to clients.
     pub fn name(self) -> &'static str {
         match self {
@@ -134,7 +134,7 @@ impl State {
     }
 }
 
-impl fmt::Display for State {
+impl fmt::Display for ClassicGroupState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
@@ -144,8 +144,8 @@ impl fmt::Display for State {
 #[derive(Clone, Debug)]
 pub struct ClassicGroup {
     group: GroupId,
-    config: Config,
-    state: State,
+    config: ClassicGroupConfig,
+    state: ClassicGroupState,
     /// Since when the state is what it is; nothing where an old record did not say.
     state_since: Option<WallMillis>,
     /// Of the members there are, or of those that were there last.
@@ -155,7 +155,7 @@ pub struct ClassicGroup {
     generation: Generation,
     /// One of the members, as soon as there are any.
     leader: Option<MemberId>,
-    roster: Roster,
+    members: Members,
     /// Which topics this generation's members subscribed to, if that can be known.
     subscribed: Option<BTreeSet<TopicName>>,
     /// What ends the wait for joins; there while the group prepares a rebalance.
@@ -172,17 +172,17 @@ impl ClassicGroup {
     ///
     /// Nothing is recorded of it until its first rebalance is complete: what is known before is lost with the coordinator in
     /// any case.
-    pub fn new(group: GroupId, config: Config, wall: WallMillis) -> Self {
+    pub fn new(group: GroupId, config: ClassicGroupConfig, wall: WallMillis) -> Self {
         Self {
             group,
             config,
-            state: State::Empty,
+            state: ClassicGroupState::Empty,
             state_since: Some(wall),
             protocol_type: None,
             protocol: None,
             generation: Generation(0),
             leader: None,
-            roster: Roster::default(),
+            members: Members::default(),
             subscribed: None,
             join_phase: None,
             pending_sync: BTreeSet::new(),
@@ -191,7 +191,7 @@ impl ClassicGroup {
     }
 
     /// A group whose last consumer left at this time, from which the retention of its offsets counts (KIP-211).
-    pub(crate) fn of_consumers(group: GroupId, config: Config, empty_since: WallMillis) -> Self {
+    pub(crate) fn new_empty_since(group: GroupId, config: ClassicGroupConfig, empty_since: WallMillis) -> Self {
         Self { protocol_type: Some(CONSUMER.to_owned()), ..Self::new(group, config, empty_since) }
     }
 
@@ -201,7 +201,7 @@ impl ClassicGroup {
     pub fn from_value(
         group: GroupId,
         value: &ClassicGroupValue,
-        config: Config,
+        config: ClassicGroupConfig,
         now: MonotonicMillis,
         wall: WallMillis,
     ) -> Self {
@@ -219,28 +219,28 @@ impl ClassicGroup {
         }
         loaded.protocol.clone_from(&value.protocol);
         if !value.members.is_empty() {
-            loaded.state = State::Stable;
+            loaded.state = ClassicGroupState::Stable;
             let protocol = loaded.protocol.get_or_insert_default().clone();
             for member in &value.members {
                 // What is in a log need not be what a coordinator wrote: the first of two that claim one name has it.
-                let taken = member.instance.as_ref().is_some_and(|name| loaded.roster.by_instance(name).is_some());
-                if taken || loaded.roster.get(&member.member).is_some() {
+                let taken = member.instance.as_ref().is_some_and(|name| loaded.members.by_instance(name).is_some());
+                if taken || loaded.members.get(&member.member).is_some() {
                     continue;
                 }
-                loaded.roster.add(member.member.clone(), loaded_member(member, &protocol));
-                loaded.roster.keep_alive(&member.member, now);
+                loaded.members.add(member.member.clone(), loaded_member(member, &protocol));
+                loaded.members.keep_alive(&member.member, now);
             }
-            let leader = value.leader.as_ref().filter(|leader| loaded.roster.get(leader).is_some());
-            loaded.leader = leader.or(loaded.roster.first()).cloned();
+            let leader = value.leader.as_ref().filter(|leader| loaded.members.get(leader).is_some());
+            loaded.leader = leader.or(loaded.members.first()).cloned();
         }
         loaded.subscribed = loaded.subscribed_topics();
         // Members without a leader were those of a consumer group, and were about to share what others had left.
-        let is_heir = value.leader.is_none() && !loaded.roster.is_empty();
-        if is_heir || loaded.roster.len() > config.max_size {
+        let was_downgraded = value.leader.is_none() && !loaded.members.is_empty();
+        if was_downgraded || loaded.members.len() > config.max_size {
             // Nobody's join or sync waits yet, so that nothing has to be answered.
-            loaded.prepare_rebalance(Moment { now, wall }, &mut Effects::default());
+            loaded.prepare_rebalance(Timestamps { now, wall }, &mut Effects::default());
         }
-        loaded.assert_sound();
+        loaded.assert_invariants();
         loaded
     }
 
@@ -262,7 +262,7 @@ impl ClassicGroup {
             protocol: self.protocol.clone(),
             leader: self.leader.clone(),
             state_since: self.state_since,
-            members: self.roster.iter().map(member).collect(),
+            members: self.members.iter().map(member).collect(),
         }
     }
 
@@ -272,7 +272,7 @@ impl ClassicGroup {
     }
 
     /// What it is doing.
-    pub fn state(&self) -> State {
+    pub fn state(&self) -> ClassicGroupState {
         self.state
     }
 
@@ -288,17 +288,17 @@ impl ClassicGroup {
 
     /// How many members it has.
     pub fn size(&self) -> usize {
-        self.roster.len()
+        self.members.len()
     }
 
     /// How many have been given a member id and have not joined with it yet (KIP-394).
     pub fn pending(&self) -> usize {
-        self.roster.pending()
+        self.members.pending()
     }
 
     /// Whether it was only ever used to keep offsets (`ClassicGroup.isSimpleGroup`).
     pub fn is_simple(&self) -> bool {
-        self.protocol_type.is_none() && self.state == State::Empty && self.roster.pending() == 0
+        self.protocol_type.is_none() && self.state == ClassicGroupState::Empty && self.members.pending() == 0
     }
 
     /// Whether it may be deleted (`ClassicGroup.validateDeleteGroup`).
@@ -307,50 +307,52 @@ impl ClassicGroup {
     /// `NON_EMPTY_GROUP` while it has members, `GROUP_ID_NOT_FOUND` once it is dead.
     pub fn check_delete(&self) -> Result<(), ErrorCode> {
         match self.state {
-            State::Empty => Ok(()),
-            State::PreparingRebalance | State::CompletingRebalance | State::Stable => Err(ErrorCode::NonEmptyGroup),
-            State::Dead => Err(ErrorCode::GroupIdNotFound),
+            ClassicGroupState::Empty => Ok(()),
+            ClassicGroupState::PreparingRebalance
+            | ClassicGroupState::CompletingRebalance
+            | ClassicGroupState::Stable => Err(ErrorCode::NonEmptyGroup),
+            ClassicGroupState::Dead => Err(ErrorCode::GroupIdNotFound),
         }
     }
 
     /// Ends an empty group: the record that deletes it. Asserts that [`Self::check_delete`] has nothing against it.
     pub fn delete(&mut self, wall: WallMillis) -> Record {
         assert_eq!(self.check_delete(), Ok(()), "group {} is {}", self.group, self.state);
-        self.transition(State::Dead, wall);
-        self.roster = Roster::default();
+        self.transition(ClassicGroupState::Dead, wall);
+        self.members = Members::default();
         Record::ClassicGroup { group: self.group.clone(), value: None }
     }
 
     /// Ends the group here, because another broker coordinates it, or because an append failed: whoever waits is told
     /// `NOT_COORDINATOR` (`GroupMetadataManager.onUnloaded`).
-    pub fn unload(&mut self, wall: WallMillis) -> Effects<Answer> {
-        self.end(ErrorCode::NotCoordinator, wall)
+    pub fn unload(&mut self, wall: WallMillis) -> Effects<DelayedResponse> {
+        self.close(ErrorCode::NotCoordinator, wall)
     }
 
     /// Ends the group here: whoever waits is told why.
-    fn end(&mut self, why: ErrorCode, wall: WallMillis) -> Effects<Answer> {
+    fn close(&mut self, error: ErrorCode, wall: WallMillis) -> Effects<DelayedResponse> {
         let mut out = Effects::default();
-        for id in self.roster.ids() {
-            self.answer_waiting(&id, &id, why, &mut out);
+        for id in self.members.ids() {
+            self.fail_pending(&id, &id, error, &mut out);
         }
-        self.transition(State::Dead, wall);
-        self.roster = Roster::default();
+        self.transition(ClassicGroupState::Dead, wall);
+        self.members = Members::default();
         self.leader = None;
         self.join_phase = None;
         self.clear_pending_sync();
-        self.assert_sound();
+        self.assert_invariants();
         out
     }
 
     /// Goes to another state. Asserts that it may follow on this one.
-    fn transition(&mut self, to: State, wall: WallMillis) {
+    fn transition(&mut self, to: ClassicGroupState, wall: WallMillis) {
         assert!(to.may_follow(self.state), "group {}: {} -> {to}", self.group, self.state);
         match to {
-            State::Empty => runtime::reachable!("a classic group is left by its last member"),
-            State::PreparingRebalance => runtime::reachable!("a classic group waits for its members"),
-            State::CompletingRebalance => runtime::reachable!("a classic group waits for its leader"),
-            State::Stable => runtime::reachable!("a classic group is stable"),
-            State::Dead => {}
+            ClassicGroupState::Empty => runtime::reachable!("a classic group is left by its last member"),
+            ClassicGroupState::PreparingRebalance => runtime::reachable!("a classic group waits for its members"),
+            ClassicGroupState::CompletingRebalance => runtime::reachable!("a classic group waits for its leader"),
+            ClassicGroupState::Stable => runtime::reachable!("a classic group is stable"),
+            ClassicGroupState::Dead => {}
         }
         self.state = to;
         self.state_since = Some(wall);
@@ -372,15 +374,15 @@ impl ClassicGroup {
 
     /// Takes a member out, or one that was to come. If it led, another leads (`ClassicGroup.remove`). Asserts that none of
     /// its requests waits.
-    fn forget(&mut self, member: &MemberId) {
-        self.roster.remove(member);
+    fn remove_member(&mut self, member: &MemberId) {
+        self.members.remove(member);
         if self.is_leader(member) {
-            self.leader = self.roster.first().cloned();
+            self.leader = self.members.first().cloned();
         }
     }
 
     /// The member need not ask for its assignment any more; once nobody need, nothing is waited for.
-    fn settle_sync(&mut self, member: &MemberId) {
+    fn remove_pending_sync(&mut self, member: &MemberId) {
         self.pending_sync.remove(member);
         if self.pending_sync.is_empty() {
             self.sync_deadline = None;
@@ -393,31 +395,37 @@ impl ClassicGroup {
     }
 
     /// Answers what a member waits for with an error. `named` is the member id that an answer to a join gives back.
-    fn answer_waiting(&mut self, member: &MemberId, named: &MemberId, error: ErrorCode, out: &mut Effects<Answer>) {
-        if let Some(ticket) = self.roster.end_join(member) {
-            out.answers.push((ticket, Answer::Join(JoinAnswer::refused(named.clone(), error))));
+    fn fail_pending(
+        &mut self,
+        member: &MemberId,
+        response_id: &MemberId,
+        error: ErrorCode,
+        out: &mut Effects<DelayedResponse>,
+    ) {
+        if let Some(ticket) = self.members.end_join(member) {
+            out.responses.push((ticket, DelayedResponse::Join(JoinResponse::rejected(response_id.clone(), error))));
         }
-        if let Some(ticket) = self.roster.end_sync(member) {
-            out.answers.push((ticket, Answer::Sync(SyncAnswer::refused(error))));
+        if let Some(ticket) = self.members.end_sync(member) {
+            out.responses.push((ticket, DelayedResponse::Sync(SyncResponse::rejected(error))));
         }
     }
 
     /// What holds between any two calls.
-    fn assert_sound(&self) {
-        let Self { group, state, leader, roster, .. } = self;
+    fn assert_invariants(&self) {
+        let Self { group, state, leader, members, .. } = self;
         assert_eq!(
             leader.is_some(),
-            !roster.is_empty(),
+            !members.is_empty(),
             "group {group}: leader {leader:?} of {} members",
-            roster.len()
+            members.len()
         );
         assert!(
-            leader.as_ref().is_none_or(|leader| roster.get(leader).is_some()),
+            leader.as_ref().is_none_or(|leader| members.get(leader).is_some()),
             "group {group}: leader {leader:?} is no member"
         );
         assert_eq!(
             self.join_phase.is_some(),
-            *state == State::PreparingRebalance,
+            *state == ClassicGroupState::PreparingRebalance,
             "group {group}: {state}, {:?}",
             self.join_phase
         );
@@ -427,14 +435,19 @@ impl ClassicGroup {
             "group {group}: {:?} have not synced",
             self.pending_sync
         );
-        let joins = roster.joining();
-        assert!(joins == 0 || *state == State::PreparingRebalance, "group {group}: {joins} joins wait in {state}");
+        let joins = members.joining();
+        assert!(
+            joins == 0 || *state == ClassicGroupState::PreparingRebalance,
+            "group {group}: {joins} joins wait in {state}"
+        );
         let members_fit = match state {
-            State::Empty | State::Dead => roster.is_empty(),
-            State::PreparingRebalance => true,
-            State::CompletingRebalance | State::Stable => !roster.is_empty() && self.protocol.is_some(),
+            ClassicGroupState::Empty | ClassicGroupState::Dead => members.is_empty(),
+            ClassicGroupState::PreparingRebalance => true,
+            ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => {
+                !members.is_empty() && self.protocol.is_some()
+            }
         };
-        assert!(members_fit, "group {group}: {} members in {state}", roster.len());
+        assert!(members_fit, "group {group}: {} members in {state}", members.len());
     }
 }
 

@@ -26,17 +26,20 @@ mod upgrade;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use classic::ClassicJoin;
-pub use describe::{DeleteError, Described, DescribedMember, DescribedPartitions, GroupState, MemberType, Overview};
-pub use heartbeat::{Answer, Heard, Heartbeat};
-pub use leave::Expired;
-pub use offsets::OffsetError;
-pub use owners::Owner;
+pub(crate) use classic::ClassicJoinResult;
+pub use describe::{
+    ConsumerGroupDescription, ConsumerGroupListing, ConsumerGroupState, ConsumerMemberDescription, DeleteGroupError,
+    DescribedPartitions, MemberType,
+};
+pub use heartbeat::{HeartbeatResponse, HeartbeatResult, SessionRefresh};
+pub use leave::ExpiredMembers;
+pub use offsets::OffsetValidationError;
+pub use owners::PartitionOwner;
 pub use request::{HeartbeatError, HeartbeatRequest};
-pub use state::State;
-pub use timers::Timeout;
-pub use topics::{InvalidRegex, Topic, Topics};
-pub(crate) use upgrade::upgraded;
+pub use state::ReplicatedGroupState;
+pub use timers::MemberTimeout;
+pub use topics::{InvalidRegex, TopicSpec, Topics};
+pub(crate) use upgrade::upgrade_records;
 
 use crate::assignors::Assignor;
 use crate::ids::{GroupId, MemberId, TopicName};
@@ -44,7 +47,7 @@ use crate::record::Record;
 use protocol::ids::{MonotonicMillis, WallMillis};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use timers::Timers;
+use timers::MemberTimers;
 use uuid::Uuid;
 
 /// What the group's configuration says.
@@ -91,7 +94,7 @@ pub struct GroupTimeouts {
 
 /// What a decision depends on besides the group and the request.
 #[derive(Clone, Copy)]
-pub struct Surroundings<'a> {
+pub struct HeartbeatContext<'a> {
     /// The topics: the same for all clients, except that a regular expression matches only what this one may describe.
     pub topics: &'a dyn Topics,
     /// The group's configuration.
@@ -110,21 +113,21 @@ fn millis(timeout_ms: i32) -> Duration {
 /// One consumer group.
 #[derive(Clone, Debug)]
 pub struct ConsumerGroup {
-    state: State,
-    timers: Timers,
+    state: ReplicatedGroupState,
+    timers: MemberTimers,
     /// Whether something about its topics may have changed since its metadata hash was last computed. Not written down: a
     /// group that was just loaded looks.
-    refresh: bool,
+    needs_refresh: bool,
 }
 
 impl ConsumerGroup {
     /// A group of which nothing is recorded yet.
     pub fn new(id: GroupId) -> Self {
-        Self { state: State::new(id), timers: Timers::default(), refresh: true }
+        Self { state: ReplicatedGroupState::new(id), timers: MemberTimers::default(), needs_refresh: true }
     }
 
     /// What is replicated of it.
-    pub fn state(&self) -> &State {
+    pub fn state(&self) -> &ReplicatedGroupState {
         &self.state
     }
 
@@ -138,7 +141,7 @@ impl ConsumerGroup {
     pub fn apply(&mut self, record: &Record) {
         self.state.apply(record);
         match record {
-            Record::Member { member, value: None, .. } => self.timers.forget(member),
+            Record::Member { member, value: None, .. } => self.timers.remove(member),
             Record::CurrentAssignment { member, .. } => self.timers.stop_revocation(member),
             Record::Member { .. }
             | Record::ConsumerGroup { .. }
@@ -158,7 +161,7 @@ impl ConsumerGroup {
 
     /// Starts every member's clocks: when all records were read, nobody knows who spoke when (`onLoaded`).
     pub fn on_loaded(&mut self, now: MonotonicMillis, config: &ConsumerGroupConfig) {
-        (self.refresh, self.timers) = (true, Timers::default());
+        (self.needs_refresh, self.timers) = (true, MemberTimers::default());
         let members: Vec<_> = self.state.members().keys().cloned().collect();
         for member in members {
             self.start_timers(&member, now, config);
@@ -169,14 +172,14 @@ impl ConsumerGroup {
     /// the time that it has to give partitions back, if it is asked for others than before. A member whose clocks were never
     /// started, here or by [`Self::on_loaded`], stays for ever
     /// (`scheduleConsumerGroupSessionTimeout`, `scheduleConsumerGroupRebalanceTimeout`).
-    pub fn on_heard(&mut self, heard: &Heard, now: MonotonicMillis, config: &ConsumerGroupConfig) {
-        self.refresh &= !heard.refreshed;
-        self.start_timers(&heard.member, now, config);
-        let Some(value) = self.state.members().get(&heard.member) else { return };
+    pub fn refresh_session(&mut self, session: &SessionRefresh, now: MonotonicMillis, config: &ConsumerGroupConfig) {
+        self.needs_refresh &= !session.refreshed;
+        self.start_timers(&session.member, now, config);
+        let Some(value) = self.state.members().get(&session.member) else { return };
         if value.classic.is_none() {
-            self.timers.stop_joining(&heard.member);
-        } else if heard.joined {
-            self.timers.begin_sync(&heard.member, now, millis(value.rebalance_timeout_ms));
+            self.timers.stop_join_and_sync(&session.member);
+        } else if session.joined {
+            self.timers.start_sync(&session.member, now, millis(value.rebalance_timeout_ms));
         }
     }
 
@@ -198,8 +201,8 @@ impl ConsumerGroup {
     /// Takes note that these topics were created, deleted or given more partitions. If the group reads any, its next heartbeat
     /// looks whether its assignment is still right (`onNewMetadataImage`, `requestMetadataRefresh`); whether that is so.
     pub fn on_metadata_change(&mut self, changed: &BTreeSet<TopicName>) -> bool {
-        let concerned = changed.iter().any(|topic| self.state.is_subscribed_to(topic));
-        self.refresh |= concerned;
-        concerned
+        let affected = changed.iter().any(|topic| self.state.is_subscribed_to(topic));
+        self.needs_refresh |= affected;
+        affected
     }
 }

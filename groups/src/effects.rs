@@ -10,28 +10,28 @@ pub struct Ticket(pub u64);
 /// the decision had seen is committed.
 #[derive(Clone, Debug, PartialEq)]
 #[must_use]
-pub struct Effects<Answer> {
+pub struct Effects<Response> {
     /// To append.
     pub records: Vec<Record>,
     /// Whoever gets an answer now.
-    pub answers: Vec<(Ticket, Answer)>,
+    pub responses: Vec<(Ticket, Response)>,
 }
 
-impl<Answer> Default for Effects<Answer> {
+impl<Response> Default for Effects<Response> {
     fn default() -> Self {
-        Self { records: Vec::new(), answers: Vec::new() }
+        Self { records: Vec::new(), responses: Vec::new() }
     }
 }
 
-impl<Answer> Effects<Answer> {
+impl<Response> Effects<Response> {
     /// Only this answer.
-    pub fn answer(ticket: Ticket, answer: Answer) -> Self {
-        Self { records: Vec::new(), answers: vec![(ticket, answer)] }
+    pub fn response(ticket: Ticket, response: Response) -> Self {
+        Self { records: Vec::new(), responses: vec![(ticket, response)] }
     }
 
     /// Both, one after the other.
     pub fn extend(&mut self, more: Self) {
         self.records.extend(more.records);
-        self.answers.extend(more.answers);
+        self.responses.extend(more.responses);
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     ids::TopicName,
     record::{
         RecordError, TopicPartitions,
-        wire::{Reader, Writer},
+        wire::{RecordReader, RecordWriter},
     },
 };
 use bytes::{BufMut, Bytes};
@@ -17,7 +17,7 @@ use protocol::ids::PartitionIndex;
 use std::collections::BTreeSet;
 
 /// The highest version of both messages.
-const HIGHEST: i16 = 3;
+const HIGHEST_VERSION: i16 = 3;
 /// The first version that says what a member owns (KIP-429).
 const OWNED_SINCE: i16 = 1;
 /// The first version that says since which generation (KIP-792).
@@ -36,14 +36,14 @@ pub(crate) struct Subscription {
     pub rack: Option<String>,
 }
 
-fn versioned(bytes: &[u8]) -> Result<(Reader<'_>, i16), RecordError> {
-    let mut reader = Reader::new(bytes);
+fn versioned(bytes: &[u8]) -> Result<(RecordReader<'_>, i16), RecordError> {
+    let mut reader = RecordReader::new(bytes);
     let version = reader.i16()?;
-    if version < 0 { Err(RecordError::UnknownValue(version)) } else { Ok((reader, version.min(HIGHEST))) }
+    if version < 0 { Err(RecordError::UnknownValue(version)) } else { Ok((reader, version.min(HIGHEST_VERSION))) }
 }
 
 /// Partitions by the names of their topics; of topics that do not exist, none.
-fn partitions(reader: &mut Reader<'_>, topics: &dyn Topics) -> Result<TopicPartitions, RecordError> {
+fn partitions(reader: &mut RecordReader<'_>, topics: &dyn Topics) -> Result<TopicPartitions, RecordError> {
     let named = reader.list(|reader| {
         let name = TopicName::from(reader.string()?);
         Ok((name, reader.list(|reader| reader.i32().map(PartitionIndex))?))
@@ -109,10 +109,10 @@ pub(crate) fn assignment(bytes: &[u8], topics: &dyn Topics) -> Result<Assignment
 
 /// The bytes of an assignment, for a member that speaks this version; topics that are gone are left out
 /// (`Utils.toConsumerProtocolAssignment`, `ConsumerProtocol.serializeAssignment`).
-pub(crate) fn assign(partitions: &TopicPartitions, version: i16, topics: &dyn Topics) -> Bytes {
+pub(crate) fn encode_assignment(partitions: &TopicPartitions, version: i16, topics: &dyn Topics) -> Bytes {
     let named: Vec<_> =
         partitions.iter().filter_map(|(topic, partitions)| Some((topics.name(*topic)?, partitions))).collect();
-    let mut writer = Writer::new(version, false);
+    let mut writer = RecordWriter::new(version, false);
     writer.list(named.into_iter(), |writer, (topic, partitions)| {
         writer.string(&topic);
         writer.list(partitions.iter(), |writer, partition| writer.bytes.put_i32(partition.0));
@@ -125,19 +125,19 @@ pub(crate) fn assign(partitions: &TopicPartitions, version: i16, topics: &dyn To
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::consumer::{InvalidRegex, Topic};
+    use crate::consumer::{InvalidRegex, TopicSpec};
     use proptest::prelude::*;
     use protocol::ids::{MetadataOffset, TopicId};
     use uuid::Uuid;
 
     /// One topic, `t`.
-    struct One;
+    struct OneTopic;
 
     const T: TopicId = TopicId(Uuid::from_u128(1));
 
-    impl Topics for One {
-        fn topic(&self, name: &TopicName) -> Option<Topic> {
-            (&**name == "t").then_some(Topic { id: T, partitions: 3 })
+    impl Topics for OneTopic {
+        fn topic(&self, name: &TopicName) -> Option<TopicSpec> {
+            (&**name == "t").then_some(TopicSpec { id: T, partitions: 3 })
         }
 
         fn name(&self, id: TopicId) -> Option<TopicName> {
@@ -158,53 +158,53 @@ mod tests {
     }
 
     /// Version 3: reads `t`, has user data, owns `t-2` and `u-0` since generation 5, and stands in `r`.
-    const SAID: &[u8] = &[
+    const SUBSCRIPTION: &[u8] = &[
         0, 3, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 7, 0, 0, 0, 2, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 2, 0, 1, b'u', 0, 0,
         0, 1, 0, 0, 0, 0, 0, 0, 0, 5, 0, 1, b'r',
     ];
 
-    fn of_t(partition: i32) -> TopicPartitions {
+    fn partition_of_t(partition: i32) -> TopicPartitions {
         TopicPartitions::from([(T, BTreeSet::from([PartitionIndex(partition)]))])
     }
 
     #[test]
-    fn a_subscription_says_what_its_version_has() {
-        let said = subscription(SAID, &One).expect("it is sound");
-        assert_eq!((&said.owned, said.rack.as_deref()), (&of_t(2), Some("r")));
-        assert_eq!(said.topics, BTreeSet::from(["t".into()]));
-        let of_version = |version: u8| {
-            let mut bytes = SAID.to_vec();
+    fn subscription_parses_only_fields_of_its_version() {
+        let parsed = subscription(SUBSCRIPTION, &OneTopic).expect("it is sound");
+        assert_eq!((&parsed.owned, parsed.rack.as_deref()), (&partition_of_t(2), Some("r")));
+        assert_eq!(parsed.topics, BTreeSet::from(["t".into()]));
+        let with_version = |version: u8| {
+            let mut bytes = SUBSCRIPTION.to_vec();
             bytes[1] = version;
-            subscription(&bytes, &One).expect("it is sound")
+            subscription(&bytes, &OneTopic).expect("it is sound")
         };
-        assert_eq!(of_version(9), said);
-        assert_eq!((of_version(2).owned, of_version(2).rack), (of_t(2), None));
-        assert_eq!((of_version(0).owned, of_version(0).topics), (TopicPartitions::new(), said.topics));
+        assert_eq!(with_version(9), parsed);
+        assert_eq!((with_version(2).owned, with_version(2).rack), (partition_of_t(2), None));
+        assert_eq!((with_version(0).owned, with_version(0).topics), (TopicPartitions::new(), parsed.topics));
         assert_eq!(version(&[255, 255]), Err(RecordError::UnknownValue(-1)));
     }
 
     #[test]
-    fn every_part_of_a_subscription_is_refused() {
-        for length in 0..SAID.len() {
-            assert!(subscription(&SAID[..length], &One).is_err(), "{length}");
+    fn subscription_is_rejected_when_truncated() {
+        for length in 0..SUBSCRIPTION.len() {
+            assert!(subscription(&SUBSCRIPTION[..length], &OneTopic).is_err(), "{length}");
         }
     }
 
     #[test]
-    fn an_assignment_is_read_as_it_is_written_without_what_is_gone() {
-        let mut given = of_t(1);
-        given.insert(TopicId(Uuid::from_u128(9)), BTreeSet::from([PartitionIndex(0)]));
-        let bytes = assign(&given, 2, &One);
+    fn assignment_round_trips_without_deleted_topics() {
+        let mut assigned = partition_of_t(1);
+        assigned.insert(TopicId(Uuid::from_u128(9)), BTreeSet::from([PartitionIndex(0)]));
+        let bytes = encode_assignment(&assigned, 2, &OneTopic);
         assert_eq!(&bytes[..], [0, 2, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 1, 255, 255, 255, 255]);
-        let read = assignment(&bytes, &One);
-        assert_eq!(read, Ok(Assignment { partitions: of_t(1), has_user_data: false }));
-        assert_eq!(assignment(&[], &One), Ok(Assignment::default()));
+        let read = assignment(&bytes, &OneTopic);
+        assert_eq!(read, Ok(Assignment { partitions: partition_of_t(1), has_user_data: false }));
+        assert_eq!(assignment(&[], &OneTopic), Ok(Assignment::default()));
     }
 
     proptest! {
         #[test]
-        fn nothing_is_so_odd_that_it_panics(bytes: Vec<u8>) {
-            let _ = (subscription(&bytes, &One), assignment(&bytes, &One));
+        fn parsers_never_panic_on_arbitrary_bytes(bytes: Vec<u8>) {
+            let _ = (subscription(&bytes, &OneTopic), assignment(&bytes, &OneTopic));
         }
     }
 }

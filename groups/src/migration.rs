@@ -43,7 +43,7 @@ impl MigrationPolicy {
 
 /// A member that speaks the classic protocol, as both kinds of groups know it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Migrant {
+pub(crate) struct ConvertedMember {
     /// Its id.
     pub member: MemberId,
     /// Its name over restarts, if it has one.

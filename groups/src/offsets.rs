@@ -15,22 +15,22 @@ pub type GroupOffsets = BTreeMap<TopicName, BTreeMap<PartitionIndex, CommittedOf
 
 /// From when on a group's offsets grow old (KIP-211).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ageing {
+pub enum ExpirationCondition {
     /// They do not: it has members, or is about to.
-    Not,
+    Never,
     /// From when each was committed on.
-    SinceCommitted,
+    SinceCommit,
     /// From when the group lost its last member on, or from a later commit.
     Since(WallMillis),
 }
 
 /// The offsets of all groups of one partition of `__consumer_offsets`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Offsets {
+pub struct OffsetStore {
     groups: BTreeMap<GroupId, GroupOffsets>,
 }
 
-impl Offsets {
+impl OffsetStore {
     /// Takes one record's word for it. What is deleted need not be there.
     pub fn apply(
         &mut self,
@@ -64,7 +64,7 @@ impl Offsets {
     }
 
     /// Everything that a group has committed, if it has.
-    pub fn of(&self, group: &str) -> Option<&GroupOffsets> {
+    pub fn for_group(&self, group: &str) -> Option<&GroupOffsets> {
         self.groups.get(group)
     }
 
@@ -79,17 +79,17 @@ impl Offsets {
     }
 
     /// The records that forget everything of a group.
-    pub fn forget_group(&self, group: &str) -> Vec<Record> {
+    pub fn group_tombstones(&self, group: &str) -> Vec<Record> {
         let Some((group, topics)) = self.groups.get_key_value(group) else { return Vec::new() };
-        let places = topics.iter().flat_map(|(topic, partitions)| partitions.keys().map(move |at| (topic, *at)));
-        places.map(|(topic, partition)| forget(group, topic, partition)).collect()
+        let keys = topics.iter().flat_map(|(topic, partitions)| partitions.keys().map(move |at| (topic, *at)));
+        keys.map(|(topic, partition)| tombstone(group, topic, partition)).collect()
     }
 
     /// The records that forget everything of topics that are gone (`OffsetMetadataManager.onPartitionsDeleted`).
     /// `current_id` returns the id of the topic that has a name now; `gone` decides for offsets without a topic id.
-    pub fn forget_topics(
+    pub fn topic_tombstones(
         &self,
-        gone: &BTreeSet<TopicName>,
+        deleted: &BTreeSet<TopicName>,
         current_id: impl Fn(&TopicName) -> Option<TopicId>,
     ) -> Vec<Record> {
         let mut records = Vec::new();
@@ -97,8 +97,8 @@ impl Offsets {
             for (topic, partitions) in topics {
                 let current = current_id(topic);
                 for (partition, committed) in partitions {
-                    if committed.topic_id.map_or_else(|| gone.contains(topic), |id| Some(id) != current) {
-                        records.push(forget(group, topic, *partition));
+                    if committed.topic_id.map_or_else(|| deleted.contains(topic), |id| Some(id) != current) {
+                        records.push(tombstone(group, topic, *partition));
                     }
                 }
             }
@@ -108,20 +108,20 @@ impl Offsets {
 
     /// The records that forget what of a group has grown too old; a topic that it reads does not. Says too whether nothing
     /// is left then (`OffsetMetadataManager.cleanupExpiredOffsets`).
-    pub fn forget_old(
+    pub fn expired_tombstones(
         &self,
         group: &str,
-        ageing: Ageing,
-        reads: impl Fn(&str) -> bool,
+        condition: ExpirationCondition,
+        subscribes_to: impl Fn(&str) -> bool,
         (now, retention_ms): (WallMillis, i64),
     ) -> (Vec<Record>, bool) {
         let Some((group, topics)) = self.groups.get_key_value(group) else { return (Vec::new(), true) };
         let (mut records, mut all) = (Vec::new(), true);
         for (topic, partitions) in topics {
-            let is_read = reads(topic);
+            let is_subscribed = subscribes_to(topic);
             for (partition, committed) in partitions {
-                if !is_read && is_old(committed, ageing, now, retention_ms) {
-                    records.push(forget(group, topic, *partition));
+                if !is_subscribed && is_expired(committed, condition, now, retention_ms) {
+                    records.push(tombstone(group, topic, *partition));
                 } else {
                     all = false;
                 }
@@ -132,15 +132,15 @@ impl Offsets {
 }
 
 /// The record that forgets one committed offset.
-pub fn forget(group: &GroupId, topic: &TopicName, partition: PartitionIndex) -> Record {
+pub fn tombstone(group: &GroupId, topic: &TopicName, partition: PartitionIndex) -> Record {
     Record::Offset { group: group.clone(), topic: topic.clone(), partition, value: None }
 }
 
-fn is_old(committed: &CommittedOffset, ageing: Ageing, now: WallMillis, retention_ms: i64) -> bool {
-    let since = match ageing {
-        Ageing::Not => return false,
-        Ageing::SinceCommitted => committed.committed_at,
-        Ageing::Since(since) => since.max(committed.committed_at),
+fn is_expired(committed: &CommittedOffset, condition: ExpirationCondition, now: WallMillis, retention_ms: i64) -> bool {
+    let since = match condition {
+        ExpirationCondition::Never => return false,
+        ExpirationCondition::SinceCommit => committed.committed_at,
+        ExpirationCondition::Since(since) => since.max(committed.committed_at),
     };
     match committed.expires_at {
         Some(expires_at) => now >= expires_at,
@@ -164,8 +164,8 @@ mod tests {
         }
     }
 
-    fn offsets() -> Offsets {
-        let mut offsets = Offsets::default();
+    fn offsets() -> OffsetStore {
+        let mut offsets = OffsetStore::default();
         for (topic, partition, at) in [("a", 0, 100), ("a", 1, 200), ("b", 0, 300)] {
             let value = committed(7, at, None);
             offsets.apply(&"g".into(), &topic.into(), PartitionIndex(partition), Some(&value));
@@ -173,17 +173,23 @@ mod tests {
         offsets
     }
 
-    fn old(offsets: &Offsets, ageing: Ageing, reads: &str, now: i64) -> (Vec<String>, bool) {
-        let (records, all) = offsets.forget_old("g", ageing, |topic| topic == reads, (WallMillis(now), 1_000));
-        let place = |record: &Record| match record {
+    fn expired(
+        offsets: &OffsetStore,
+        condition: ExpirationCondition,
+        subscribes_to: &str,
+        now: i64,
+    ) -> (Vec<String>, bool) {
+        let (records, all) =
+            offsets.expired_tombstones("g", condition, |topic| topic == subscribes_to, (WallMillis(now), 1_000));
+        let key = |record: &Record| match record {
             Record::Offset { topic, partition, value: None, .. } => format!("{topic}-{partition}"),
             other => panic!("{other:?}"),
         };
-        (records.iter().map(place).collect(), all)
+        (records.iter().map(key).collect(), all)
     }
 
     #[test]
-    fn the_last_record_of_a_key_wins_and_a_deletion_of_nothing_is_nothing() {
+    fn apply_keeps_latest_value_and_ignores_tombstone_for_absent_key() {
         let mut offsets = offsets();
         offsets.apply(&"g".into(), &"a".into(), PartitionIndex(0), Some(&committed(9, 400, None)));
         assert_eq!(offsets.get("g", "a", PartitionIndex(0)).map(|value| value.offset), Some(Offset(9)));
@@ -192,38 +198,41 @@ mod tests {
         for (topic, partition) in [("a", 0), ("a", 1), ("b", 0)] {
             offsets.apply(&"g".into(), &topic.into(), PartitionIndex(partition), None);
         }
-        assert_eq!(offsets, Offsets::default());
+        assert_eq!(offsets, OffsetStore::default());
     }
 
     #[test]
-    fn a_group_without_members_forgets_by_when_it_lost_them() {
-        assert_eq!(old(&offsets(), Ageing::Since(WallMillis(500)), "", 1_499), (vec![], false));
-        let (forgotten, all) = old(&offsets(), Ageing::Since(WallMillis(500)), "", 1_500);
-        assert_eq!((forgotten.len(), all), (3, true));
+    fn retention_of_empty_group_starts_when_last_member_left() {
+        assert_eq!(expired(&offsets(), ExpirationCondition::Since(WallMillis(500)), "", 1_499), (vec![], false));
+        let (removed, all) = expired(&offsets(), ExpirationCondition::Since(WallMillis(500)), "", 1_500);
+        assert_eq!((removed.len(), all), (3, true));
     }
 
     #[test]
-    fn what_a_group_reads_does_not_grow_old() {
-        let (forgotten, all) = old(&offsets(), Ageing::SinceCommitted, "a", 9_999);
-        assert_eq!((forgotten, all), (vec!["b-0".into()], false));
-        assert_eq!(old(&offsets(), Ageing::SinceCommitted, "", 1_200), (vec!["a-0".into(), "a-1".into()], false));
-        assert_eq!(old(&offsets(), Ageing::Not, "", i64::MAX), (vec![], false));
+    fn offsets_of_subscribed_topic_do_not_expire() {
+        let (removed, all) = expired(&offsets(), ExpirationCondition::SinceCommit, "a", 9_999);
+        assert_eq!((removed, all), (vec!["b-0".into()], false));
+        assert_eq!(
+            expired(&offsets(), ExpirationCondition::SinceCommit, "", 1_200),
+            (vec!["a-0".into(), "a-1".into()], false)
+        );
+        assert_eq!(expired(&offsets(), ExpirationCondition::Never, "", i64::MAX), (vec![], false));
     }
 
     #[test]
-    fn a_client_of_an_old_version_says_itself_when_its_offset_ends() {
-        let mut offsets = Offsets::default();
+    fn explicit_expiration_time_overrides_retention() {
+        let mut offsets = OffsetStore::default();
         offsets.apply(&"g".into(), &"a".into(), PartitionIndex(0), Some(&committed(1, 0, Some(50))));
-        assert_eq!(old(&offsets, Ageing::SinceCommitted, "", 49), (vec![], false));
-        assert_eq!(old(&offsets, Ageing::SinceCommitted, "", 50), (vec!["a-0".into()], true));
+        assert_eq!(expired(&offsets, ExpirationCondition::SinceCommit, "", 49), (vec![], false));
+        assert_eq!(expired(&offsets, ExpirationCondition::SinceCommit, "", 50), (vec!["a-0".into()], true));
     }
 
     #[test]
-    fn what_is_gone_is_forgotten_for_every_group() {
+    fn tombstones_cover_all_offsets_of_deleted_topic_or_group() {
         let mut offsets = offsets();
         offsets.apply(&"h".into(), &"b".into(), PartitionIndex(3), Some(&committed(1, 0, None)));
-        assert_eq!(offsets.forget_topics(&BTreeSet::from(["b".into()]), |_| None).len(), 2);
-        assert_eq!(offsets.forget_group("g").len(), 3);
-        assert_eq!(offsets.forget_group("nobody").len(), 0);
+        assert_eq!(offsets.topic_tombstones(&BTreeSet::from(["b".into()]), |_| None).len(), 2);
+        assert_eq!(offsets.group_tombstones("g").len(), 3);
+        assert_eq!(offsets.group_tombstones("nobody").len(), 0);
     }
 }

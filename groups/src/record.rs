@@ -197,12 +197,12 @@ pub struct MemberValue {
     /// The assignor that it wants.
     pub assignor: Option<String>,
     /// For a member that speaks the classic protocol.
-    pub classic: Option<ClassicMember>,
+    pub classic: Option<ClassicMemberMetadata>,
 }
 
 /// What a consumer group keeps of a member that speaks the classic protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClassicMember {
+pub struct ClassicMemberMetadata {
     /// How long it may be silent, in milliseconds.
     pub session_timeout_ms: i32,
     /// Its protocols, best first, with what it said for each.

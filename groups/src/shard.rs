@@ -5,26 +5,28 @@
 //! [`GroupShard::apply`]; if that fails the shard is thrown away and made anew from the log by [`GroupShard::load`]. Driven by
 //! the broker's coordinator. Source: Kafka's `GroupCoordinatorShard`.
 
-mod committing;
 mod group;
-mod migrating;
+mod migration;
 mod modern;
-mod recorded;
+mod offset_commit;
+mod replayed;
 #[cfg(test)]
 mod tests;
 
-pub use crate::classic::{Answer, Description, JoinRequest, Left, MemberIdentity, SyncRequest};
-pub use committing::{Commit, Committer};
-pub use group::{Group, GroupType, Listed};
-pub use recorded::Recorded;
+pub use crate::classic::{
+    ClassicGroupDescription, DelayedResponse, JoinRequest, LeaveResult, MemberIdentity, SyncRequest,
+};
+pub use group::{Group, GroupListing, GroupType};
+pub use offset_commit::{Committer, PartitionCommit};
+pub use replayed::ReplayedState;
 
 use crate::{
-    classic::{self, ClassicGroup, JoinAnswer, SyncAnswer},
-    consumer::{ConsumerGroupConfig, Heard, Topics},
+    classic::{self, ClassicGroup, JoinResponse, SyncResponse},
+    consumer::{ConsumerGroupConfig, SessionRefresh, Topics},
     effects::{Effects, Ticket},
     ids::{Generation, GroupId, InstanceId, MemberId, TopicName},
     migration::MigrationPolicy,
-    offsets::{GroupOffsets, Offsets},
+    offsets::{GroupOffsets, OffsetStore},
     record::{ClassicGroupValue, Record},
 };
 use protocol::{
@@ -39,7 +41,7 @@ const PROTOCOLS_MAX: usize = 100;
 
 /// The instant at which something is decided, by both clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Clock {
+pub struct CoordinatorTime {
     /// For timeouts.
     pub now: MonotonicMillis,
     /// For what is written down.
@@ -50,9 +52,9 @@ pub struct Clock {
 
 /// What a broker's settings say of groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Config {
+pub struct GroupCoordinatorConfig {
     /// Of classic groups.
-    pub classic: classic::Config,
+    pub classic: classic::ClassicGroupConfig,
     /// Of consumer groups (KIP-848).
     pub consumer: ConsumerGroupConfig,
     /// Which way groups with members may go over from one protocol to the other.
@@ -65,10 +67,10 @@ pub struct Config {
     pub offset_metadata_bytes_max: usize,
 }
 
-impl Default for Config {
+impl Default for GroupCoordinatorConfig {
     fn default() -> Self {
         Self {
-            classic: classic::Config::default(),
+            classic: classic::ClassicGroupConfig::default(),
             consumer: ConsumerGroupConfig::default(),
             migration: MigrationPolicy::default(),
             offsets_retention_ms: 7 * 24 * 3_600_000,
@@ -80,37 +82,37 @@ impl Default for Config {
 
 /// See the module.
 pub struct GroupShard {
-    config: Config,
+    config: GroupCoordinatorConfig,
     /// Replaces `config.consumer` for the groups that have timeouts of their own.
     overrides: BTreeMap<GroupId, ConsumerGroupConfig>,
     groups: BTreeMap<GroupId, Group>,
-    offsets: Offsets,
+    offsets: OffsetStore,
     /// What the log says of classic groups, while it is read.
     loading: BTreeMap<GroupId, ClassicGroupValue>,
     /// Whose heartbeat was decided, until its records are applied.
-    heard: Option<(GroupId, Heard)>,
+    pending_refresh: Option<(GroupId, SessionRefresh)>,
     /// Whether by that a classic group became a consumer group.
     upgraded: bool,
     /// When which group has something to do, and the other way round.
     due: BTreeSet<(MonotonicMillis, GroupId)>,
-    due_of: BTreeMap<GroupId, MonotonicMillis>,
+    due_by_group: BTreeMap<GroupId, MonotonicMillis>,
     /// When old offsets are looked for.
     expiry_at: Option<MonotonicMillis>,
 }
 
 impl GroupShard {
     /// One without groups.
-    pub fn new(config: Config) -> Self {
+    pub fn new(config: GroupCoordinatorConfig) -> Self {
         Self {
             config,
             overrides: BTreeMap::new(),
             groups: BTreeMap::new(),
-            offsets: Offsets::default(),
+            offsets: OffsetStore::default(),
             loading: BTreeMap::new(),
-            heard: None,
+            pending_refresh: None,
             upgraded: false,
             due: BTreeSet::new(),
-            due_of: BTreeMap::new(),
+            due_by_group: BTreeMap::new(),
             expiry_at: None,
         }
     }
@@ -137,7 +139,7 @@ impl GroupShard {
     }
 
     /// The log was read to its end: groups are what it says, and the sessions of their members begin.
-    pub fn loaded(&mut self, clock: Clock) -> Effects<Answer> {
+    pub fn loaded(&mut self, clock: CoordinatorTime) -> Effects<DelayedResponse> {
         for (group, value) in std::mem::take(&mut self.loading) {
             // What is recorded of a consumer group was written after the classic group of that name was given up.
             if self.groups.contains_key(&group) {
@@ -150,7 +152,7 @@ impl GroupShard {
         let simple: Vec<GroupId> =
             self.offsets.groups().filter(|group| !self.groups.contains_key(*group)).cloned().collect();
         for group in &simple {
-            self.or_create(group, clock.wall);
+            self.get_or_create(group, clock.wall);
         }
         self.expiry_at = Some(self.next_expiry(clock.now));
         Effects::default()
@@ -164,7 +166,7 @@ impl GroupShard {
             }
         }
         let all: Vec<GroupId> = self.groups.keys().cloned().collect();
-        all.iter().for_each(|group| self.note_due(group));
+        all.iter().for_each(|group| self.schedule(group));
     }
 
     /// Takes a record that was decided here and is in the log now. What a classic group is has changed already when it was
@@ -178,7 +180,7 @@ impl GroupShard {
                 if matches!(self.groups.get(group), Some(Group::Classic(_))) {
                     self.groups.remove(group);
                 }
-                self.note_due(group);
+                self.schedule(group);
             }
             Record::ClassicGroup { value: Some(_), .. } => {}
             Record::ConsumerGroup { .. }
@@ -199,39 +201,43 @@ impl GroupShard {
         group: &GroupId,
         request: JoinRequest,
         ticket: Ticket,
-        fresh: Uuid,
+        random: Uuid,
         topics: &dyn Topics,
-        clock: Clock,
-    ) -> Effects<Answer> {
-        let refused = |member, error| Effects::answer(ticket, Answer::Join(JoinAnswer::refused(member, error)));
+        clock: CoordinatorTime,
+    ) -> Effects<DelayedResponse> {
+        let rejected =
+            |member, error| Effects::response(ticket, DelayedResponse::Join(JoinResponse::rejected(member, error)));
         if request.protocols.len() > PROTOCOLS_MAX {
-            return refused(request.member, ErrorCode::InconsistentGroupProtocol);
+            return rejected(request.member, ErrorCode::InconsistentGroupProtocol);
         }
         let (mut effects, mut replaced) = (Effects::default(), None);
         match self.groups.get(group) {
-            None if !request.member.is_empty() => return refused(request.member, ErrorCode::UnknownMemberId),
-            Some(Group::Consumer(there)) if there.validate_delete().is_err() => {
-                return self.join_consumer_group(group, request, ticket, fresh, topics, clock);
+            None if !request.member.is_empty() => return rejected(request.member, ErrorCode::UnknownMemberId),
+            Some(Group::Consumer(existing)) if existing.validate_delete().is_err() => {
+                return self.join_consumer_group(group, request, ticket, random, topics, clock);
             }
             // Nobody is left in it, and whoever comes now speaks the other protocol (`maybeDeleteEmptyConsumerGroup`).
-            Some(Group::Consumer(there)) => {
-                effects.records = there.delete();
-                let empty_since = there.state().value().and_then(|value| value.empty_since);
-                let classic =
-                    ClassicGroup::of_consumers(group.clone(), self.config.classic, empty_since.unwrap_or(clock.wall));
+            Some(Group::Consumer(existing)) => {
+                effects.records = existing.delete();
+                let empty_since = existing.state().value().and_then(|value| value.empty_since);
+                let classic = ClassicGroup::new_empty_since(
+                    group.clone(),
+                    self.config.classic,
+                    empty_since.unwrap_or(clock.wall),
+                );
                 effects.records.push(Record::ClassicGroup { group: group.clone(), value: Some(classic.to_value()) });
                 replaced = self.groups.insert(group.clone(), Group::Classic(classic));
             }
             None | Some(Group::Classic(_)) => {}
         }
-        let joining = self.or_create(group, clock.wall).classic_mut().expect("any other was given up above");
-        effects.extend(joining.join(request, ticket, fresh, clock.now, clock.wall));
+        let joining = self.get_or_create(group, clock.wall).classic_mut().expect("any other was given up above");
+        effects.extend(joining.join(request, ticket, random, clock.now, clock.wall));
         // A refused join changes nothing.
         if let Some(replaced) = replaced.filter(|_| joining.size() + joining.pending() == 0) {
             effects.records.clear();
             self.groups.insert(group.clone(), replaced);
         }
-        self.note_due(group);
+        self.schedule(group);
         self.drop_if_unused(group);
         effects
     }
@@ -243,15 +249,20 @@ impl GroupShard {
         request: SyncRequest,
         ticket: Ticket,
         topics: &dyn Topics,
-        clock: Clock,
-    ) -> Effects<Answer> {
+        clock: CoordinatorTime,
+    ) -> Effects<DelayedResponse> {
         let found = match self.groups.get_mut(group) {
             Some(Group::Classic(found)) => found,
             Some(Group::Consumer(_)) => return self.sync_consumer_group(group, &request, ticket, topics, clock),
-            None => return Effects::answer(ticket, Answer::Sync(SyncAnswer::refused(ErrorCode::UnknownMemberId))),
+            None => {
+                return Effects::response(
+                    ticket,
+                    DelayedResponse::Sync(SyncResponse::rejected(ErrorCode::UnknownMemberId)),
+                );
+            }
         };
         let effects = found.sync(request, ticket, clock.now, clock.wall);
-        self.note_due(group);
+        self.schedule(group);
         effects
     }
 
@@ -265,13 +276,13 @@ impl GroupShard {
         member: &MemberId,
         instance: Option<&InstanceId>,
         generation: Generation,
-        clock: Clock,
+        clock: CoordinatorTime,
     ) -> Result<(), ErrorCode> {
         let outcome = match self.groups.get_mut(group).ok_or(ErrorCode::UnknownMemberId)? {
             Group::Classic(found) => found.heartbeat(member, instance, generation, clock.now),
             Group::Consumer(found) => found.classic_heartbeat(member, instance, generation, clock.now),
         };
-        self.note_due(group);
+        self.schedule(group);
         outcome
     }
 
@@ -284,21 +295,21 @@ impl GroupShard {
         group: &GroupId,
         leaving: Vec<MemberIdentity>,
         topics: &dyn Topics,
-        clock: Clock,
-    ) -> (Result<Vec<Left>, ErrorCode>, Effects<Answer>) {
+        clock: CoordinatorTime,
+    ) -> (Result<Vec<LeaveResult>, ErrorCode>, Effects<DelayedResponse>) {
         let found = match self.groups.get_mut(group) {
             Some(Group::Classic(found)) => found,
             Some(Group::Consumer(_)) => {
-                let (left, effects) = self.leave_consumer_group(group, leaving, topics, clock);
-                return (Ok(left), effects);
+                let (results, effects) = self.leave_consumer_group(group, leaving, topics, clock);
+                return (Ok(results), effects);
             }
             None => return (Err(ErrorCode::UnknownMemberId), Effects::default()),
         };
-        let left = found.leave(leaving, clock.now, clock.wall);
-        self.note_due(group);
+        let results = found.leave(leaving, clock.now, clock.wall);
+        self.schedule(group);
         self.drop_if_unused(group);
-        match left {
-            Ok((left, effects)) => (Ok(left), effects),
+        match results {
+            Ok((results, effects)) => (Ok(results), effects),
             Err(error) => (Err(error), Effects::default()),
         }
     }
@@ -306,12 +317,12 @@ impl GroupShard {
     // -------------------------------------------------------------------------------------------------------- groups
 
     /// Every group.
-    pub fn list(&self) -> Vec<Listed> {
+    pub fn list(&self) -> Vec<GroupListing> {
         self.groups.values().map(Group::list).collect()
     }
 
     /// One classic group, if there is one.
-    pub fn describe(&self, group: &str) -> Option<Description> {
+    pub fn describe(&self, group: &str) -> Option<ClassicGroupDescription> {
         self.groups.get(group).and_then(Group::classic).map(ClassicGroup::describe)
     }
 
@@ -319,13 +330,13 @@ impl GroupShard {
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`, `NON_EMPTY_GROUP`.
-    pub fn delete(&mut self, group: &str, clock: Clock) -> (Result<(), ErrorCode>, Effects<Answer>) {
+    pub fn delete(&mut self, group: &str, clock: CoordinatorTime) -> (Result<(), ErrorCode>, Effects<DelayedResponse>) {
         let mut effects = Effects::default();
         let Some(found) = self.groups.get_mut(group) else { return (Err(ErrorCode::GroupIdNotFound), effects) };
         if let Err(error) = found.check_delete() {
             return (Err(error), effects);
         }
-        effects.records = self.offsets.forget_group(group);
+        effects.records = self.offsets.group_tombstones(group);
         effects.records.extend(found.delete(clock.wall));
         (Ok(()), effects)
     }
@@ -333,7 +344,7 @@ impl GroupShard {
     /// Removes the offsets of deleted topics at once, and returns their tombstones. An offset without a topic id is removed if
     /// its topic's name is in `deleted`.
     pub fn remove_deleted_topics(&mut self, deleted: &BTreeSet<TopicName>, topics: &dyn Topics) -> Vec<Record> {
-        let tombstones = self.offsets.forget_topics(deleted, |name| topics.topic(name).map(|topic| topic.id));
+        let tombstones = self.offsets.topic_tombstones(deleted, |name| topics.topic(name).map(|topic| topic.id));
         tombstones.iter().for_each(|tombstone| self.apply(tombstone));
         tombstones
     }
@@ -349,7 +360,7 @@ impl GroupShard {
 
     /// Everything that a group has committed.
     pub fn offsets_of(&self, group: &str) -> Option<&GroupOffsets> {
-        self.offsets.of(group)
+        self.offsets.for_group(group)
     }
 
     // ---------------------------------------------------------------------------------------------------------- time
@@ -361,7 +372,7 @@ impl GroupShard {
     }
 
     /// Time has passed.
-    pub fn expire(&mut self, clock: Clock, topics: &dyn Topics) -> Effects<Answer> {
+    pub fn expire(&mut self, clock: CoordinatorTime, topics: &dyn Topics) -> Effects<DelayedResponse> {
         let mut effects = Effects::default();
         while let Some((due, group)) = self.due.first().cloned()
             && due <= clock.now
@@ -371,32 +382,33 @@ impl GroupShard {
                 // Its clocks stop when what is decided here is applied.
                 Some(Group::Consumer(found)) => {
                     let expired = found.expire(clock.now, topics);
-                    let going = expired.members.into_keys().collect();
-                    effects.extend(self.fence(&group, &going, expired.records, topics, clock));
+                    let expired_ids = expired.members.into_keys().collect();
+                    effects.extend(self.fence(&group, &expired_ids, expired.records, topics, clock));
                 }
                 None => {}
             }
-            self.forget_due(&group);
+            self.unschedule(&group);
             if matches!(self.groups.get(&group), Some(Group::Classic(_))) {
-                self.note_due(&group);
+                self.schedule(&group);
                 self.drop_if_unused(&group);
             }
         }
         if self.expiry_at.is_some_and(|at| at <= clock.now) {
             self.expiry_at = Some(self.next_expiry(clock.now));
-            effects.records.extend(self.forget_old(clock));
+            effects.records.extend(self.expire_offsets(clock));
         }
         effects
     }
 
     /// Offsets that have grown too old, and groups of which nothing is left (`cleanupGroupMetadata`).
-    fn forget_old(&mut self, clock: Clock) -> Vec<Record> {
+    fn expire_offsets(&mut self, clock: CoordinatorTime) -> Vec<Record> {
         let mut records = Vec::new();
         let retention = (clock.expiry, self.config.offsets_retention_ms);
         for (id, group) in &mut self.groups {
-            let reads = |topic: &str| group.is_subscribed(topic);
-            let (old, all) = self.offsets.forget_old(id, group.ageing(), reads, retention);
-            records.extend(old);
+            let subscribes_to = |topic: &str| group.is_subscribed(topic);
+            let (expired, all) =
+                self.offsets.expired_tombstones(id, group.expiration_condition(), subscribes_to, retention);
+            records.extend(expired);
             if all && group.is_unused() {
                 records.extend(group.delete(clock.wall));
             } else {
@@ -411,25 +423,25 @@ impl GroupShard {
     }
 
     /// Keeps in mind when a group has something to do next.
-    fn note_due(&mut self, group: &GroupId) {
+    fn schedule(&mut self, group: &GroupId) {
         let next = self.groups.get(group).and_then(Group::next_deadline);
-        if self.due_of.get(group).copied() == next {
+        if self.due_by_group.get(group).copied() == next {
             return;
         }
-        self.forget_due(group);
+        self.unschedule(group);
         if let Some(due) = next {
-            self.due_of.insert(group.clone(), due);
+            self.due_by_group.insert(group.clone(), due);
             self.due.insert((due, group.clone()));
         }
     }
 
-    fn forget_due(&mut self, group: &GroupId) {
-        if let Some(before) = self.due_of.remove(group) {
+    fn unschedule(&mut self, group: &GroupId) {
+        if let Some(before) = self.due_by_group.remove(group) {
             self.due.remove(&(before, group.clone()));
         }
     }
 
-    fn or_create(&mut self, group: &GroupId, wall: WallMillis) -> &mut Group {
+    fn get_or_create(&mut self, group: &GroupId, wall: WallMillis) -> &mut Group {
         let config = self.config.classic;
         let new = || Group::Classic(ClassicGroup::new(group.clone(), config, wall));
         self.groups.entry(group.clone()).or_insert_with(new)
@@ -438,9 +450,11 @@ impl GroupShard {
     /// A group that nobody has ever joined and that keeps nothing takes no room: whoever was refused leaves none behind.
     fn drop_if_unused(&mut self, group: &GroupId) {
         let unused = |found: &ClassicGroup| found.is_simple() && found.generation() == Generation(0);
-        if self.groups.get(group).and_then(Group::classic).is_some_and(unused) && self.offsets.of(group).is_none() {
+        if self.groups.get(group).and_then(Group::classic).is_some_and(unused)
+            && self.offsets.for_group(group).is_none()
+        {
             self.groups.remove(group);
-            self.note_due(group);
+            self.schedule(group);
         }
     }
 }

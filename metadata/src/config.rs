@@ -16,6 +16,6 @@ pub mod topic;
 pub mod values;
 
 pub use effective::ConfigSource;
-pub use properties::{Origin, Properties, Property, UnknownKey};
+pub use properties::{Properties, Property, PropertyOrigin, UnknownKey};
 pub use topic::{CleanupPolicy, CompressionType, ElectionConfig, RecoveryStrategy, TimestampType, TopicConfig};
 pub use values::ConfigError;

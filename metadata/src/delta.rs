@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// What differs between two images: what a broker must look at again.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Changes {
+pub struct MetadataChanges {
     /// Brokers that were registered, changed or removed.
     pub brokers: BTreeSet<BrokerId>,
     /// Topics that are new.
@@ -29,7 +29,7 @@ pub struct Changes {
     pub producer_ids: bool,
 }
 
-impl Changes {
+impl MetadataChanges {
     /// What differs between `old` and `new`, whatever records lie between: for an image that came as a snapshot.
     pub fn between(old: &Image, new: &Image) -> Self {
         let mut changes = Self {
@@ -52,8 +52,8 @@ impl Changes {
                     if before.is_none() {
                         changes.topics_created.insert(topic_id);
                     }
-                    let of = |partition| TopicPartition { topic_id, partition };
-                    changes.partitions.extend(partitions.into_iter().map(of));
+                    let to_tp = |partition| TopicPartition { topic_id, partition };
+                    changes.partitions.extend(partitions.into_iter().map(to_tp));
                 }
                 (None, None) => unreachable!("topic {topic_id} differs, so one side has it"),
             }
@@ -95,8 +95,8 @@ impl Delta {
     }
 
     /// The next image, and what differs from the one that the delta began with.
-    pub fn finish(self) -> (Image, Changes) {
-        let changes = Changes::between(&self.base, &self.image);
+    pub fn finish(self) -> (Image, MetadataChanges) {
+        let changes = MetadataChanges::between(&self.base, &self.image);
         (self.image, changes)
     }
 }
@@ -137,7 +137,7 @@ pub fn apply(image: &mut Image, offset: MetadataOffset, record: &Record) {
         Record::Partition { .. } => create_partition(image, record),
         Record::PartitionChange { .. } => change_partition(image, record),
         Record::ReplicaDirectory { topic_id, partition, broker_id, directory } => {
-            let state = changed_partition(image, *topic_id, *partition, record);
+            let state = bump_partition_epoch(image, *topic_id, *partition, record);
             let at = state.replicas.iter().position(|replica| replica == broker_id);
             let at = at.unwrap_or_else(|| panic!("broker {broker_id} keeps no replica of {topic_id}-{partition}"));
             state.directories.resize(state.replicas.len(), DirectoryId::ZERO);
@@ -148,14 +148,17 @@ pub fn apply(image: &mut Image, offset: MetadataOffset, record: &Record) {
             None => image.configs.unset(resource, name),
         },
         Record::ProducerIds { next_producer_id, .. } => {
-            let given = image.producer_ids.next_producer_id;
-            assert!(*next_producer_id > given, "producer ids up to {given} are given away, not {next_producer_id}");
+            let allocated = image.producer_ids.next_producer_id;
+            assert!(
+                *next_producer_id > allocated,
+                "producer ids up to {allocated} are given away, not {next_producer_id}"
+            );
             image.producer_ids.next_producer_id = *next_producer_id;
         }
         Record::FeatureLevel { name, level } => image.features.set(name, *level),
         Record::LeaderChange { term_id } => Arc::make_mut(&mut image.terms).push(offset, *term_id),
         Record::LeaderEpochBump { topic_id, partition, leader_epoch } => {
-            let state = changed_partition(image, *topic_id, *partition, record);
+            let state = bump_partition_epoch(image, *topic_id, *partition, record);
             assert!(
                 *leader_epoch > state.leader_epoch,
                 "leader epoch {} goes back to {leader_epoch}",
@@ -253,7 +256,7 @@ fn create_partition(image: &mut Image, record: &Record) {
 }
 
 /// The partition that a record changes, its partition epoch raised already.
-fn changed_partition<'a>(
+fn bump_partition_epoch<'a>(
     image: &'a mut Image,
     topic_id: TopicId,
     partition: PartitionIndex,
@@ -285,7 +288,7 @@ fn change_partition(image: &mut Image, record: &Record) {
     else {
         unreachable!("called with a changed partition only")
     };
-    let state = changed_partition(image, *topic_id, *partition, record);
+    let state = bump_partition_epoch(image, *topic_id, *partition, record);
     let is_complete = |replica: &BrokerId| state.isr.contains(replica) || state.elr.contains(replica);
     let is_unclean = leader.is_some_and(|leader| leader.is_some_and(|leader| !is_complete(&leader)));
     if let Some(isr) = isr {

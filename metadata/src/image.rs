@@ -17,7 +17,7 @@ pub use configs::ConfigsImage;
 pub use features::{
     FeaturesImage, METADATA_VERSION, METADATA_VERSION_RANGE, UnsupportedMetadataVersion, supported_metadata_versions,
 };
-pub use history::History;
+pub use history::MetadataHistory;
 pub use producer_ids::ProducerIdsImage;
 pub use snapshot::SnapshotError;
 pub use topics::{PartitionImage, TopicImage, TopicsImage};
@@ -28,7 +28,7 @@ use protocol::ids::{BrokerId, DirectoryId, MetadataOffset, TopicId, TopicPartiti
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Image {
     pub(crate) offset: MetadataOffset,
-    pub(crate) terms: std::sync::Arc<history::Terms>,
+    pub(crate) terms: std::sync::Arc<history::ControllerTerms>,
     pub(crate) brokers: BrokersImage,
     pub(crate) topics: TopicsImage,
     /// The dynamic settings.
@@ -65,8 +65,9 @@ impl Image {
     /// said yet where it is (KIP-858). A disk that was replaced or removed is a directory less.
     pub fn is_online(&self, state: &PartitionImage, replica: BrokerId) -> bool {
         let directory = state.directory_of(replica);
-        let has = |broker: &BrokerImage| directory == DirectoryId::ZERO || broker.directories.contains(&directory);
-        self.broker(replica).is_some_and(has)
+        let has_directory =
+            |broker: &BrokerImage| directory == DirectoryId::ZERO || broker.directories.contains(&directory);
+        self.broker(replica).is_some_and(has_directory)
     }
 
     /// Every topic, in the order of ids.
@@ -95,8 +96,8 @@ impl Image {
     }
 
     /// A partition.
-    pub fn partition(&self, of: TopicPartition) -> Option<&PartitionImage> {
-        self.topic(of.topic_id)?.partition(of.partition)
+    pub fn partition(&self, tp: TopicPartition) -> Option<&PartitionImage> {
+        self.topic(tp.topic_id)?.partition(tp.partition)
     }
 
     /// Every partition of every topic.

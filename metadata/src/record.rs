@@ -194,7 +194,7 @@ pub enum RecordError {
     },
     /// Bytes follow the last field.
     #[error("metadata record {name} version {version} is followed by {extra} bytes that belong to nothing")]
-    LeftOver {
+    TrailingBytes {
         /// The type's name.
         name: &'static str,
         /// The version as read.
@@ -485,7 +485,7 @@ fn read<'a, T: Deserialize<'a>>(name: &'static str, version: u16, body: &'a [u8]
         postcard::take_from_bytes(body).map_err(|cause| RecordError::Malformed { name, version, cause })?;
     match rest.len() {
         0 => Ok(fields),
-        extra => Err(RecordError::LeftOver { name, version, extra }),
+        extra => Err(RecordError::TrailingBytes { name, version, extra }),
     }
 }
 

@@ -4,7 +4,7 @@
 //! not exist for clients. A minimum is never raised: old clients live on it.
 
 use crate::error_code::ErrorCode;
-use crate::guard::Caps;
+use crate::guard::MessageLimits;
 use crate::guard::schema::{self, Schema};
 use crate::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use crate::messages::{ApiVersionsRequest, ApiVersionsResponse, StrBytes};
@@ -52,7 +52,7 @@ pub struct Api {
     /// What a response looks like.
     pub response: &'static Schema,
     /// How much a request may hold.
-    pub caps: Caps,
+    pub limits: MessageLimits,
 }
 
 impl Api {
@@ -97,7 +97,7 @@ macro_rules! api_table {
             planes: $planes,
             request: &schema::$request,
             response: &schema::$response,
-            caps: Caps::REQUEST,
+            limits: MessageLimits::REQUEST,
         }),*];
     };
     (@first $advertised:literal $min:literal) => { $advertised };
@@ -242,11 +242,11 @@ pub fn api_versions_response(
                 .with_max_version_level(*level)
         })
         .collect();
-    let answer = ApiVersionsResponse::default().with_api_keys(keys);
+    let response = ApiVersionsResponse::default().with_api_keys(keys);
     if version < 3 {
-        return answer;
+        return response;
     }
-    answer
+    response
         .with_supported_features(supported)
         .with_finalized_features_epoch(finalized.epoch)
         .with_finalized_features(levels)

@@ -175,11 +175,11 @@ fn decompress_into(codec: Compression, bytes: &[u8], out: &mut Vec<u8>, budget: 
 /// Reads to the end, but never past one byte more than the budget.
 fn read_within(reader: impl Read, out: &mut Vec<u8>, budget: usize) -> Result<(), CompressionError> {
     let limit = (budget as u64).saturating_add(1);
-    let outcome: io::Result<usize> = reader.take(limit).read_to_end(out);
+    let result: io::Result<usize> = reader.take(limit).read_to_end(out);
     if out.len() > budget {
         return Err(CompressionError::OverBudget);
     }
-    match outcome {
+    match result {
         Ok(0) => Err(CompressionError::Corrupt),
         Ok(_) => Ok(()),
         Err(_) => Err(CompressionError::Corrupt),
@@ -198,9 +198,9 @@ fn xerial_compress(bytes: &[u8]) -> Vec<u8> {
     let mut out = XERIAL_HEADER.to_vec();
     let mut encoder = snap::raw::Encoder::new();
     for block in bytes.chunks(XERIAL_BLOCK_BYTES) {
-        let packed = encoder.compress_vec(block).expect("a block of 32 KiB is not too long for snappy");
-        out.extend_from_slice(&(packed.len() as u32).to_be_bytes());
-        out.extend_from_slice(&packed);
+        let compressed = encoder.compress_vec(block).expect("a block of 32 KiB is not too long for snappy");
+        out.extend_from_slice(&(compressed.len() as u32).to_be_bytes());
+        out.extend_from_slice(&compressed);
     }
     out
 }
@@ -224,15 +224,15 @@ fn xerial_decompress(bytes: &[u8], out: &mut Vec<u8>, budget: usize) -> Result<(
 
 /// Decompresses one raw block onto the end of `out`, which must not grow past `budget`.
 fn snappy_block(block: &[u8], out: &mut Vec<u8>, budget: usize) -> Result<(), CompressionError> {
-    let announced = snap::raw::decompress_len(block).map_err(|_| CompressionError::Corrupt)?;
-    if announced > block.len().saturating_mul(SNAPPY_GROWTH_MAX) {
+    let declared = snap::raw::decompress_len(block).map_err(|_| CompressionError::Corrupt)?;
+    if declared > block.len().saturating_mul(SNAPPY_GROWTH_MAX) {
         return Err(CompressionError::Corrupt);
     }
     let start = out.len();
-    if announced > budget.saturating_sub(start) {
+    if declared > budget.saturating_sub(start) {
         return Err(CompressionError::OverBudget);
     }
-    out.resize(start + announced, 0);
+    out.resize(start + declared, 0);
     let written = snap::raw::Decoder::new().decompress(block, &mut out[start..]);
     written.map(|length| out.truncate(start + length)).map_err(|_| CompressionError::Corrupt)
 }
@@ -245,7 +245,7 @@ mod tests {
     const CODECS: [Compression; 4] = [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
 
     #[test]
-    fn names_and_codes_lead_back() {
+    fn codec_names_and_codes_round_trip() {
         for codec in Compression::ALL {
             assert_eq!(Compression::from_code(codec.code()), Some(codec));
             assert_eq!(Compression::from_name(codec.name()), Some(codec));
@@ -255,53 +255,57 @@ mod tests {
     }
 
     #[test]
-    fn a_bomb_stops_at_the_budget() {
+    fn decompression_bomb_stops_at_budget() {
         let zeroes = vec![0; 8 << 20];
         for codec in Compression::ALL {
-            let packed = compress(codec, &zeroes);
-            assert_eq!(decompress(codec, &packed, 1 << 20), Err(CompressionError::OverBudget), "{codec:?}");
-            assert_eq!(decompress(codec, &packed, zeroes.len()).map(|out| out.len()), Ok(zeroes.len()), "{codec:?}");
+            let compressed = compress(codec, &zeroes);
+            assert_eq!(decompress(codec, &compressed, 1 << 20), Err(CompressionError::OverBudget), "{codec:?}");
+            assert_eq!(
+                decompress(codec, &compressed, zeroes.len()).map(|out| out.len()),
+                Ok(zeroes.len()),
+                "{codec:?}"
+            );
         }
     }
 
     #[test]
-    fn what_is_cut_off_or_empty_is_corrupt() {
+    fn decompress_rejects_truncated_or_empty_input() {
         let text = b"one record, two records, three records, four".repeat(100);
         for codec in CODECS {
-            let packed = compress(codec, &text);
-            let cut = &packed[..packed.len() - 5];
-            assert_eq!(decompress(codec, cut, 1 << 20), Err(CompressionError::Corrupt), "{codec:?}");
+            let compressed = compress(codec, &text);
+            let truncated = &compressed[..compressed.len() - 5];
+            assert_eq!(decompress(codec, truncated, 1 << 20), Err(CompressionError::Corrupt), "{codec:?}");
             assert_eq!(decompress(codec, &[], 1 << 20), Err(CompressionError::Corrupt), "{codec:?}");
         }
     }
 
     #[test]
-    fn a_raw_snappy_block_is_read_too() {
+    fn snappy_accepts_raw_block() {
         let text = b"librdkafka and kafka-go send these ".repeat(10);
-        let packed = snap::raw::Encoder::new().compress_vec(&text).unwrap();
-        assert_eq!(decompress(Compression::Snappy, &packed, 1 << 20), Ok(text));
+        let compressed = snap::raw::Encoder::new().compress_vec(&text).unwrap();
+        assert_eq!(decompress(Compression::Snappy, &compressed, 1 << 20), Ok(text));
     }
 
     #[test]
-    fn a_snappy_length_alone_allocates_nothing() {
+    fn snappy_rejects_implausible_declared_length() {
         let four_gigabytes = [0xff, 0xff, 0xff, 0xff, 0x0f, 0x00];
-        let refused = decompress(Compression::Snappy, &four_gigabytes, usize::MAX);
-        assert_eq!(refused, Err(CompressionError::Corrupt));
+        let rejected = decompress(Compression::Snappy, &four_gigabytes, usize::MAX);
+        assert_eq!(rejected, Err(CompressionError::Corrupt));
     }
 
     proptest! {
         #[test]
-        fn what_is_compressed_comes_back(bytes in proptest::collection::vec(any::<u8>(), 1..5_000), times in 1usize..30) {
+        fn compression_round_trips_within_exact_budget(bytes in proptest::collection::vec(any::<u8>(), 1..5_000), times in 1usize..30) {
             let bytes = bytes.repeat(times);
             for codec in Compression::ALL {
-                let packed = compress(codec, &bytes);
-                prop_assert_eq!(decompress(codec, &packed, bytes.len()), Ok(bytes.clone()), "{:?}", codec);
-                prop_assert_eq!(decompress(codec, &packed, bytes.len() - 1), Err(CompressionError::OverBudget));
+                let compressed = compress(codec, &bytes);
+                prop_assert_eq!(decompress(codec, &compressed, bytes.len()), Ok(bytes.clone()), "{:?}", codec);
+                prop_assert_eq!(decompress(codec, &compressed, bytes.len() - 1), Err(CompressionError::OverBudget));
             }
         }
 
         #[test]
-        fn junk_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+        fn decompress_never_panics_on_random_input(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
             for codec in Compression::ALL {
                 let _ = decompress(codec, &bytes, 10_000);
             }

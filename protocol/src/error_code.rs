@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_number_leads_back_to_its_code() {
+    fn error_codes_round_trip_through_numbers() {
         for error in ErrorCode::ALL {
             assert_eq!(ErrorCode::from_code(error.code()), Some(*error));
         }
@@ -243,20 +243,20 @@ mod tests {
     }
 
     #[test]
-    fn the_numbers_have_no_gap_and_rise() {
+    fn error_codes_are_contiguous_and_ascending() {
         let codes: Vec<i16> = ErrorCode::ALL.iter().map(|error| error.code()).collect();
         assert_eq!(codes, (-1..=133).collect::<Vec<i16>>());
     }
 
     #[test]
-    fn names_are_kafkas() {
+    fn error_names_match_kafka() {
         assert_eq!(ErrorCode::NotLeaderOrFollower.to_string(), "NOT_LEADER_OR_FOLLOWER");
         assert_eq!(ErrorCode::InvalidTopicException.to_string(), "INVALID_TOPIC_EXCEPTION");
         assert_eq!(ErrorCode::None.to_string(), "NONE");
     }
 
     #[test]
-    fn kafkas_clients_try_these_again_and_not_those() {
+    fn retriable_errors_match_kafka_clients() {
         for error in [ErrorCode::NotLeaderOrFollower, ErrorCode::CorruptMessage, ErrorCode::ConcurrentTransactions] {
             assert!(error.is_retriable(), "{error}");
         }

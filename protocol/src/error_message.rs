@@ -19,7 +19,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn message_is_truncated_at_a_character_boundary_when_it_is_too_long() {
+    fn message_is_truncated_at_char_boundary_when_too_long() {
         assert_eq!(truncated("short").as_str(), "short");
         assert_eq!(truncated(&"é".repeat(20_000)).as_str(), "é".repeat(16_383));
     }

@@ -14,7 +14,7 @@ const FLEXIBLE_SINCE: i16 = 12;
 
 /// A part of an encoded response, to be sent in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Chunk<S> {
+pub enum ResponseChunk<S> {
     /// Fields.
     Bytes(Bytes),
     /// Records.
@@ -23,7 +23,7 @@ pub enum Chunk<S> {
 
 /// What a Fetch response says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FetchAnswer<S> {
+pub struct FetchResponseData<S> {
     /// How long the client was or should be throttled.
     pub throttle_time_ms: i32,
     /// Of the whole request (version 7 on).
@@ -125,15 +125,15 @@ impl FetchResponseEncoder {
     pub fn encode<S>(
         correlation_id: i32,
         version: i16,
-        answer: FetchAnswer<S>,
+        response: FetchResponseData<S>,
         len: impl Fn(&S) -> usize,
-    ) -> Vec<Chunk<S>> {
+    ) -> Vec<ResponseChunk<S>> {
         assert!((4..=18).contains(&version), "Fetch version {version} is not served");
         let mut writer = Writer::new(version);
         writer.out.put_i32(0);
         writer.out.put_i32(correlation_id);
         writer.end_of_struct();
-        writer.answer(answer, &len);
+        writer.response(response, &len);
         writer.finish(&len)
     }
 }
@@ -152,7 +152,7 @@ impl<S> Writer<S> {
         Self { version, flexible: version >= FLEXIBLE_SINCE, out, slices: Vec::new() }
     }
 
-    fn finish(mut self, len: &impl Fn(&S) -> usize) -> Vec<Chunk<S>> {
+    fn finish(mut self, len: &impl Fn(&S) -> usize) -> Vec<ResponseChunk<S>> {
         let records: usize = self.slices.iter().map(|(_, slice)| len(slice)).sum();
         let length =
             i32::try_from(self.out.len() - LENGTH_BYTES + records).expect("a fetch is bounded far below 2 GiB");
@@ -162,25 +162,25 @@ impl<S> Writer<S> {
         let mut written = 0;
         for (at, slice) in self.slices {
             if at > written {
-                chunks.push(Chunk::Bytes(rest.split_to(at - written)));
+                chunks.push(ResponseChunk::Bytes(rest.split_to(at - written)));
                 written = at;
             }
-            chunks.push(Chunk::Slice(slice));
+            chunks.push(ResponseChunk::Slice(slice));
         }
         if !rest.is_empty() {
-            chunks.push(Chunk::Bytes(rest));
+            chunks.push(ResponseChunk::Bytes(rest));
         }
         chunks
     }
 
-    fn answer(&mut self, answer: FetchAnswer<S>, len: &impl Fn(&S) -> usize) {
-        self.out.put_i32(answer.throttle_time_ms);
+    fn response(&mut self, response: FetchResponseData<S>, len: &impl Fn(&S) -> usize) {
+        self.out.put_i32(response.throttle_time_ms);
         if self.version >= 7 {
-            self.out.put_i16(answer.error_code.code());
-            self.out.put_i32(answer.session_id);
+            self.out.put_i16(response.error_code.code());
+            self.out.put_i32(response.session_id);
         }
-        self.count(answer.topics.len());
-        for topic in answer.topics {
+        self.count(response.topics.len());
+        for topic in response.topics {
             if self.version >= 13 {
                 self.out.put_slice(topic.topic_id.0.as_bytes());
             } else {
@@ -192,9 +192,9 @@ impl<S> Writer<S> {
             }
             self.end_of_struct();
         }
-        if self.version >= 16 && !answer.node_endpoints.is_empty() {
+        if self.version >= 16 && !response.node_endpoints.is_empty() {
             varint::put_unsigned(&mut self.out, 1);
-            let endpoints = answer.node_endpoints;
+            let endpoints = response.node_endpoints;
             self.tagged(0, |writer| {
                 writer.count(endpoints.len());
                 for endpoint in &endpoints {
@@ -319,10 +319,10 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn answer(partitions: Vec<Vec<usize>>) -> FetchAnswer<usize> {
+    fn response(partitions: Vec<Vec<usize>>) -> FetchResponseData<usize> {
         let partition =
             |records| FetchedPartition { records, ..FetchedPartition::error(PartitionIndex(0), ErrorCode::None) };
-        FetchAnswer {
+        FetchResponseData {
             throttle_time_ms: 0,
             error_code: ErrorCode::None,
             session_id: 0,
@@ -336,27 +336,28 @@ mod tests {
     }
 
     #[test]
-    fn records_stand_between_the_fields_around_them() {
+    fn encoder_interleaves_record_slices_with_fields() {
         // A slice here is its own length: the encoder asks for nothing else.
-        let chunks = FetchResponseEncoder::encode(1, 11, answer(vec![vec![5, 0, 7], vec![], vec![3]]), |slice| *slice);
+        let chunks =
+            FetchResponseEncoder::encode(1, 11, response(vec![vec![5, 0, 7], vec![], vec![3]]), |slice| *slice);
         let shape: Vec<_> = chunks
             .iter()
             .map(|chunk| match chunk {
-                Chunk::Bytes(_) => 0,
-                Chunk::Slice(length) => *length,
+                ResponseChunk::Bytes(_) => 0,
+                ResponseChunk::Slice(length) => *length,
             })
             .collect();
         assert_eq!(shape, [0, 5, 7, 0, 3], "an empty slice is left out, two slices may follow one another");
     }
 
     #[test]
-    fn a_long_tagged_field_says_its_length() {
-        let mut told = answer(Vec::new());
-        told.node_endpoints = (0..40)
+    fn encoder_writes_multi_byte_length_for_long_tagged_field() {
+        let mut data = response(Vec::new());
+        data.node_endpoints = (0..40)
             .map(|id| NodeEndpoint { node_id: BrokerId(id), host: "a.host.name".to_owned(), port: 9092, rack: None })
             .collect();
-        let chunks = FetchResponseEncoder::encode::<usize>(1, 16, told, |slice| *slice);
-        let [Chunk::Bytes(frame)] = &chunks[..] else { panic!("{chunks:?}") };
+        let chunks = FetchResponseEncoder::encode::<usize>(1, 16, data, |slice| *slice);
+        let [ResponseChunk::Bytes(frame)] = &chunks[..] else { panic!("{chunks:?}") };
         let frame = frame.slice(LENGTH_BYTES..);
         let decoded = crate::frame::decode_response::<crate::messages::FetchRequest>(16, frame).unwrap();
         assert_eq!(decoded.node_endpoints.len(), 40);
@@ -365,23 +366,23 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_announced_length_is_that_of_all_chunks(
+        fn length_prefix_equals_total_size_of_chunks(
             version in 4i16..=18,
             partitions in proptest::collection::vec(proptest::collection::vec(0usize..100_000, 0..4), 0..5),
         ) {
-            let chunks = FetchResponseEncoder::encode(1, version, answer(partitions), |slice| *slice);
+            let chunks = FetchResponseEncoder::encode(1, version, response(partitions), |slice| *slice);
             let mut total = 0;
             let mut after_bytes = false;
             for chunk in &chunks {
-                let is_bytes = matches!(chunk, Chunk::Bytes(_));
+                let is_bytes = matches!(chunk, ResponseChunk::Bytes(_));
                 prop_assert!(!(is_bytes && after_bytes), "two pieces of fields follow one another");
                 after_bytes = is_bytes;
                 total += match chunk {
-                    Chunk::Bytes(bytes) => bytes.len(),
-                    Chunk::Slice(length) => *length,
+                    ResponseChunk::Bytes(bytes) => bytes.len(),
+                    ResponseChunk::Slice(length) => *length,
                 };
             }
-            let Some(Chunk::Bytes(first)) = chunks.first() else { panic!("a frame begins with its length") };
+            let Some(ResponseChunk::Bytes(first)) = chunks.first() else { panic!("a frame begins with its length") };
             prop_assert_eq!(&first[..4], (total as i32 - 4).to_be_bytes());
         }
     }

@@ -5,7 +5,7 @@
 
 use crate::api::{self, Api, ApiKey, Plane};
 use crate::error_code::ErrorCode;
-use crate::guard::{self, Caps, GuardError};
+use crate::guard::{self, GuardError, MessageLimits};
 use crate::messages::{
     ApiVersionsRequest, ApiVersionsResponse, Decodable, Encodable, HeaderVersion, Request, StrBytes,
 };
@@ -20,10 +20,10 @@ const REWRITTEN_BYTES_MAX: usize = 4 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
     /// The announced length is negative, or more than the listener accepts.
-    #[error("a frame of {announced} bytes is outside 0 to {limit}")]
+    #[error("a frame of {declared} bytes is outside 0 to {limit}")]
     BadLength {
         /// As announced.
-        announced: i32,
+        declared: i32,
         /// The listener's limit.
         limit: usize,
     },
@@ -43,7 +43,7 @@ pub enum FrameError {
     },
     /// The bytes are not what the message's schema says, or more than allowed.
     #[error("{name} version {version}: {cause}")]
-    Refused {
+    Rejected {
         /// Kafka's name of the API.
         name: &'static str,
         /// As asked.
@@ -88,7 +88,7 @@ impl FrameReader {
     /// # Errors
     /// `BadLength` as soon as the length has arrived.
     pub fn next(&self, buffer: &mut BytesMut) -> Result<Option<Bytes>, FrameError> {
-        let Some(length) = self.announced(buffer)? else { return Ok(None) };
+        let Some(length) = self.declared(buffer)? else { return Ok(None) };
         if buffer.len() < LENGTH_BYTES + length {
             return Ok(None);
         }
@@ -101,17 +101,17 @@ impl FrameReader {
     ///
     /// # Errors
     /// As [`FrameReader::next`].
-    pub fn missing(&self, buffer: &[u8]) -> Result<usize, FrameError> {
-        let wanted = LENGTH_BYTES + self.announced(buffer)?.unwrap_or(0);
+    pub fn bytes_needed(&self, buffer: &[u8]) -> Result<usize, FrameError> {
+        let wanted = LENGTH_BYTES + self.declared(buffer)?.unwrap_or(0);
         Ok(wanted.saturating_sub(buffer.len()))
     }
 
-    fn announced(&self, buffer: &[u8]) -> Result<Option<usize>, FrameError> {
+    fn declared(&self, buffer: &[u8]) -> Result<Option<usize>, FrameError> {
         let Some(bytes) = buffer.first_chunk::<LENGTH_BYTES>() else { return Ok(None) };
-        let announced = i32::from_be_bytes(*bytes);
-        match usize::try_from(announced) {
+        let declared = i32::from_be_bytes(*bytes);
+        match usize::try_from(declared) {
             Ok(length) if length <= self.frame_bytes_max => Ok(Some(length)),
-            _ => Err(FrameError::BadLength { announced, limit: self.frame_bytes_max }),
+            _ => Err(FrameError::BadLength { declared, limit: self.frame_bytes_max }),
         }
     }
 }
@@ -159,8 +159,8 @@ pub fn parse_request_head(frame: Bytes, plane: Plane) -> Result<RequestHead, Fra
     let client_id = take_client_id(&mut body)?;
     if served && api.request_header_version(api_version) >= 2 {
         let mut rest = &body[..];
-        let refused = |cause| FrameError::Refused { name: api.name, version: api_version, cause };
-        guard::skip_tagged_fields(&mut rest, &api.caps).map_err(refused)?;
+        let rejected = |cause| FrameError::Rejected { name: api.name, version: api_version, cause };
+        guard::skip_tagged_fields(&mut rest, &api.limits).map_err(rejected)?;
         let tagged = body.len() - rest.len();
         body.advance(tagged);
     }
@@ -201,17 +201,19 @@ pub fn decode_body<T: Request>(head: &RequestHead) -> Result<T, FrameError> {
     if !head.api.serves(version) {
         return Err(FrameError::UnsupportedVersion { name: head.api.name, version });
     }
-    let refused = |cause| FrameError::Refused { name: head.api.name, version, cause };
-    let body = match guard::check(head.api.request, version, &head.body, &head.api.caps) {
+    let rejected = |cause| FrameError::Rejected { name: head.api.name, version, cause };
+    let body = match guard::check(head.api.request, version, &head.body, &head.api.limits) {
         Err(GuardError::NotUtf8 { .. }) if head.body.len() <= REWRITTEN_BYTES_MAX => {
-            guard::replace_invalid_utf8(head.api.request, version, &head.body, &head.api.caps).map_err(refused)?.into()
+            guard::replace_invalid_utf8(head.api.request, version, &head.body, &head.api.limits)
+                .map_err(rejected)?
+                .into()
         }
-        length => head.body.slice(..length.map_err(refused)?),
+        length => head.body.slice(..length.map_err(rejected)?),
     };
-    decode_whole(head.api.name, version, body)
+    decode_exact(head.api.name, version, body)
 }
 
-fn decode_whole<T: Decodable>(name: &'static str, version: i16, mut body: Bytes) -> Result<T, FrameError> {
+fn decode_exact<T: Decodable>(name: &'static str, version: i16, mut body: Bytes) -> Result<T, FrameError> {
     let message = T::decode(&mut body, version).map_err(|error| FrameError::Undecodable {
         name,
         version,
@@ -220,7 +222,7 @@ fn decode_whole<T: Decodable>(name: &'static str, version: i16, mut body: Bytes)
     if body.is_empty() {
         Ok(message)
     } else {
-        Err(FrameError::Refused { name, version, cause: GuardError::LeftOver { count: body.len() } })
+        Err(FrameError::Rejected { name, version, cause: GuardError::TrailingBytes { count: body.len() } })
     }
 }
 
@@ -234,7 +236,7 @@ pub fn encode_request<T: Request>(
     version: i16,
     request: &T,
 ) -> Result<BytesMut, FrameError> {
-    frame_of(version, request, |frame| {
+    encode_frame(version, request, |frame| {
         frame.put_i16(T::KEY);
         frame.put_i16(version);
         frame.put_i32(correlation_id);
@@ -260,7 +262,7 @@ pub fn encode_response<T: Encodable + HeaderVersion>(
     version: i16,
     response: &T,
 ) -> Result<BytesMut, FrameError> {
-    frame_of(version, response, |frame| {
+    encode_frame(version, response, |frame| {
         frame.put_i32(correlation_id);
         if T::header_version(version) >= 1 {
             frame.put_u8(0);
@@ -274,7 +276,11 @@ pub fn encode_unsupported_api_versions(correlation_id: i32) -> BytesMut {
         .expect("an error code and one range fit version 0")
 }
 
-fn frame_of<T: Encodable>(version: i16, message: &T, header: impl Fn(&mut BytesMut)) -> Result<BytesMut, FrameError> {
+fn encode_frame<T: Encodable>(
+    version: i16,
+    message: &T,
+    header: impl Fn(&mut BytesMut),
+) -> Result<BytesMut, FrameError> {
     let unencodable = |cause: String| FrameError::Unencodable { version, cause };
     let size = message.compute_size(version).map_err(|error| unencodable(error.to_string()))?;
     let mut frame = BytesMut::with_capacity(LENGTH_BYTES + 32 + size);
@@ -305,15 +311,15 @@ pub fn decode_response<R: Request>(version: i16, frame: Bytes) -> Result<R::Resp
     let mut body = frame;
     body.try_get_i32().map_err(|_| FrameError::BadHeader)?;
     let version = if R::KEY == ApiVersionsRequest::KEY && starts_with_unsupported_version(&body) { 0 } else { version };
-    let refused = |cause| FrameError::Refused { name: api.name, version, cause };
+    let rejected = |cause| FrameError::Rejected { name: api.name, version, cause };
     if R::Response::header_version(version) >= 1 {
         let mut rest = &body[..];
-        guard::skip_tagged_fields(&mut rest, &Caps::RESPONSE).map_err(refused)?;
+        guard::skip_tagged_fields(&mut rest, &MessageLimits::RESPONSE).map_err(rejected)?;
         let tagged = body.len() - rest.len();
         body.advance(tagged);
     }
-    guard::check(api.response, version, &body, &Caps::RESPONSE).map_err(refused)?;
-    decode_whole(api.name, version, body)
+    guard::check(api.response, version, &body, &MessageLimits::RESPONSE).map_err(rejected)?;
+    decode_exact(api.name, version, body)
 }
 
 fn starts_with_unsupported_version(body: &[u8]) -> bool {
@@ -321,8 +327,8 @@ fn starts_with_unsupported_version(body: &[u8]) -> bool {
 }
 
 /// The highest version of an API that we serve and the other side does, by its ApiVersions response.
-pub fn common_version(api: &Api, theirs: &ApiVersionsResponse) -> Option<i16> {
-    let range = theirs.api_keys.iter().find(|range| range.api_key == api.key.0)?;
+pub fn common_version(api: &Api, peer: &ApiVersionsResponse) -> Option<i16> {
+    let range = peer.api_keys.iter().find(|range| range.api_key == api.key.0)?;
     let version = api.max.min(range.max_version);
     (version >= api.min && version >= range.min_version).then_some(version)
 }

@@ -7,7 +7,7 @@
 pub mod schema;
 
 use crate::record_batch::varint;
-use schema::{Field, Kind, Schema};
+use schema::{Field, FieldType, Schema};
 
 /// Bytes of the longest string. Compact ones could say that they are longer, and Kafka refuses those too (the readers that
 /// `MessageDataGenerator` writes): what is not compact, a record of a group for one, could not hold them.
@@ -15,14 +15,14 @@ const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
 /// How much one message may hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Caps {
+pub struct MessageLimits {
     /// Elements of all arrays together, topic-partitions above all; unknown tagged fields count as elements.
     pub total_elements_max: usize,
     /// Tagged fields of one struct.
     pub tagged_fields_max: usize,
 }
 
-impl Caps {
+impl MessageLimits {
     /// For what clients and peers ask.
     pub const REQUEST: Self = Self { total_elements_max: 100_000, tagged_fields_max: 1_000 };
     /// For what a server answers: bounded by the bytes that arrived.
@@ -58,7 +58,7 @@ pub enum GuardError {
     },
     /// More elements than allowed.
     #[error("{field} announces {count} elements, which is too many")]
-    TooMany {
+    TooManyElements {
         /// Which array.
         field: &'static str,
         /// As announced.
@@ -78,7 +78,7 @@ pub enum GuardError {
     },
     /// The message is over and bytes follow.
     #[error("{count} bytes follow the message")]
-    LeftOver {
+    TrailingBytes {
         /// How many.
         count: usize,
     },
@@ -88,22 +88,27 @@ pub enum GuardError {
 ///
 /// # Errors
 /// The first thing that is not as the schema and the caps say.
-pub fn check(schema: &Schema, version: i16, bytes: &[u8], caps: &Caps) -> Result<usize, GuardError> {
-    let mut walk = Walk::new(bytes, version, version >= schema.flexible_since, caps);
-    walk.fields(schema.fields)?;
-    Ok(bytes.len() - walk.rest.len())
+pub fn check(schema: &Schema, version: i16, bytes: &[u8], limits: &MessageLimits) -> Result<usize, GuardError> {
+    let mut validator = Validator::new(bytes, version, version >= schema.flexible_since, limits);
+    validator.fields(schema.fields)?;
+    Ok(bytes.len() - validator.rest.len())
 }
 
 /// Copies a message with U+FFFD in place of invalid UTF-8 in its strings, which is how Java decodes them.
 ///
 /// # Errors
 /// As [`check`]. `NotUtf8` inside a tagged field, `BadLength` where a string becomes too long.
-pub fn replace_invalid_utf8(schema: &Schema, version: i16, bytes: &[u8], caps: &Caps) -> Result<Vec<u8>, GuardError> {
-    let mut walk = Walk::new(bytes, version, version >= schema.flexible_since, caps);
-    walk.rewrite = Some(Rewrite { copied: Vec::new(), uncopied: bytes });
-    walk.fields(schema.fields)?;
-    let mut rewrite = walk.rewrite.expect("it was set above");
-    rewrite.copy_until(walk.rest);
+pub fn replace_invalid_utf8(
+    schema: &Schema,
+    version: i16,
+    bytes: &[u8],
+    limits: &MessageLimits,
+) -> Result<Vec<u8>, GuardError> {
+    let mut validator = Validator::new(bytes, version, version >= schema.flexible_since, limits);
+    validator.rewrite = Some(Rewrite { copied: Vec::new(), uncopied: bytes });
+    validator.fields(schema.fields)?;
+    let mut rewrite = validator.rewrite.expect("it was set above");
+    rewrite.copy_until(validator.rest);
     Ok(rewrite.copied)
 }
 
@@ -111,19 +116,19 @@ pub fn replace_invalid_utf8(schema: &Schema, version: i16, bytes: &[u8], caps: &
 ///
 /// # Errors
 /// As [`check`].
-pub fn skip_tagged_fields(bytes: &mut &[u8], caps: &Caps) -> Result<(), GuardError> {
-    let mut walk = Walk::new(bytes, 0, true, caps);
-    walk.tagged_fields(&[])?;
-    *bytes = walk.rest;
+pub fn skip_tagged_fields(bytes: &mut &[u8], limits: &MessageLimits) -> Result<(), GuardError> {
+    let mut validator = Validator::new(bytes, 0, true, limits);
+    validator.tagged_fields(&[])?;
+    *bytes = validator.rest;
     Ok(())
 }
 
-struct Walk<'a> {
+struct Validator<'a> {
     rest: &'a [u8],
     version: i16,
     flexible: bool,
     elements_left: usize,
-    caps: Caps,
+    limits: MessageLimits,
     /// Without it, invalid UTF-8 is an error.
     rewrite: Option<Rewrite<'a>>,
 }
@@ -139,9 +144,16 @@ impl Rewrite<'_> {
     }
 }
 
-impl<'a> Walk<'a> {
-    fn new(bytes: &'a [u8], version: i16, flexible: bool, caps: &Caps) -> Self {
-        Self { rest: bytes, version, flexible, elements_left: caps.total_elements_max, caps: *caps, rewrite: None }
+impl<'a> Validator<'a> {
+    fn new(bytes: &'a [u8], version: i16, flexible: bool, limits: &MessageLimits) -> Self {
+        Self {
+            rest: bytes,
+            version,
+            flexible,
+            elements_left: limits.total_elements_max,
+            limits: *limits,
+            rewrite: None,
+        }
     }
 
     fn string(&mut self, field: &'static str, nullable: bool) -> Result<(), GuardError> {
@@ -185,10 +197,10 @@ impl<'a> Walk<'a> {
 
     fn tagged_fields(&mut self, fields: &[Field]) -> Result<(), GuardError> {
         let count = self.unsigned("the tagged fields")?;
-        if count > self.caps.tagged_fields_max {
+        if count > self.limits.tagged_fields_max {
             return Err(GuardError::TooManyTags { count });
         }
-        self.spend(count, "the tagged fields")?;
+        self.charge_elements(count, "the tagged fields")?;
         for _ in 0..count {
             let tag = self.unsigned("a tag")?;
             let length = self.unsigned("a tagged field")?;
@@ -206,36 +218,36 @@ impl<'a> Walk<'a> {
     fn tagged(&mut self, field: &Field, bytes: &'a [u8]) -> Result<(), GuardError> {
         let after = std::mem::replace(&mut self.rest, bytes);
         let rewrite = self.rewrite.take();
-        let walked = self.value(&field.kind, field.name, self.version >= field.nullable_since);
+        let result = self.value(&field.kind, field.name, self.version >= field.nullable_since);
         self.rewrite = rewrite;
         let left = std::mem::replace(&mut self.rest, after);
-        if walked.is_ok() && !left.is_empty() {
+        if result.is_ok() && !left.is_empty() {
             return Err(GuardError::BadTag { field: field.name });
         }
-        walked
+        result
     }
 
-    fn value(&mut self, kind: &Kind, field: &'static str, nullable: bool) -> Result<(), GuardError> {
+    fn value(&mut self, kind: &FieldType, field: &'static str, nullable: bool) -> Result<(), GuardError> {
         match kind {
-            Kind::Bool | Kind::Int8 => self.take(1, field).map(|_| ()),
-            Kind::Int16 | Kind::Uint16 => self.take(2, field).map(|_| ()),
-            Kind::Int32 => self.take(4, field).map(|_| ()),
-            Kind::Int64 => self.take(8, field).map(|_| ()),
-            Kind::Uuid => self.take(16, field).map(|_| ()),
-            Kind::String => self.string(field, nullable),
-            Kind::Bytes => {
+            FieldType::Bool | FieldType::Int8 => self.take(1, field).map(|_| ()),
+            FieldType::Int16 | FieldType::Uint16 => self.take(2, field).map(|_| ()),
+            FieldType::Int32 => self.take(4, field).map(|_| ()),
+            FieldType::Int64 => self.take(8, field).map(|_| ()),
+            FieldType::Uuid => self.take(16, field).map(|_| ()),
+            FieldType::String => self.string(field, nullable),
+            FieldType::Bytes => {
                 let Some(length) = self.length(4, field, nullable)? else { return Ok(()) };
                 self.take(length, field).map(|_| ())
             }
-            Kind::Array(element) => {
+            FieldType::Array(element) => {
                 let Some(count) = self.count(field, nullable)? else { return Ok(()) };
                 (0..count).try_for_each(|_| self.value(element, field, false))
             }
-            Kind::Structs(fields) => {
+            FieldType::Structs(fields) => {
                 let Some(count) = self.count(field, nullable)? else { return Ok(()) };
                 (0..count).try_for_each(|_| self.fields(fields))
             }
-            Kind::Struct(fields) => {
+            FieldType::Struct(fields) => {
                 if nullable {
                     match self.take(1, field)?[0] as i8 {
                         1 => {}
@@ -276,13 +288,14 @@ impl<'a> Walk<'a> {
     fn count(&mut self, field: &'static str, nullable: bool) -> Result<Option<usize>, GuardError> {
         let count = self.length(4, field, nullable)?;
         if let Some(count) = count {
-            self.spend(count, field)?;
+            self.charge_elements(count, field)?;
         }
         Ok(count)
     }
 
-    fn spend(&mut self, count: usize, field: &'static str) -> Result<(), GuardError> {
-        self.elements_left = self.elements_left.checked_sub(count).ok_or(GuardError::TooMany { field, count })?;
+    fn charge_elements(&mut self, count: usize, field: &'static str) -> Result<(), GuardError> {
+        self.elements_left =
+            self.elements_left.checked_sub(count).ok_or(GuardError::TooManyElements { field, count })?;
         Ok(())
     }
 

@@ -213,7 +213,7 @@ impl DirectoryId {
     pub const LOST: Self = Self(Uuid::from_u128(1));
 
     /// Whether it names a directory, rather than that none was chosen or that it is lost.
-    pub fn is_chosen(self) -> bool {
+    pub fn is_assigned(self) -> bool {
         self != Self::ZERO && self != Self::LOST
     }
 }
@@ -275,27 +275,27 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_topic_id_prints_as_kafka_prints_it() {
+    fn topic_id_prints_in_kafka_format() {
         let id = TopicId(Uuid::from_u128(0x0123_4567_89ab_cdef_0123_4567_89ab_cdef));
         assert_eq!(id.to_string(), "ASNFZ4mrze8BI0VniavN7w");
         assert_eq!(TopicId::ZERO.to_string(), "AAAAAAAAAAAAAAAAAAAAAA");
     }
 
     #[test]
-    fn a_sequence_wraps_to_zero() {
+    fn sequence_wraps_to_zero_after_i32_max() {
         assert_eq!(Sequence(i32::MAX).plus(1), Sequence(0));
         assert_eq!(Sequence(i32::MAX - 1).plus(3), Sequence(1));
     }
 
     proptest! {
         #[test]
-        fn what_is_printed_is_read_back(bits: u128) {
+        fn topic_id_round_trips_through_text(bits: u128) {
             let id = TopicId(Uuid::from_u128(bits));
             prop_assert_eq!(TopicId::parse(&id.to_string()), Some(id));
         }
 
         #[test]
-        fn other_text_is_refused_or_canonical(text in "[A-Za-z0-9_-]{22}") {
+        fn topic_id_parses_only_canonical_text(text in "[A-Za-z0-9_-]{22}") {
             if let Some(id) = TopicId::parse(&text) {
                 prop_assert_eq!(id.to_string(), text);
             }

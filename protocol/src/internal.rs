@@ -30,7 +30,7 @@ use wire::{
 /// What a [`RaftRequest`] carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
-pub enum RaftKind {
+pub enum RaftMessageType {
     /// A candidate asks for a vote.
     Vote = 0,
     /// A node asks whether it would be voted for, without raising the term.
@@ -47,7 +47,7 @@ pub enum RaftKind {
     Part = 6,
 }
 
-impl RaftKind {
+impl RaftMessageType {
     /// From its number on the wire.
     pub const fn from_wire(kind: i8) -> Option<Self> {
         match kind {
@@ -71,7 +71,7 @@ pub struct RaftRequest {
     /// The cluster that the caller belongs to; another cluster's is refused.
     pub cluster_id: String,
     /// Which call.
-    pub kind: RaftKind,
+    pub kind: RaftMessageType,
     /// The node that the caller means to reach; another one refuses.
     pub target: BrokerId,
     /// The call itself, in the controller's own encoding.
@@ -173,7 +173,7 @@ pub struct ReplicaLogInfo {
     /// Its log; nothing where there is none that can be read.
     pub log: Option<LogExtent>,
     /// Whether stored records were found not to be what was written. Without a log: whether there is one that can be repaired.
-    pub is_damaged: bool,
+    pub is_corrupt: bool,
 }
 
 /// The answer to a [`ReplicaLogInfoRequest`].
@@ -250,7 +250,7 @@ impl Decodable for RaftRequest {
         let request = Self {
             principal: take_string(buf)?,
             cluster_id: take_string(buf)?,
-            kind: RaftKind::from_wire(buf.try_get_i8()?).context("not a call of the consensus protocol")?,
+            kind: RaftMessageType::from_wire(buf.try_get_i8()?).context("not a call of the consensus protocol")?,
             target: BrokerId(buf.try_get_i32()?),
             body: take_bytes(buf)?,
         };
@@ -450,7 +450,7 @@ impl Encodable for ReplicaLogInfoRequest {
             buf.put_i32(log.and_then(|log| log.last_epoch).unwrap_or(LeaderEpoch::UNKNOWN).0);
             buf.put_i64(log.map_or(Offset::UNKNOWN, |log| log.end).0);
             buf.put_i64(log.map_or(0, |log| log.missing));
-            buf.put_u8(u8::from(info.is_damaged));
+            buf.put_u8(u8::from(info.is_corrupt));
             let epochs = log.map_or(&[][..], |log| &log.epochs);
             put_count(buf, epochs.len());
             for (leader_epoch, start_offset) in epochs {
@@ -489,7 +489,7 @@ impl Decodable for ReplicaLogInfoRequest {
             let current_leader_epoch = LeaderEpoch(buf.try_get_i32()?);
             let last_epoch = Some(LeaderEpoch(buf.try_get_i32()?)).filter(|epoch| *epoch != LeaderEpoch::UNKNOWN);
             let (end, missing) = (Offset(buf.try_get_i64()?), buf.try_get_i64()?.max(0));
-            let is_damaged = buf.try_get_u8()? != 0;
+            let is_corrupt = buf.try_get_u8()? != 0;
             let mut epochs = Vec::new();
             for _ in 0..take_count(buf)? {
                 epochs.push((LeaderEpoch(buf.try_get_i32()?), Offset(buf.try_get_i64()?)));
@@ -497,7 +497,7 @@ impl Decodable for ReplicaLogInfoRequest {
             }
             skip_tagged_fields(buf)?;
             let log = (end != Offset::UNKNOWN).then_some(LogExtent { last_epoch, end, missing, epochs });
-            replicas.push(ReplicaLogInfo { partition, current_leader_epoch, log, is_damaged });
+            replicas.push(ReplicaLogInfo { partition, current_leader_epoch, log, is_corrupt });
         }
         skip_tagged_fields(buf)?;
         Ok(Self { principal, cluster_id, broker_id, broker_epoch, replicas })

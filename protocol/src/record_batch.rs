@@ -22,10 +22,10 @@ mod validation;
 pub mod varint;
 
 pub use builder::BatchBuilder;
-pub use compaction::{Unpacked, emptied};
+pub use compaction::{DecompressedBatch, empty_batch};
 pub use partitioner::{murmur2, partition_for_key};
 pub use recompression::recompress;
-pub use records::{Header, Record, RecordView, RecordViews, records};
+pub use records::{Record, RecordHeader, RecordView, RecordViews, records};
 pub use validation::{ProduceLimits, TimestampRule, validate_produced, validate_produced_within, validate_replicated};
 
 use crate::compression::Compression;
@@ -136,7 +136,7 @@ pub enum BatchError {
     },
     /// Format version 0 or 1 in a produce request of version 3 or newer.
     #[error("record format version {magic} is not allowed in a produce request")]
-    OldMagic {
+    LegacyMagic {
         /// As announced.
         magic: i8,
     },
@@ -227,7 +227,7 @@ impl BatchError {
             | Self::CorruptCompression => ErrorCode::CorruptMessage,
             Self::NoBatch
             | Self::MoreThanOneBatch { .. }
-            | Self::OldMagic { .. }
+            | Self::LegacyMagic { .. }
             | Self::BaseOffsetNotZero(_)
             | Self::BadCount { .. }
             | Self::ControlBatch
@@ -370,24 +370,24 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
 }
 
 /// Checks a batch's stored CRC against its bytes, which come in pieces, from the batch's beginning on.
-pub struct PiecewiseCrc {
+pub struct IncrementalCrc {
     digest: crc_fast::Digest,
     /// Bytes before those that are summed.
     skipped: usize,
 }
 
-impl Default for PiecewiseCrc {
+impl Default for IncrementalCrc {
     fn default() -> Self {
         Self { digest: crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi), skipped: ATTRIBUTES_AT }
     }
 }
 
-impl PiecewiseCrc {
+impl IncrementalCrc {
     /// Takes the next bytes.
-    pub fn update(&mut self, piece: &[u8]) {
-        let skipped = self.skipped.min(piece.len());
+    pub fn update(&mut self, chunk: &[u8]) {
+        let skipped = self.skipped.min(chunk.len());
         self.skipped -= skipped;
-        self.digest.update(&piece[skipped..]);
+        self.digest.update(&chunk[skipped..]);
     }
 
     /// Whether all of the batch's bytes were those that were summed when it was written.
@@ -401,14 +401,14 @@ impl PiecewiseCrc {
 }
 
 /// Whether bytes begin with a whole message of magic 0 or 1, as Kafka wrote them before 0.11: its CRC is right.
-pub fn is_old_message(bytes: &[u8]) -> bool {
+pub fn is_legacy_message(bytes: &[u8]) -> bool {
     let Some(size) = bytes.get(8..12).and_then(|size| size.try_into().ok()).map(i32::from_be_bytes) else {
         return false;
     };
     let Some(message) = usize::try_from(size).ok().and_then(|size| bytes.get(12..12 + size)) else { return false };
-    let Some((stored, summed)) = message.split_first_chunk() else { return false };
-    matches!(summed.first(), Some(0 | 1))
-        && crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32IsoHdlc, summed) as u32 == u32::from_be_bytes(*stored)
+    let Some((stored, covered)) = message.split_first_chunk() else { return false };
+    matches!(covered.first(), Some(0 | 1))
+        && crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32IsoHdlc, covered) as u32 == u32::from_be_bytes(*stored)
 }
 
 /// Checks one whole batch's stored CRC against its bytes.
@@ -416,10 +416,10 @@ pub fn is_old_message(bytes: &[u8]) -> bool {
 /// # Errors
 /// `Truncated` if `batch` is shorter than `header` says, `BadCrc` if the bytes are not those that were summed.
 pub fn check_crc(header: &BatchHeader, batch: &[u8]) -> Result<(), BatchError> {
-    let Some(summed) = batch.get(ATTRIBUTES_AT..header.size()) else {
+    let Some(covered) = batch.get(ATTRIBUTES_AT..header.size()) else {
         return Err(BatchError::Truncated { have: batch.len(), need: header.size() });
     };
-    let computed = crc32c(summed);
+    let computed = crc32c(covered);
     if computed == header.crc { Ok(()) } else { Err(BatchError::BadCrc { stored: header.crc, computed }) }
 }
 

@@ -41,7 +41,7 @@ pub fn validate(name: &str) -> Result<(), TopicNameError> {
 }
 
 /// A name as it stands in the names of metrics, with `_` for `.`: Kafka refuses to create a second topic that has the same.
-pub fn in_metrics(name: &str) -> String {
+pub fn unify_collision_chars(name: &str) -> String {
     name.replace('.', "_")
 }
 
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_that_could_leave_the_directory_are_refused() {
+    fn validate_rejects_path_traversal_and_illegal_names() {
         for name in ["", ".", "..", "a/b", "../a", "a\0", "a b", "t\u{f6}pic", "a\\b", "a:b"] {
             assert!(validate(name).is_err(), "{name:?}");
         }
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn kafkas_own_names_are_allowed() {
+    fn validate_accepts_legal_kafka_names() {
         for name in ["orders", "__consumer_offsets", "a.b-c_D9", "...", "-"] {
             assert_eq!(validate(name), Ok(()), "{name:?}");
         }
@@ -66,8 +66,8 @@ mod tests {
     }
 
     #[test]
-    fn a_dot_and_an_underscore_collide() {
-        assert_eq!(in_metrics("a.b"), in_metrics("a_b"));
-        assert_ne!(in_metrics("a.b"), in_metrics("a-b"));
+    fn dot_and_underscore_collide() {
+        assert_eq!(unify_collision_chars("a.b"), unify_collision_chars("a_b"));
+        assert_ne!(unify_collision_chars("a.b"), unify_collision_chars("a-b"));
     }
 }

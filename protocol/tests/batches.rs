@@ -5,7 +5,7 @@
 use protocol::compression::Compression;
 use protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMillis};
 use protocol::record_batch::{
-    BatchBuilder, BatchHeader, Header, ProduceLimits, TimestampRule, patch, records, validate_produced,
+    BatchBuilder, BatchHeader, ProduceLimits, RecordHeader, TimestampRule, patch, records, validate_produced,
 };
 use std::fs;
 use std::path::Path;
@@ -13,22 +13,22 @@ use std::path::Path;
 const BUDGET: usize = 16 << 20;
 
 /// One record of the thousand that were put in.
-struct Put {
+struct ExpectedRecord {
     timestamp: WallMillis,
     key: Option<String>,
     value: Option<String>,
-    headers: Vec<Header>,
+    headers: Vec<RecordHeader>,
 }
 
-fn put(at: usize) -> Put {
-    let header = |key: String, value: Option<String>| Header { key, value: value.map(Into::into) };
+fn expected_record(at: usize) -> ExpectedRecord {
+    let header = |key: String, value: Option<String>| RecordHeader { key, value: value.map(Into::into) };
     let headers = if at.is_multiple_of(5) {
         let odd = (!at.is_multiple_of(2)).then(|| format!("x{at}"));
         vec![header(format!("h{at}"), odd), header("trace".to_owned(), Some("t".to_owned()))]
     } else {
         Vec::new()
     };
-    Put {
+    ExpectedRecord {
         timestamp: WallMillis(1_700_000_000_000 + 3 * at as i64),
         key: (!at.is_multiple_of(7)).then(|| format!("key-{at}")),
         value: (!at.is_multiple_of(11)).then(|| format!("value-{at}{}", "-".repeat(at % 90))),
@@ -41,9 +41,9 @@ fn written_by_java(codec: Compression) -> Vec<u8> {
     fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(name)).expect("a batch of each codec")
 }
 
-fn written_by_us(codec: Compression) -> Vec<u8> {
+fn written_by_gregor(codec: Compression) -> Vec<u8> {
     let mut builder = BatchBuilder::new(codec);
-    for record in (0..1_000).map(put) {
+    for record in (0..1_000).map(expected_record) {
         let value = record.value.as_deref().map(str::as_bytes);
         builder.push(record.timestamp, record.key.as_deref().map(str::as_bytes), value, &record.headers);
     }
@@ -53,7 +53,7 @@ fn written_by_us(codec: Compression) -> Vec<u8> {
 }
 
 #[test]
-fn records_that_java_wrote_are_read_with_every_codec() {
+fn java_batches_decode_with_every_codec() {
     for codec in Compression::ALL {
         let batch = written_by_java(codec);
         let limits = ProduceLimits {
@@ -68,27 +68,27 @@ fn records_that_java_wrote_are_read_with_every_codec() {
         let read = records(&batch, BUDGET).unwrap_or_else(|error| panic!("{codec:?}: {error}"));
         assert_eq!(read.len(), 1_000);
         for (at, record) in read.iter().enumerate() {
-            let put = put(at);
+            let expected = expected_record(at);
             assert_eq!(record.offset, Offset(at as i64));
-            assert_eq!(record.timestamp, put.timestamp);
-            assert_eq!(record.key.as_deref(), put.key.as_deref().map(str::as_bytes));
-            assert_eq!(record.value.as_deref(), put.value.as_deref().map(str::as_bytes));
-            assert_eq!(record.headers, put.headers);
+            assert_eq!(record.timestamp, expected.timestamp);
+            assert_eq!(record.key.as_deref(), expected.key.as_deref().map(str::as_bytes));
+            assert_eq!(record.value.as_deref(), expected.value.as_deref().map(str::as_bytes));
+            assert_eq!(record.headers, expected.headers);
         }
     }
 }
 
 #[test]
-fn our_builder_writes_what_java_writes() {
-    assert!(written_by_us(Compression::None) == written_by_java(Compression::None), "byte for byte");
+fn builder_output_matches_java() {
+    assert!(written_by_gregor(Compression::None) == written_by_java(Compression::None), "byte for byte");
     for codec in Compression::ALL {
-        let (ours, theirs) = (written_by_us(codec), written_by_java(codec));
+        let (ours, java) = (written_by_gregor(codec), written_by_java(codec));
         let header = |batch: &[u8]| {
             let parsed = BatchHeader::parse(batch).expect("a header");
             // Codecs compress as well as they can, and differ in it.
             BatchHeader { crc: 0, batch_length: 0, ..parsed }
         };
-        assert_eq!(header(&ours), header(&theirs), "{codec:?}");
-        assert_eq!(records(&ours, BUDGET), records(&theirs, BUDGET), "{codec:?}");
+        assert_eq!(header(&ours), header(&java), "{codec:?}");
+        assert_eq!(records(&ours, BUDGET), records(&java, BUDGET), "{codec:?}");
     }
 }

@@ -16,15 +16,15 @@ mod mutation;
 
 use allocation::allocated_by;
 use bytes::BytesMut;
-use dispatch::{request_again, response_again};
-use files::{Direction, Golden, all};
+use dispatch::{reencode_request, reencode_response};
+use files::{Direction, GoldenFrame, all};
 use mutation::Mutator;
 use protocol::api::Plane;
 use protocol::compression::{Compression, decompress};
 use protocol::frame::{FrameReader, parse_request_head};
 use protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, WallMillis};
 use protocol::record_batch::{
-    BatchBuilder, Header, ProduceLimits, TimestampRule, batches, records, validate_produced, validate_replicated,
+    BatchBuilder, ProduceLimits, RecordHeader, TimestampRule, batches, records, validate_produced, validate_replicated,
 };
 
 const SEED: u64 = 0x6772_6567_6f72;
@@ -36,36 +36,36 @@ const GROWTH_MAX: usize = 128;
 /// What it may allocate besides: errors, tables, codecs' windows.
 const OVERHEAD: usize = 64 << 10;
 
-fn decode(golden: &Golden, bytes: &[u8]) {
+fn decode(golden: &GoldenFrame, bytes: &[u8]) {
     let frame = bytes::Bytes::copy_from_slice(bytes);
     match golden.direction {
         Direction::Request => {
             for plane in [golden.plane(), Plane::Controller] {
                 if let Ok(head) = parse_request_head(frame.clone(), plane) {
-                    let _ = request_again(&head);
+                    let _ = reencode_request(&head);
                 }
             }
         }
         Direction::Response => {
             let version = if golden.is_unsupported_api_versions() { 0 } else { golden.version };
-            let _ = response_again(golden.key, version, frame);
+            let _ = reencode_response(golden.key, version, frame);
         }
     }
 }
 
-fn decode_within_bounds(golden: &Golden, bytes: &[u8], what: &str) {
+fn decode_within_bounds(golden: &GoldenFrame, bytes: &[u8], what: &str) {
     let allocated = allocated_by(|| decode(golden, bytes));
     let bound = GROWTH_MAX * bytes.len() + OVERHEAD;
     assert!(allocated <= bound, "{} {what}: {allocated} bytes for {} that arrived", golden.path, bytes.len());
 }
 
 /// Large frames are large by their records, which are not looked into here.
-fn small_frames() -> Vec<Golden> {
+fn small_frames() -> Vec<GoldenFrame> {
     all().into_iter().filter(|golden| golden.bytes.len() < 10_000).collect()
 }
 
 #[test]
-fn a_frame_cut_anywhere_is_refused_without_a_panic() {
+fn decoding_has_bounded_allocation_when_frame_is_truncated() {
     for golden in small_frames() {
         let step = golden.bytes.len() / 300 + 1;
         for length in (0..golden.bytes.len()).step_by(step) {
@@ -75,7 +75,7 @@ fn a_frame_cut_anywhere_is_refused_without_a_panic() {
 }
 
 #[test]
-fn a_mutated_frame_neither_panics_nor_allocates_what_it_announces() {
+fn decoding_has_bounded_allocation_when_frame_is_mutated() {
     let mut mutator = Mutator::new(SEED);
     for golden in small_frames() {
         for case in 0..MUTATIONS_OF_EACH_FRAME {
@@ -86,26 +86,26 @@ fn a_mutated_frame_neither_panics_nor_allocates_what_it_announces() {
 }
 
 #[test]
-fn junk_behind_any_header_is_refused_without_a_panic() {
+fn decoding_has_bounded_allocation_when_body_is_random() {
     let mut mutator = Mutator::new(SEED + 1);
     for golden in small_frames().iter().filter(|golden| golden.direction == Direction::Request) {
         for _ in 0..20 {
             let mut bytes = golden.bytes[..8].to_vec();
             bytes.extend_from_slice(&[255, 255, 0]);
-            bytes.extend(mutator.junk(200));
+            bytes.extend(mutator.random_bytes(200));
             decode_within_bounds(golden, &bytes, "junk");
         }
     }
 }
 
 #[test]
-fn a_stream_of_junk_yields_frames_or_an_error() {
+fn frame_reader_has_bounded_allocation_on_random_stream() {
     let mut mutator = Mutator::new(SEED + 2);
     let reader = FrameReader::new(1 << 20);
     for _ in 0..2_000 {
         let mut buffer = BytesMut::new();
         for _ in 0..4 {
-            buffer.extend_from_slice(&mutator.junk(40));
+            buffer.extend_from_slice(&mutator.random_bytes(40));
             let before = buffer.len();
             let allocated = allocated_by(|| while let Ok(Some(_)) = reader.next(&mut buffer) {});
             assert!(allocated <= before + 1_024, "{allocated} for {before}");
@@ -113,8 +113,8 @@ fn a_stream_of_junk_yields_frames_or_an_error() {
     }
 }
 
-fn good_batches() -> Vec<Vec<u8>> {
-    let header = Header { key: "trace".to_owned(), value: Some(b"id".as_slice().into()) };
+fn valid_batches() -> Vec<Vec<u8>> {
+    let header = RecordHeader { key: "trace".to_owned(), value: Some(b"id".as_slice().into()) };
     Compression::ALL
         .into_iter()
         .map(|codec| {
@@ -129,7 +129,7 @@ fn good_batches() -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn a_mutated_batch_neither_panics_nor_allocates_what_it_announces() {
+fn batch_parsing_has_bounded_allocation_when_batch_is_mutated() {
     const BUDGET: usize = 1 << 20;
     let limits = ProduceLimits {
         max_message_bytes: 10_000,
@@ -138,7 +138,7 @@ fn a_mutated_batch_neither_panics_nor_allocates_what_it_announces() {
         timestamps: TimestampRule::CreateTime { now: WallMillis(0), before_ms_max: i64::MAX, after_ms_max: 1_000 },
     };
     let mut mutator = Mutator::new(SEED + 3);
-    for batch in good_batches() {
+    for batch in valid_batches() {
         for case in 0..MUTATIONS_OF_EACH_BATCH {
             let mutated = mutator.mutated(&batch);
             let allocated = allocated_by(|| {
@@ -154,9 +154,9 @@ fn a_mutated_batch_neither_panics_nor_allocates_what_it_announces() {
 }
 
 #[test]
-fn a_batch_whose_records_are_mutated_under_a_right_checksum_is_refused_or_decoded() {
+fn mutated_records_with_valid_crc_are_rejected_or_decode_in_order() {
     let mut mutator = Mutator::new(SEED + 4);
-    for batch in good_batches() {
+    for batch in valid_batches() {
         for _ in 0..MUTATIONS_OF_EACH_BATCH {
             let mut mutated = batch[..61].to_vec();
             mutated.extend(mutator.mutated(&batch[61..]));
@@ -173,14 +173,14 @@ fn a_batch_whose_records_are_mutated_under_a_right_checksum_is_refused_or_decode
 }
 
 #[test]
-fn mutated_streams_of_every_codec_stay_within_the_budget() {
+fn decompression_stays_within_budget_when_stream_is_mutated() {
     const BUDGET: usize = 100_000;
     let mut mutator = Mutator::new(SEED + 5);
     let text = b"what is compressed ".repeat(200);
     for codec in Compression::ALL {
-        let packed = protocol::compression::compress(codec, &text);
+        let compressed = protocol::compression::compress(codec, &text);
         for _ in 0..MUTATIONS_OF_EACH_BATCH {
-            if let Ok(out) = decompress(codec, &mutator.mutated(&packed), BUDGET) {
+            if let Ok(out) = decompress(codec, &mutator.mutated(&compressed), BUDGET) {
                 assert!(out.len() <= BUDGET);
             }
         }

@@ -11,12 +11,13 @@ mod dispatch;
 mod files;
 
 use bytes::{Bytes, BytesMut};
-use dispatch::{request_again, response_again};
-use files::{Direction, Golden, all};
+use dispatch::{reencode_request, reencode_response};
+use files::{Direction, GoldenFrame, all};
 use protocol::api::{API_TABLE, API_VERSIONS, Plane};
 use protocol::error_code::ErrorCode;
 use protocol::fetch_response::{
-    Chunk, EpochEndOffset, FetchAnswer, FetchResponseEncoder, FetchedPartition, FetchedTopic, NodeEndpoint,
+    EpochEndOffset, FetchResponseData, FetchResponseEncoder, FetchedPartition, FetchedTopic, NodeEndpoint,
+    ResponseChunk,
 };
 use protocol::frame::{self, encode_unsupported_api_versions, parse_request_head};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId};
@@ -24,7 +25,7 @@ use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::record_batch::{ProduceLimits, TimestampRule, batches, check_crc, records, validate_produced};
 
-fn frames(direction: Direction) -> impl Iterator<Item = Golden> {
+fn frames(direction: Direction) -> impl Iterator<Item = GoldenFrame> {
     all().into_iter().filter(move |golden| golden.direction == direction)
 }
 
@@ -36,7 +37,7 @@ fn framed(frame: &Bytes) -> BytesMut {
 }
 
 #[test]
-fn every_captured_request_is_decoded_and_encoded_to_the_same_bytes() {
+fn golden_requests_round_trip_byte_for_byte() {
     let mut seen = 0;
     for golden in frames(Direction::Request) {
         let head = parse_request_head(golden.bytes.clone(), golden.plane()).expect(&golden.path);
@@ -44,30 +45,30 @@ fn every_captured_request_is_decoded_and_encoded_to_the_same_bytes() {
         if head.is_unsupported_api_versions() {
             continue;
         }
-        let again = request_again(&head).unwrap_or_else(|error| panic!("{}: {error}", golden.path));
-        assert_eq!(again, framed(&golden.bytes), "{}", golden.path);
+        let encoded = reencode_request(&head).unwrap_or_else(|error| panic!("{}: {error}", golden.path));
+        assert_eq!(encoded, framed(&golden.bytes), "{}", golden.path);
         seen += 1;
     }
     assert!(seen > 150, "{seen}");
 }
 
 #[test]
-fn every_captured_response_is_decoded_and_encoded_to_the_same_bytes() {
+fn golden_responses_round_trip_byte_for_byte() {
     let mut seen = 0;
     for golden in frames(Direction::Response) {
         let version = if golden.is_unsupported_api_versions() { 0 } else { golden.version };
-        let again = response_again(golden.key, version, golden.bytes.clone())
+        let encoded = reencode_response(golden.key, version, golden.bytes.clone())
             .unwrap_or_else(|error| panic!("{}: {error}", golden.path));
-        assert_eq!(again, framed(&golden.bytes), "{}", golden.path);
+        assert_eq!(encoded, framed(&golden.bytes), "{}", golden.path);
         seen += 1;
     }
     assert!(seen > 150, "{seen}");
 }
 
 #[test]
-fn an_api_versions_request_from_the_future_is_answered_as_kafka_answers_it() {
+fn api_versions_response_matches_kafka_when_version_is_too_new() {
     let mut seen = 0;
-    for golden in all().into_iter().filter(Golden::is_unsupported_api_versions) {
+    for golden in all().into_iter().filter(GoldenFrame::is_unsupported_api_versions) {
         match golden.direction {
             Direction::Request => {
                 let head = parse_request_head(golden.bytes.clone(), Plane::Client).expect(&golden.path);
@@ -84,31 +85,36 @@ fn an_api_versions_request_from_the_future_is_answered_as_kafka_answers_it() {
 }
 
 #[test]
-fn every_served_version_of_every_kafka_api_has_golden_bytes() {
+fn golden_files_cover_every_supported_kafka_api_version() {
     let golden = all();
     for api in API_TABLE.iter().filter(|api| api.key.0 < 20_000) {
         for version in api.min..=api.max {
             for direction in [Direction::Request, Direction::Response] {
-                let there =
-                    |file: &&Golden| (file.key, file.version, file.direction) == (api.key.0, version, direction);
-                assert!(golden.iter().any(|file| there(&file)), "{} v{version} {direction:?}", api.name);
+                let matches =
+                    |file: &&GoldenFrame| (file.key, file.version, file.direction) == (api.key.0, version, direction);
+                assert!(golden.iter().any(|file| matches(&file)), "{} v{version} {direction:?}", api.name);
             }
         }
     }
 }
 
 #[test]
-fn client_frames_do_not_pass_on_planes_where_their_api_does_not_exist() {
+fn requests_are_accepted_only_on_listeners_that_serve_their_api() {
     for golden in frames(Direction::Request) {
         for plane in [Plane::Client, Plane::InterBroker, Plane::Controller] {
-            let there = API_TABLE.iter().any(|api| api.key.0 == golden.key && api.is_on(plane));
-            assert_eq!(parse_request_head(golden.bytes.clone(), plane).is_ok(), there, "{} on {plane:?}", golden.path);
+            let is_served = API_TABLE.iter().any(|api| api.key.0 == golden.key && api.is_on(plane));
+            assert_eq!(
+                parse_request_head(golden.bytes.clone(), plane).is_ok(),
+                is_served,
+                "{} on {plane:?}",
+                golden.path
+            );
         }
     }
     assert!(API_TABLE.iter().any(|api| api.key == API_VERSIONS && api.planes.len() == 3));
 }
 
-fn partition_of(data: PartitionData, version: i16) -> FetchedPartition<Bytes> {
+fn fetched_partition(data: PartitionData, version: i16) -> FetchedPartition<Bytes> {
     // Half of the records as one slice and half as another: the bytes must not depend on how they are sliced.
     let mut records = data.records.expect("Kafka writes empty records, not null");
     let first = records.split_to(records.len() / 2);
@@ -132,8 +138,8 @@ fn partition_of(data: PartitionData, version: i16) -> FetchedPartition<Bytes> {
     }
 }
 
-fn answer_of(response: FetchResponse, version: i16) -> FetchAnswer<Bytes> {
-    FetchAnswer {
+fn response_data(response: FetchResponse, version: i16) -> FetchResponseData<Bytes> {
+    FetchResponseData {
         throttle_time_ms: response.throttle_time_ms,
         error_code: ErrorCode::from_code(response.error_code).expect("a code of Kafka's"),
         session_id: response.session_id,
@@ -143,7 +149,7 @@ fn answer_of(response: FetchResponse, version: i16) -> FetchAnswer<Bytes> {
             .map(|topic| FetchedTopic {
                 name: topic.topic.to_string(),
                 topic_id: TopicId(topic.topic_id),
-                partitions: topic.partitions.into_iter().map(|data| partition_of(data, version)).collect(),
+                partitions: topic.partitions.into_iter().map(|data| fetched_partition(data, version)).collect(),
             })
             .collect(),
         node_endpoints: response
@@ -160,7 +166,7 @@ fn answer_of(response: FetchResponse, version: i16) -> FetchAnswer<Bytes> {
 }
 
 #[test]
-fn our_own_fetch_response_is_byte_for_byte_kafkas() {
+fn fetch_response_encoder_matches_kafka_byte_for_byte() {
     let mut seen = 0;
     for golden in frames(Direction::Response).filter(|golden| golden.key == 1) {
         let version = golden.version;
@@ -171,11 +177,11 @@ fn our_own_fetch_response_is_byte_for_byte_kafkas() {
             continue;
         }
         let correlation_id = frame::response_correlation_id(&golden.bytes).unwrap();
-        let chunks = FetchResponseEncoder::encode(correlation_id, version, answer_of(decoded, version), Bytes::len);
+        let chunks = FetchResponseEncoder::encode(correlation_id, version, response_data(decoded, version), Bytes::len);
         let mut written = BytesMut::new();
         for chunk in chunks {
             match chunk {
-                Chunk::Bytes(bytes) | Chunk::Slice(bytes) => written.extend_from_slice(&bytes),
+                ResponseChunk::Bytes(bytes) | ResponseChunk::Slice(bytes) => written.extend_from_slice(&bytes),
             }
         }
         assert_eq!(written, framed(&golden.bytes), "{}", golden.path);
@@ -185,7 +191,7 @@ fn our_own_fetch_response_is_byte_for_byte_kafkas() {
 }
 
 #[test]
-fn batches_of_real_clients_pass_validation_and_their_records_decode() {
+fn captured_produce_batches_validate_and_decode() {
     let mut seen = 0;
     for golden in frames(Direction::Request).filter(|golden| golden.key == 0 && !golden.path.starts_with("kafka-java/"))
     {
@@ -209,7 +215,7 @@ fn batches_of_real_clients_pass_validation_and_their_records_decode() {
 }
 
 #[test]
-fn batches_that_a_real_broker_sends_are_sound() {
+fn captured_fetch_batches_pass_crc_and_decode() {
     let mut seen = 0;
     for golden in
         frames(Direction::Response).filter(|golden| golden.key == 1 && !golden.path.starts_with("kafka-java/"))

@@ -48,11 +48,11 @@ fn page() -> String {
          ## Limits of a request\n\n\
          | what | at most |\n|---|---:|\n",
     );
-    let caps = API_TABLE[0].caps;
-    assert!(API_TABLE.iter().all(|api| api.caps == caps), "the page shows one set of caps");
+    let limits = API_TABLE[0].limits;
+    assert!(API_TABLE.iter().all(|api| api.limits == limits), "the page shows one set of caps");
     for (what, most) in [
-        ("elements of all arrays (topic-partitions)", caps.total_elements_max),
-        ("tagged fields of one struct", caps.tagged_fields_max),
+        ("elements of all arrays (topic-partitions)", limits.total_elements_max),
+        ("tagged fields of one struct", limits.tagged_fields_max),
     ] {
         writeln!(out, "| {what} | {most} |").expect("memory");
     }
@@ -60,7 +60,7 @@ fn page() -> String {
 }
 
 #[test]
-fn the_support_table_in_the_documentation_is_the_one_that_is_served() {
+fn wire_documentation_matches_api_table() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/wire.md");
     if env::var_os("GREGOR_BLESS").is_some() {
         fs::write(&path, page()).expect("docs/wire.md is writable");

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn operation_is_repeated_after_a_shortage_but_not_after_a_disk_error() {
+    fn retry_while_busy_retries_shortage_but_not_disk_error() {
         let mut errors = [Errno::NOMEM, Errno::AGAIN, Errno::IO].into_iter();
         let result = retry_while_busy(|| errors.next().map_or(Ok(()), |errno| Err(errno.into())));
         assert_eq!(Errno::from_io_error(&result.unwrap_err()), Some(Errno::IO));

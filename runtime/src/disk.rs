@@ -29,18 +29,18 @@ use crate::simulation::disk as simulated;
 
 /// A directory of the machine, or a simulated disk. Cheap to clone; clones are the same disk.
 #[derive(Clone)]
-pub struct Disk(Place);
+pub struct Disk(Backend);
 
 #[derive(Clone)]
-enum Place {
+enum Backend {
     Real(Arc<RealDisk>),
     #[cfg(madsim)]
-    Simulated(simulated::Disk),
+    Simulated(simulated::SimDisk),
 }
 
 /// How [`Disk::open`] treats a file that does not exist, or does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Open {
+pub enum OpenMode {
     /// The file must exist: `NotFound` otherwise.
     Existing,
     /// The file is created if need be. Its name is durable after the directory's next sync.
@@ -51,7 +51,7 @@ pub enum Open {
 
 /// One name in a directory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Entry {
+pub struct DirEntry {
     /// The last component of its path.
     pub name: String,
     /// Whether it is a directory; everything else is a file.
@@ -67,7 +67,7 @@ pub struct File(Handle);
 enum Handle {
     Real(Arc<RealFile>),
     #[cfg(madsim)]
-    Simulated(simulated::File),
+    Simulated(simulated::SimFile),
 }
 
 /// A kind of blocking work. A disk limits the threads of each kind separately, so that one kind cannot starve another.
@@ -101,20 +101,20 @@ pub struct FileSlice {
 /// An exclusive claim on a path, held until this is dropped or its process dies.
 #[derive(Debug)]
 pub struct DirectoryLock {
-    _held: Held,
+    _handle: LockHandle,
 }
 
 #[derive(Debug)]
 #[expect(dead_code, reason = "kept only to be dropped")]
-enum Held {
+enum LockHandle {
     Real(fs::File),
     #[cfg(madsim)]
-    Simulated(simulated::Lock),
+    Simulated(simulated::SimLock),
 }
 
 /// The size of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Space {
+pub struct DiskSpace {
     /// All of it.
     pub total_bytes: u64,
     /// What this process may still use.
@@ -139,7 +139,7 @@ impl Disk {
 
     /// A directory of this machine that is not touched yet: if it is missing or its mount is dead, its operations fail.
     pub fn real_unchecked(root: impl Into<PathBuf>) -> Self {
-        Self(Place::Real(Arc::new(RealDisk::new(root.into()))))
+        Self(Backend::Real(Arc::new(RealDisk::new(root.into()))))
     }
 
     /// As [`crate::task::blocking`], on one of this disk's threads for that kind of work.
@@ -152,27 +152,27 @@ impl Disk {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> io::Result<T> {
         match &self.0 {
-            Place::Real(real) => real.run(kind, work).await,
+            Backend::Real(real) => real.run(kind, work).await,
             // Operations on names take no time on a simulated disk.
             #[cfg(madsim)]
-            Place::Simulated(_) if matches!(kind, DiskWork::Sync | DiskWork::Lookup) => Ok(work()),
+            Backend::Simulated(_) if matches!(kind, DiskWork::Sync | DiskWork::Lookup) => Ok(work()),
             #[cfg(madsim)]
-            Place::Simulated(_) => crate::task::blocking(|| simulated::as_if_cached(work)).await,
+            Backend::Simulated(_) => crate::task::blocking(|| simulated::as_if_cached(work)).await,
         }
     }
 
     /// Wraps a simulated disk, which the scenario keeps a clone of to break it.
     #[cfg(madsim)]
-    pub fn simulated(disk: simulated::Disk) -> Self {
-        Self(Place::Simulated(disk))
+    pub fn simulated(disk: simulated::SimDisk) -> Self {
+        Self(Backend::Simulated(disk))
     }
 
     /// The root's path for messages and metrics.
     pub fn root(&self) -> String {
         match &self.0 {
-            Place::Real(real) => real.root.display().to_string(),
+            Backend::Real(real) => real.root.display().to_string(),
             #[cfg(madsim)]
-            Place::Simulated(disk) => disk.root(),
+            Backend::Simulated(disk) => disk.root(),
         }
     }
 
@@ -180,11 +180,11 @@ impl Disk {
     ///
     /// # Errors
     /// `NotFound` and `AlreadyExists` as [`Open`] says; otherwise whatever the system says.
-    pub fn open(&self, path: &str, how: Open) -> io::Result<File> {
+    pub fn open(&self, path: &str, mode: OpenMode) -> io::Result<File> {
         match &self.0 {
-            Place::Real(real) => real.open(path, how, true).map(|file| File(Handle::Real(file))),
+            Backend::Real(real) => real.open(path, mode, true).map(|file| File(Handle::Real(file))),
             #[cfg(madsim)]
-            Place::Simulated(disk) => disk.open(path, how).map(|file| File(Handle::Simulated(file))),
+            Backend::Simulated(disk) => disk.open(path, mode).map(|file| File(Handle::Simulated(file))),
         }
     }
 
@@ -195,9 +195,9 @@ impl Disk {
     /// Whatever the system says.
     pub fn create_directory(&self, path: &str) -> io::Result<()> {
         match &self.0 {
-            Place::Real(real) => retry_while_busy(|| fs::create_dir_all(real.at(path))),
+            Backend::Real(real) => retry_while_busy(|| fs::create_dir_all(real.resolve(path))),
             #[cfg(madsim)]
-            Place::Simulated(disk) => disk.create_directory(path),
+            Backend::Simulated(disk) => disk.create_directory(path),
         }
     }
 
@@ -205,20 +205,20 @@ impl Disk {
     ///
     /// # Errors
     /// `NotFound` when there is no such directory.
-    pub fn list(&self, path: &str) -> io::Result<Vec<Entry>> {
+    pub fn list(&self, path: &str) -> io::Result<Vec<DirEntry>> {
         match &self.0 {
-            Place::Real(real) => {
+            Backend::Real(real) => {
                 let mut entries = Vec::new();
-                for entry in retry_while_busy(|| fs::read_dir(real.at(path)))? {
+                for entry in retry_while_busy(|| fs::read_dir(real.resolve(path)))? {
                     let entry = entry?;
                     let name = entry.file_name().to_string_lossy().into_owned();
-                    entries.push(Entry { name, is_directory: entry.file_type()?.is_dir() });
+                    entries.push(DirEntry { name, is_directory: entry.file_type()?.is_dir() });
                 }
                 entries.sort();
                 Ok(entries)
             }
             #[cfg(madsim)]
-            Place::Simulated(disk) => disk.list(path),
+            Backend::Simulated(disk) => disk.list(path),
         }
     }
 
@@ -230,9 +230,9 @@ impl Disk {
     pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         assert_eq!(parent(from), parent(to), "a rename stays in its directory: {from:?} to {to:?}");
         match &self.0 {
-            Place::Real(real) => descriptors::rename(&real.at(from), &real.at(to)),
+            Backend::Real(real) => descriptors::rename(&real.resolve(from), &real.resolve(to)),
             #[cfg(madsim)]
-            Place::Simulated(disk) => disk.rename(from, to),
+            Backend::Simulated(disk) => disk.rename(from, to),
         }
     }
 
@@ -242,9 +242,9 @@ impl Disk {
     /// `NotFound` when there is no such file.
     pub fn remove_file(&self, path: &str) -> io::Result<()> {
         match &self.0 {
-            Place::Real(real) => descriptors::remove(&real.at(path), |path| fs::remove_file(path)),
+            Backend::Real(real) => descriptors::remove(&real.resolve(path), |path| fs::remove_file(path)),
             #[cfg(madsim)]
-            Place::Simulated(disk) => disk.remove_file(path),
+            Backend::Simulated(disk) => disk.remove_file(path),
         }
     }
 
@@ -254,18 +254,18 @@ impl Disk {
     /// `NotFound` when there is no such directory.
     pub fn remove_directory(&self, path: &str) -> io::Result<()> {
         match &self.0 {
-            Place::Real(real) => descriptors::remove(&real.at(path), |path| fs::remove_dir_all(path)),
+            Backend::Real(real) => descriptors::remove(&real.resolve(path), |path| fs::remove_dir_all(path)),
             #[cfg(madsim)]
-            Place::Simulated(disk) => disk.remove_directory(path),
+            Backend::Simulated(disk) => disk.remove_directory(path),
         }
     }
 
     /// Whether a file or a directory has this name.
     pub fn exists(&self, path: &str) -> bool {
         match &self.0 {
-            Place::Real(real) => real.at(path).exists(),
+            Backend::Real(real) => real.resolve(path).exists(),
             #[cfg(madsim)]
-            Place::Simulated(disk) => disk.exists(path),
+            Backend::Simulated(disk) => disk.exists(path),
         }
     }
 
@@ -283,9 +283,9 @@ impl Disk {
     /// As `open(path, Existing)`, for files that this process may not be allowed to write.
     fn open_to_read(&self, path: &str) -> io::Result<File> {
         match &self.0 {
-            Place::Real(real) => real.open(path, Open::Existing, false).map(|file| File(Handle::Real(file))),
+            Backend::Real(real) => real.open(path, OpenMode::Existing, false).map(|file| File(Handle::Real(file))),
             #[cfg(madsim)]
-            Place::Simulated(disk) => disk.open(path, Open::Existing).map(|file| File(Handle::Simulated(file))),
+            Backend::Simulated(disk) => disk.open(path, OpenMode::Existing).map(|file| File(Handle::Simulated(file))),
         }
     }
 
@@ -293,15 +293,15 @@ impl Disk {
     ///
     /// # Errors
     /// Whatever the system says; `Unsupported` of a simulated disk, which has no size.
-    pub fn space(&self) -> io::Result<Space> {
+    pub fn space(&self) -> io::Result<DiskSpace> {
         match &self.0 {
-            Place::Real(real) => {
+            Backend::Real(real) => {
                 let found = rustix::fs::statvfs(&real.root)?;
                 let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
-                Ok(Space { total_bytes: bytes(found.f_blocks), usable_bytes: bytes(found.f_bavail) })
+                Ok(DiskSpace { total_bytes: bytes(found.f_blocks), usable_bytes: bytes(found.f_bavail) })
             }
             #[cfg(madsim)]
-            Place::Simulated(disk) => disk.space(),
+            Backend::Simulated(disk) => disk.space(),
         }
     }
 
@@ -312,8 +312,8 @@ impl Disk {
     /// `Unsupported` where the file system cannot; otherwise whatever the system says. Then there is no such file.
     pub fn reserve(&self, path: &str, bytes: u64) -> io::Result<()> {
         match &self.0 {
-            Place::Real(real) => {
-                let path = real.at(path);
+            Backend::Real(real) => {
+                let path = real.resolve(path);
                 let file = fs::File::create_new(&path)?;
                 let reserved = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, bytes);
                 if reserved.is_err() {
@@ -322,7 +322,7 @@ impl Disk {
                 Ok(reserved?)
             }
             #[cfg(madsim)]
-            Place::Simulated(_) => Ok(()),
+            Backend::Simulated(_) => Ok(()),
         }
     }
 
@@ -334,9 +334,9 @@ impl Disk {
         let (disk, path) = (self.clone(), path.to_owned());
         async move {
             match disk.0 {
-                Place::Real(real) => real.clone().run(DiskWork::Sync, move || real.sync_directory(&path)).await?,
+                Backend::Real(real) => real.clone().run(DiskWork::Sync, move || real.sync_directory(&path)).await?,
                 #[cfg(madsim)]
-                Place::Simulated(disk) => disk.sync_directory(&path).await,
+                Backend::Simulated(disk) => disk.sync_directory(&path).await,
             }
         }
     }
@@ -354,11 +354,11 @@ impl Disk {
         let (disk, path, contents) = (self.clone(), path.to_owned(), contents.to_vec());
         async move {
             match &disk.0 {
-                Place::Real(real) => real.clone().write_atomically(path, contents).await,
+                Backend::Real(real) => real.clone().write_atomically(path, contents).await,
                 #[cfg(madsim)]
-                Place::Simulated(_) => {
+                Backend::Simulated(_) => {
                     let temporary = format!("{path}.tmp");
-                    let file = disk.open(&temporary, Open::Create)?;
+                    let file = disk.open(&temporary, OpenMode::Create)?;
                     file.truncate(0)?;
                     file.append(&contents)?;
                     file.sync().await?;
@@ -374,18 +374,18 @@ impl Disk {
     /// # Errors
     /// `WouldBlock` when another process holds it.
     pub fn lock(&self, path: &str) -> io::Result<DirectoryLock> {
-        let held = match &self.0 {
-            Place::Real(real) => {
+        let handle = match &self.0 {
+            Backend::Real(real) => {
                 let file = retry_while_busy(|| {
-                    fs::File::options().create(true).truncate(false).write(true).open(real.at(path))
+                    fs::File::options().create(true).truncate(false).write(true).open(real.resolve(path))
                 })?;
                 rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive)?;
-                Held::Real(file)
+                LockHandle::Real(file)
             }
             #[cfg(madsim)]
-            Place::Simulated(disk) => Held::Simulated(disk.lock(path)?),
+            Backend::Simulated(disk) => LockHandle::Simulated(disk.lock(path)?),
         };
-        Ok(DirectoryLock { _held: held })
+        Ok(DirectoryLock { _handle: handle })
     }
 }
 
@@ -508,7 +508,7 @@ impl File {
     /// be trusted any more.
     pub fn sync(&self) -> impl Future<Output = io::Result<()>> + Send + 'static + use<> {
         #[cfg(madsim)]
-        let begun = match &self.0 {
+        let token = match &self.0 {
             Handle::Real(_) => None,
             Handle::Simulated(file) => Some(file.begin_sync()),
         };
@@ -517,7 +517,7 @@ impl File {
             match handle {
                 Handle::Real(real) => real.disk.clone().run(DiskWork::Sync, move || real.sync()).await?,
                 #[cfg(madsim)]
-                Handle::Simulated(file) => file.sync(begun.expect("taken above for a simulated file")).await,
+                Handle::Simulated(file) => file.sync(token.expect("taken above for a simulated file")).await,
             }
         }
     }
@@ -566,9 +566,9 @@ mod tests {
     use crate::task::block_on_real;
 
     /// A directory of the machine that goes when this does.
-    struct Temporary(PathBuf);
+    struct TempDir(PathBuf);
 
-    impl Temporary {
+    impl TempDir {
         fn new(name: &str) -> (Self, Disk) {
             let path = std::env::temp_dir().join(format!("gregor-disk-{name}-{}", std::process::id()));
             let disk = Disk::real(&path).expect("a temporary directory");
@@ -576,18 +576,18 @@ mod tests {
         }
     }
 
-    impl Drop for Temporary {
+    impl Drop for TempDir {
         fn drop(&mut self) {
             let _ = fs::remove_dir_all(&self.0);
         }
     }
 
     #[test]
-    fn a_real_file_appends_reads_and_truncates() {
-        let (_temporary, disk) = Temporary::new("file");
-        assert_eq!(disk.open("f", Open::Existing).expect_err("absent").kind(), io::ErrorKind::NotFound);
-        let file = disk.open("f", Open::CreateNew).expect("created");
-        assert_eq!(disk.open("f", Open::CreateNew).expect_err("there").kind(), io::ErrorKind::AlreadyExists);
+    fn real_file_appends_reads_and_truncates() {
+        let (_temporary, disk) = TempDir::new("file");
+        assert_eq!(disk.open("f", OpenMode::Existing).expect_err("absent").kind(), io::ErrorKind::NotFound);
+        let file = disk.open("f", OpenMode::CreateNew).expect("created");
+        assert_eq!(disk.open("f", OpenMode::CreateNew).expect_err("there").kind(), io::ErrorKind::AlreadyExists);
         assert_eq!(file.append(b"hello").expect("appended"), 0);
         assert_eq!(file.append(b" world").expect("appended"), 5);
         file.write_at(b"J", 0).expect("written");
@@ -603,12 +603,12 @@ mod tests {
     }
 
     #[test]
-    fn a_real_directory_lists_renames_and_removes() {
-        let (_temporary, disk) = Temporary::new("directory");
+    fn real_directory_lists_renames_and_removes() {
+        let (_temporary, disk) = TempDir::new("directory");
         disk.create_directory("a/b").expect("created");
         disk.create_directory("a/b").expect("there already");
         block_on_real(disk.write_atomically("a/f", b"x")).expect("written");
-        let entry = |name: &str, is_directory| Entry { name: name.to_owned(), is_directory };
+        let entry = |name: &str, is_directory| DirEntry { name: name.to_owned(), is_directory };
         assert_eq!(disk.list("a").expect("listed"), [entry("b", true), entry("f", false)]);
         disk.rename("a/f", "a/g").expect("renamed");
         disk.remove_directory("a/b").expect("removed");
@@ -619,8 +619,8 @@ mod tests {
     }
 
     #[test]
-    fn disk_syncs_while_another_disk_and_its_own_reads_hang() {
-        let ((_one, hung), (_other, healthy)) = (Temporary::new("hung"), Temporary::new("healthy"));
+    fn disk_syncs_while_other_disk_and_own_reads_hang() {
+        let ((_one, hung), (_other, healthy)) = (TempDir::new("hung"), TempDir::new("healthy"));
         let device = Arc::new(crate::sync::AsyncRwLock::new(()));
         block_on_real(async {
             let _hangs = device.write().await;
@@ -640,8 +640,8 @@ mod tests {
     }
 
     #[test]
-    fn a_real_lock_is_held_until_it_is_dropped() {
-        let (_temporary, disk) = Temporary::new("lock");
+    fn real_lock_is_held_until_dropped() {
+        let (_temporary, disk) = TempDir::new("lock");
         let space = disk.space().expect("a file system has a size");
         assert!(space.total_bytes > 0 && space.usable_bytes <= space.total_bytes);
         let lock = disk.lock(".lock").expect("free");

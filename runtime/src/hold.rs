@@ -6,18 +6,18 @@ use std::time::Duration;
 
 /// Where a message is held back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Held {
+pub enum HoldPoint {
     /// Where it leaves.
-    Leaving,
+    Outbound,
     /// Where it arrives.
-    Arriving,
+    Inbound,
 }
 
 /// How long a message waits on this node before it goes on; never in the real world, where nobody is asked for its kind.
-pub fn held(at: Held, kind: impl FnOnce() -> Option<i16>) -> Option<Duration> {
+pub fn injected_delay(at: HoldPoint, kind: impl FnOnce() -> Option<i16>) -> Option<Duration> {
     #[cfg(madsim)]
-    if let Some(here) = crate::simulation::here() {
-        return crate::simulation::held(here.node, at, kind()?);
+    if let Some(process) = crate::simulation::current_process() {
+        return crate::simulation::injected_delay(process.node, at, kind()?);
     }
     let _ = (at, kind);
     None

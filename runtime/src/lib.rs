@@ -43,7 +43,7 @@ pub mod simulation;
 /// What the macros of this crate expand to; not for use by name.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::select::{Branch, Branches, Either, End, Polled, Select, branch, first_of};
+    pub use crate::select::{Branch, BranchPoll, Branches, Either, End, Select, branch, first_of};
     #[cfg(madsim)]
     pub use linkme;
 }

@@ -14,14 +14,14 @@ use std::{fmt, io, net::SocketAddr};
 
 /// A piece of what is sent.
 #[derive(Clone, Debug)]
-pub enum Slice {
+pub enum BodySlice {
     /// Bytes in memory.
     Bytes(Bytes),
     /// A range of a file.
     File(FileSlice),
 }
 
-impl Slice {
+impl BodySlice {
     /// How many bytes it has.
     pub fn len(&self) -> u64 {
         match self {
@@ -36,13 +36,13 @@ impl Slice {
     }
 }
 
-impl From<Bytes> for Slice {
+impl From<Bytes> for BodySlice {
     fn from(bytes: Bytes) -> Self {
         Self::Bytes(bytes)
     }
 }
 
-impl From<FileSlice> for Slice {
+impl From<FileSlice> for BodySlice {
     fn from(slice: FileSlice) -> Self {
         Self::File(slice)
     }
@@ -54,9 +54,9 @@ pub struct Listener(Listening);
 
 #[derive(Debug)]
 enum Listening {
-    Real(real::Listener),
+    Real(real::RealListener),
     #[cfg(madsim)]
-    Simulated(simulated::Listener),
+    Simulated(simulated::SimListener),
 }
 
 /// One connection. Dropping it closes both directions; unread bytes make that a reset.
@@ -70,18 +70,18 @@ pub struct Stream {
 pub struct ReadHalf(Reading);
 
 enum Reading {
-    Real(real::ReadHalf),
+    Real(real::RealReadHalf),
     #[cfg(madsim)]
-    Simulated(simulated::ReadHalf),
+    Simulated(simulated::SimReadHalf),
 }
 
 /// The sending direction of a connection. Dropping it ends that direction (FIN): the peer reads to the end.
 pub struct WriteHalf(Writing);
 
 enum Writing {
-    Real(real::WriteHalf),
+    Real(real::RealWriteHalf),
     #[cfg(madsim)]
-    Simulated(simulated::WriteHalf),
+    Simulated(simulated::SimWriteHalf),
 }
 
 impl Listener {
@@ -91,10 +91,10 @@ impl Listener {
     /// `AddrInUse` when somebody listens there, `AddrNotAvailable` when this node has no such address.
     pub async fn bind(address: &str) -> io::Result<Self> {
         #[cfg(madsim)]
-        if let Some(here) = crate::simulation::here() {
-            return simulated::Listener::bind(here, address).map(|listener| Self(Listening::Simulated(listener)));
+        if let Some(process) = crate::simulation::current_process() {
+            return simulated::SimListener::bind(process, address).map(|listener| Self(Listening::Simulated(listener)));
         }
-        real::Listener::bind(address).await.map(|listener| Self(Listening::Real(listener)))
+        real::RealListener::bind(address).await.map(|listener| Self(Listening::Real(listener)))
     }
 
     /// Where it listens, with the port that the system chose.
@@ -127,8 +127,8 @@ impl Stream {
     /// `ConnectionRefused`, `TimedOut`, and what name resolution says.
     pub async fn connect(address: &str) -> io::Result<Self> {
         #[cfg(madsim)]
-        if let Some(here) = crate::simulation::here() {
-            let (read, write) = simulated::connect(here, address).await?;
+        if let Some(process) = crate::simulation::current_process() {
+            let (read, write) = simulated::connect(process, address).await?;
             return Ok(Self::simulated(read, write));
         }
         let (read, write) = real::connect(address).await?;
@@ -136,7 +136,7 @@ impl Stream {
     }
 
     #[cfg(madsim)]
-    fn simulated(read: simulated::ReadHalf, write: simulated::WriteHalf) -> Self {
+    fn simulated(read: simulated::SimReadHalf, write: simulated::SimWriteHalf) -> Self {
         Self { read: ReadHalf(Reading::Simulated(read)), write: WriteHalf(Writing::Simulated(write)) }
     }
 
@@ -162,7 +162,7 @@ impl Stream {
     ///
     /// # Errors
     /// As there.
-    pub async fn send(&mut self, header: &[u8], body: &[Slice]) -> io::Result<()> {
+    pub async fn send(&mut self, header: &[u8], body: &[BodySlice]) -> io::Result<()> {
         self.write.send(header, body).await
     }
 
@@ -240,7 +240,7 @@ impl WriteHalf {
     /// # Errors
     /// `BrokenPipe` or `ConnectionReset` when the connection is gone, `UnexpectedEof` when a file is shorter than its
     /// slice. After an error, and after a cancelled call, the connection must be dropped: a part may have been sent.
-    pub async fn send(&mut self, header: &[u8], body: &[Slice]) -> io::Result<()> {
+    pub async fn send(&mut self, header: &[u8], body: &[BodySlice]) -> io::Result<()> {
         either!(&mut self.0, Writing, half => half.send(header, body).await, half => half.send(header, body).await)
     }
 

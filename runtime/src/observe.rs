@@ -36,14 +36,14 @@ pub trait Event: Any + Debug + Send {
 
 /// When and where an event happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Envelope {
+pub struct EventEnvelope {
     /// Virtual nanoseconds since the run began, on the one clock under all the nodes' own; in the real world,
     /// nanoseconds since the process began.
     pub at: u64,
     /// Who emitted it.
     pub node: NodeId,
     /// In which of its lives, counted from one; the harness lives in life zero.
-    pub life: u32,
+    pub incarnation: u32,
     /// The event's number in this run, from zero; network events are counted too.
     pub ordinal: u64,
 }
@@ -113,9 +113,9 @@ impl Digest {
 }
 
 /// A listener of the whole process: the real world's.
-pub type ProcessSubscriber = Box<dyn Fn(&Envelope, &dyn Event) + Send + Sync>;
+pub type ProcessSubscriber = Box<dyn Fn(&EventEnvelope, &dyn Event) + Send + Sync>;
 
-static LISTENING: AtomicBool = AtomicBool::new(false);
+static HAS_SUBSCRIBERS: AtomicBool = AtomicBool::new(false);
 static SUBSCRIBERS: RwLock<Vec<ProcessSubscriber>> = RwLock::new(Vec::new());
 static ORDINAL: AtomicU64 = AtomicU64::new(0);
 
@@ -123,35 +123,35 @@ static ORDINAL: AtomicU64 = AtomicU64::new(0);
 /// must not block, and must not subscribe. Simulated worlds do not reach it.
 pub fn subscribe_process(subscriber: ProcessSubscriber) {
     SUBSCRIBERS.write().unwrap_or_else(PoisonError::into_inner).push(subscriber);
-    LISTENING.store(true, Ordering::Release);
+    HAS_SUBSCRIBERS.store(true, Ordering::Release);
 }
 
 /// Says that something happened. The closure runs only if somebody listens: in a simulation always.
 #[inline]
 pub fn emit<E: Event>(event: impl FnOnce() -> E) {
     #[cfg(madsim)]
-    if crate::simulation::here().is_some() {
+    if crate::simulation::current_process().is_some() {
         return crate::simulation::emit(&event());
     }
-    if LISTENING.load(Ordering::Relaxed) {
-        tell_process(&event());
+    if HAS_SUBSCRIBERS.load(Ordering::Relaxed) {
+        notify_subscribers(&event());
     }
 }
 
 /// Whether [`emit`] would run its closure: for what must be gathered before it can be said.
 pub fn is_observed() -> bool {
     #[cfg(madsim)]
-    if crate::simulation::here().is_some() {
+    if crate::simulation::current_process().is_some() {
         return true;
     }
-    LISTENING.load(Ordering::Relaxed)
+    HAS_SUBSCRIBERS.load(Ordering::Relaxed)
 }
 
 #[cold]
-fn tell_process(event: &dyn Event) {
+fn notify_subscribers(event: &dyn Event) {
     let at = crate::time::now().as_nanos();
     let ordinal = ORDINAL.fetch_add(1, Ordering::Relaxed);
-    let envelope = Envelope { at, node: NodeId(0), life: 0, ordinal };
+    let envelope = EventEnvelope { at, node: NodeId(0), incarnation: 0, ordinal };
     let subscribers = SUBSCRIBERS.read().unwrap_or_else(PoisonError::into_inner);
     subscribers.iter().for_each(|subscriber| subscriber(&envelope, event));
 }
@@ -225,11 +225,11 @@ mod sites {
     #[doc(hidden)]
     #[inline]
     pub fn __mutant(site: &'static Site, hash: u64) -> bool {
-        let switched_on = simulation::mutant_is(hash);
-        if switched_on {
+        let is_enabled = simulation::is_mutant_enabled(hash);
+        if is_enabled {
             simulation::count_reached(site.name);
         }
-        switched_on
+        is_enabled
     }
 
     #[doc(hidden)]
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_digest_tells_order_length_and_split_apart() {
+    fn digest_depends_on_order_length_and_boundaries() {
         let all = [
             digest(|_| {}),
             digest(|d| d.u64(0)),

@@ -26,8 +26,8 @@ impl rand::TryRng for Rng {
 /// 64 random bits.
 pub fn next() -> u64 {
     #[cfg(madsim)]
-    if let Some(here) = crate::simulation::here() {
-        return crate::simulation::program_draw(here);
+    if let Some(process) = crate::simulation::current_process() {
+        return crate::simulation::program_draw(process);
     }
     use rand::Rng as _;
     rand::rng().next_u64()
@@ -62,14 +62,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_reaches_both_of_its_ends_and_nothing_else() {
+    fn range_covers_both_ends_and_stays_within_bounds() {
         let mut seen = [false; 3];
         (0..1_000).for_each(|_| seen[(range(7..10) - 7) as usize] = true);
         assert_eq!(seen, [true; 3]);
     }
 
     #[test]
-    fn a_uuid_is_of_version_four_and_not_repeated() {
+    fn uuid_is_version_four_and_unique() {
         assert_eq!(uuid().get_version_num(), 4);
         assert_ne!(uuid(), uuid());
     }

@@ -107,13 +107,13 @@ pub enum Either<First, Later> {
 }
 
 /// What a list of branches answers when it is polled.
-pub enum Polled<Output> {
+pub enum BranchPoll<Output> {
     /// A branch is ready and accepted.
     Ready(Output),
     /// None is yet.
     Pending,
     /// No branch of it will ever be ready.
-    GivenUp,
+    Disabled,
 }
 
 /// A list of branches.
@@ -122,7 +122,7 @@ pub trait Branches {
     type Output;
 
     /// Polls the branches in order until one is ready and accepted.
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Polled<Self::Output>;
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> BranchPoll<Self::Output>;
 }
 
 /// The empty list.
@@ -155,8 +155,8 @@ where
 impl Branches for End {
     type Output = Infallible;
 
-    fn poll(self: Pin<&mut Self>, _context: &mut Context<'_>) -> Polled<Infallible> {
-        Polled::GivenUp
+    fn poll(self: Pin<&mut Self>, _context: &mut Context<'_>) -> BranchPoll<Infallible> {
+        BranchPoll::Disabled
     }
 }
 
@@ -168,20 +168,20 @@ where
 {
     type Output = Either<F::Output, Rest::Output>;
 
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Polled<Self::Output> {
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> BranchPoll<Self::Output> {
         let this = self.project();
         if *this.enabled
             && let Poll::Ready(output) = this.future.poll(context)
         {
             if (this.accepts)(&output) {
-                return Polled::Ready(Either::First(output));
+                return BranchPoll::Ready(Either::First(output));
             }
             *this.enabled = false;
         }
         match this.rest.poll(context) {
-            Polled::Ready(output) => Polled::Ready(Either::Later(output)),
-            Polled::GivenUp if !*this.enabled => Polled::GivenUp,
-            Polled::GivenUp | Polled::Pending => Polled::Pending,
+            BranchPoll::Ready(output) => BranchPoll::Ready(Either::Later(output)),
+            BranchPoll::Disabled if !*this.enabled => BranchPoll::Disabled,
+            BranchPoll::Disabled | BranchPoll::Pending => BranchPoll::Pending,
         }
     }
 }
@@ -201,9 +201,9 @@ impl<B: Branches> Future for Select<B> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         match self.project().branches.poll(context) {
-            Polled::Ready(output) => Poll::Ready(Some(output)),
-            Polled::Pending => Poll::Pending,
-            Polled::GivenUp => Poll::Ready(None),
+            BranchPoll::Ready(output) => Poll::Ready(Some(output)),
+            BranchPoll::Pending => Poll::Pending,
+            BranchPoll::Disabled => Poll::Ready(None),
         }
     }
 }

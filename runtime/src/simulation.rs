@@ -14,33 +14,33 @@
 //! and breaks things. Nothing here knows what the programs do.
 
 pub mod canaries;
-mod chance;
 mod clock;
+mod context;
 pub mod disk;
 mod executor;
 mod hold;
 pub mod net;
 mod nodes;
+mod random;
 mod run;
 mod trace;
-mod world;
 
-pub use crate::observe::{Envelope, Event, NodeId};
-pub use chance::{between, buggify, chance, count_fault, draw, end_buggify, prf, with_mutant};
-pub(crate) use chance::{count_diverged, count_reached, mutant_is, program_draw};
+pub use crate::observe::{Event, EventEnvelope, NodeId};
 pub use clock::{Timer, now_ns, set_clock, sleep_until_ns};
 pub(crate) use clock::{local_now, local_wall};
-pub(crate) use executor::{JoinHandle, spawn};
-pub(crate) use hold::held;
+pub use context::{ProcessId, check_alive, current_process, seed};
+pub(crate) use executor::{SimJoinHandle, spawn};
 pub use hold::hold;
+pub(crate) use hold::injected_delay;
 pub use nodes::{
-    Crash, add_node, crash, is_alive, is_client, is_paused, is_running, leaves_at, life_of, mark_client, name_of,
-    nodes, pause, resume, set_slowness, stall, start,
+    CrashKind, add_node, crash, earliest_send_time, incarnation_of, is_alive, is_client, is_paused, is_running,
+    mark_client, name_of, nodes, pause, resume, set_slowness, stall, start,
 };
-pub use run::{Failure, Options, Outcome, run};
+pub use random::{between, buggify, chance, count_fault, draw, end_buggify, prf, with_mutant};
+pub(crate) use random::{count_diverged, count_reached, is_mutant_enabled, program_draw};
+pub use run::{SimFailure, SimOptions, SimOutcome, run};
 pub(crate) use trace::emit;
 pub use trace::subscribe;
-pub use world::{Here, check_alive, here, seed};
 
 /// The scenario's own node: it never crashes, its clock is right, and its life is number zero.
 pub const HARNESS: NodeId = NodeId(0);

@@ -7,7 +7,7 @@ mod lock;
 mod shutdown;
 pub mod watch;
 
-pub use lock::{Guard, Lock};
+pub use lock::{Lock, LockGuard};
 pub use shutdown::{Shutdown, ShutdownTrigger, shutdown};
 pub use tokio::sync::{
     AcquireError, Mutex as AsyncMutex, MutexGuard as AsyncMutexGuard, Notify, OnceCell,

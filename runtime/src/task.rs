@@ -20,7 +20,7 @@ pub struct JoinHandle<T>(Joining<T>);
 enum Joining<T> {
     Real(tokio::task::JoinHandle<T>),
     #[cfg(madsim)]
-    Simulated(crate::simulation::JoinHandle<T>),
+    Simulated(crate::simulation::SimJoinHandle<T>),
 }
 
 /// Why a task has no result.
@@ -64,18 +64,18 @@ fn spawn_boxed<T: Send + 'static>(
     future: Pin<Box<dyn Future<Output = T> + Send>>,
 ) -> JoinHandle<T> {
     #[cfg(madsim)]
-    if let Some(here) = crate::simulation::here() {
-        return JoinHandle(Joining::Simulated(crate::simulation::spawn(here, name, future)));
+    if let Some(process) = crate::simulation::current_process() {
+        return JoinHandle(Joining::Simulated(crate::simulation::spawn(process, name, future)));
     }
     JoinHandle(Joining::Real(tokio::spawn(future)))
 }
 
 /// In a simulated world one piece of blocking work in so many comes late.
 #[cfg(madsim)]
-const LATE_EVERY: u64 = 16;
+const DELAY_ONE_IN: u64 = 16;
 /// By less than so many microseconds.
 #[cfg(madsim)]
-const LATE_MICROS: u64 = 20_000;
+const DELAY_MICROS_MAX: u64 = 20_000;
 
 /// Runs work that blocks its thread: on a pool of threads in the real world, in one piece in a simulated one, where it may come late:
 /// what it looks at may have changed by then, and whoever asked may be gone.
@@ -84,11 +84,11 @@ const LATE_MICROS: u64 = 20_000;
 /// When the work panicked, or the runtime is shutting down.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
     #[cfg(madsim)]
-    if let Some(here) = crate::simulation::here() {
+    if let Some(process) = crate::simulation::current_process() {
         // Threads are busy now and then.
-        let waits = crate::simulation::draw("blocking work waits", u64::from(here.node.0), 0);
-        if waits.is_multiple_of(LATE_EVERY) {
-            crate::time::sleep(std::time::Duration::from_micros(waits / LATE_EVERY % LATE_MICROS)).await;
+        let draw = crate::simulation::draw("blocking work waits", u64::from(process.node.0), 0);
+        if draw.is_multiple_of(DELAY_ONE_IN) {
+            crate::time::sleep(std::time::Duration::from_micros(draw / DELAY_ONE_IN % DELAY_MICROS_MAX)).await;
         }
         return Ok(work());
     }
@@ -98,7 +98,7 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 /// Lets every other task that is ready run before this one goes on.
 pub async fn yield_now() {
     #[cfg(madsim)]
-    if crate::simulation::here().is_some() {
+    if crate::simulation::current_process().is_some() {
         let mut yielded = false;
         return poll_fn(|context| {
             if std::mem::replace(&mut yielded, true) {
@@ -116,25 +116,25 @@ pub async fn yield_now() {
 /// Called between the expensive steps of a task. Such tasks take turns, one for each processor, so that a cheap request waits for one
 /// step and not for one of each. A simulated node has no CPU time to share.
 pub async fn yield_to_cheap_work() {
-    static TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(parallelism()));
+    static PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(parallelism()));
     #[cfg(madsim)]
-    if crate::simulation::here().is_some() {
+    if crate::simulation::current_process().is_some() {
         return;
     }
     // A separate task holds the turn: a caller that is not polled for a while must not keep it from the others.
-    let turn = tokio::spawn(async {
-        let _turn = TURNS.acquire().await;
+    let holder = tokio::spawn(async {
+        let _permit = PERMITS.acquire().await;
         tokio::task::yield_now().await;
     });
     // It fails only when the runtime shuts down.
-    let _ = turn.await;
+    let _ = holder.await;
 }
 
 /// Called before a step that keeps its thread for milliseconds. Tokio's idle threads sleep without watching the sockets while the
 /// thread that watched them runs a task, so no other request would be noticed until the step ends. A simulated node has one thread.
 pub fn before_long_step() {
     #[cfg(madsim)]
-    if crate::simulation::here().is_some() {
+    if crate::simulation::current_process().is_some() {
         return;
     }
     // The second task moves the first from this thread's private slot to its queue, which wakes an idle thread.
@@ -144,22 +144,22 @@ pub fn before_long_step() {
 }
 
 /// How long [`paced`] work holds its turn. Work that takes longer is waiting for a device, and needs no processor.
-const PACED_TURN_MAX: std::time::Duration = std::time::Duration::from_millis(3);
+const PACED_HOLD_MAX: std::time::Duration = std::time::Duration::from_millis(3);
 
 /// Runs one of very many similar jobs that use blocking threads. The jobs start in order, one for each processor at a time: hundreds
 /// of runnable threads would take the processors from the async threads. A job that is slow lets the next one start after a few
 /// milliseconds. A simulated node has no CPU time to share.
 pub async fn paced<F: Future + Unpin>(mut job: F) -> F::Output {
-    static TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(parallelism()));
+    static PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(parallelism()));
     #[cfg(madsim)]
-    if crate::simulation::here().is_some() {
+    if crate::simulation::current_process().is_some() {
         return job.await;
     }
-    let turn = TURNS.acquire().await;
-    if let Ok(output) = tokio::time::timeout(PACED_TURN_MAX, &mut job).await {
+    let permit = PERMITS.acquire().await;
+    if let Ok(output) = tokio::time::timeout(PACED_HOLD_MAX, &mut job).await {
         return output;
     }
-    drop(turn);
+    drop(permit);
     job.await
 }
 
@@ -170,7 +170,7 @@ pub async fn paced<F: Future + Unpin>(mut job: F) -> F::Output {
 /// When called from a simulated task, or when the operating system refuses threads.
 pub fn block_on_real<F: Future>(future: F) -> F::Output {
     #[cfg(madsim)]
-    assert!(crate::simulation::here().is_none(), "a simulated node has no real runtime");
+    assert!(crate::simulation::current_process().is_none(), "a simulated node has no real runtime");
     block_on_boxed(Box::pin(future))
 }
 
@@ -195,7 +195,7 @@ pub fn parallelism() -> usize {
 /// When the signal handlers cannot be installed.
 pub async fn termination_requested() -> io::Result<()> {
     #[cfg(madsim)]
-    if crate::simulation::here().is_some() {
+    if crate::simulation::current_process().is_some() {
         return std::future::pending().await;
     }
     TerminationSignals::install()?.received().await;

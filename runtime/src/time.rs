@@ -46,8 +46,8 @@ impl Instant {
 /// This node's monotonic clock: it never jumps and never goes back.
 pub fn now() -> Instant {
     #[cfg(madsim)]
-    if let Some(here) = crate::simulation::here() {
-        return Instant(crate::simulation::local_now(here));
+    if let Some(process) = crate::simulation::current_process() {
+        return Instant(crate::simulation::local_now(process));
     }
     Instant(u64::try_from(PROCESS_START.elapsed().as_nanos()).unwrap_or(u64::MAX))
 }
@@ -55,8 +55,8 @@ pub fn now() -> Instant {
 /// Milliseconds since 1970 on this node's wall clock, which may be wrong, drift, and jump.
 pub fn wall_now() -> i64 {
     #[cfg(madsim)]
-    if let Some(here) = crate::simulation::here() {
-        return crate::simulation::local_wall(here);
+    if let Some(process) = crate::simulation::current_process() {
+        return crate::simulation::local_wall(process);
     }
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
@@ -87,8 +87,8 @@ pub fn sleep(duration: Duration) -> Sleep {
 /// Waits until this instant on the node's own clock; ready at once if it has passed.
 pub fn sleep_until(deadline: Instant) -> Sleep {
     #[cfg(madsim)]
-    if let Some(here) = crate::simulation::here() {
-        return Sleep { deadline, kind: SleepKind::Simulated(crate::simulation::Timer::at_local(here, deadline.0)) };
+    if let Some(process) = crate::simulation::current_process() {
+        return Sleep { deadline, kind: SleepKind::Simulated(crate::simulation::Timer::at_local(process, deadline.0)) };
     }
     Sleep { deadline, kind: SleepKind::Real(Box::pin(tokio::time::sleep_until(real_deadline(deadline)))) }
 }
@@ -238,7 +238,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wall_time_is_formatted_as_rfc_3339_in_utc() {
+    fn format_wall_produces_rfc_3339_in_utc() {
         assert_eq!(format_wall(0), "1970-01-01T00:00:00.000Z");
         assert_eq!(format_wall(951_827_696_789), "2000-02-29T12:34:56.789Z");
         assert_eq!(format_wall(1_795_260_185_123), "2026-11-21T11:23:05.123Z");
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn instants_saturate_instead_of_wrapping() {
+    fn instant_arithmetic_saturates() {
         let instant = Instant::from_nanos(5);
         assert_eq!(instant - Duration::from_secs(1), Instant::from_nanos(0));
         assert_eq!(instant + Duration::MAX, Instant::from_nanos(u64::MAX));

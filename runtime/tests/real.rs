@@ -2,9 +2,9 @@
 
 use bytes::{Bytes, BytesMut};
 use runtime::{
-    disk::{Disk, FileSlice, Open},
-    net::{Listener, Slice, Stream},
-    observe::{self, Digest, Envelope, Event, emit},
+    disk::{Disk, FileSlice, OpenMode},
+    net::{BodySlice, Listener, Stream},
+    observe::{self, Digest, Event, EventEnvelope, emit},
     sync::{Notify, shutdown},
     task::{self, block_on_real},
     time,
@@ -54,16 +54,16 @@ async fn read_to_end(stream: &mut Stream) -> io::Result<BytesMut> {
 }
 
 #[test]
-fn a_file_larger_than_the_socket_buffer_is_sent_whole_between_other_pieces() {
+fn send_transfers_file_larger_than_socket_buffer_between_other_slices() {
     const SIZE: usize = 24 << 20;
     let scratch = Scratch::new();
     block_on_real(async {
         let disk = Disk::real(&scratch.0).unwrap();
-        let file = disk.open("log", Open::CreateNew).unwrap();
+        let file = disk.open("log", OpenMode::CreateNew).unwrap();
         let contents: Vec<u8> = (0..SIZE).map(|index| (index / 7 % 251) as u8).collect();
         file.append(&contents).unwrap();
         let (mut client, mut server) = pair().await;
-        let slice = |position, length| Slice::File(FileSlice { file: file.clone(), position, length });
+        let slice = |position, length| BodySlice::File(FileSlice { file: file.clone(), position, length });
         let body = [slice(5, 0), slice(10, SIZE as u64 - 20), Bytes::from_static(b"between").into(), slice(0, 3)];
         let sending = task::spawn(async move {
             server.send(b"header", &body).await.unwrap();
@@ -78,23 +78,23 @@ fn a_file_larger_than_the_socket_buffer_is_sent_whole_between_other_pieces() {
 }
 
 #[test]
-fn a_file_shorter_than_its_slice_is_an_error() {
+fn send_fails_when_file_is_shorter_than_slice() {
     let scratch = Scratch::new();
     block_on_real(async {
         let disk = Disk::real(&scratch.0).unwrap();
-        let file = disk.open("log", Open::CreateNew).unwrap();
+        let file = disk.open("log", OpenMode::CreateNew).unwrap();
         file.append(b"short").unwrap();
         let (_client, mut server) = pair().await;
-        let body = [Slice::File(FileSlice { file, position: 0, length: 100 })];
+        let body = [BodySlice::File(FileSlice { file, position: 0, length: 100 })];
         assert_eq!(server.send(&[], &body).await.unwrap_err().kind(), ErrorKind::UnexpectedEof);
     });
 }
 
 #[test]
-fn many_pieces_are_gathered_and_arrive_in_order() {
+fn send_delivers_many_slices_in_order() {
     block_on_real(async {
         let (mut client, mut server) = pair().await;
-        let body: Vec<Slice> = (0..1_000u32).map(|number| Bytes::from(vec![number as u8; 3_000]).into()).collect();
+        let body: Vec<BodySlice> = (0..1_000u32).map(|number| Bytes::from(vec![number as u8; 3_000]).into()).collect();
         let sending = task::spawn(async move { server.send(&[], &body).await });
         let all = read_to_end(&mut client).await.unwrap();
         sending.await.unwrap().unwrap();
@@ -104,10 +104,10 @@ fn many_pieces_are_gathered_and_arrive_in_order() {
 }
 
 #[test]
-fn a_reader_that_does_not_read_stops_the_writer() {
+fn send_blocks_when_peer_does_not_read() {
     block_on_real(async {
         let (client, mut server) = pair().await;
-        let endless = [Slice::Bytes(vec![0; 64 << 20].into())];
+        let endless = [BodySlice::Bytes(vec![0; 64 << 20].into())];
         let sent = time::timeout(Duration::from_millis(200), server.send(&[], &endless)).await;
         assert_eq!(sent.map(|_| ()), Err(time::Elapsed));
         drop(client);
@@ -115,7 +115,7 @@ fn a_reader_that_does_not_read_stops_the_writer() {
 }
 
 #[test]
-fn halves_end_and_close_as_in_the_simulated_world() {
+fn stream_half_closes_and_resets_as_in_simulation() {
     block_on_real(async {
         let (client, mut server) = pair().await;
         let (mut read, write) = client.into_split();
@@ -133,7 +133,7 @@ fn halves_end_and_close_as_in_the_simulated_world() {
 }
 
 #[test]
-fn nobody_listening_refuses() {
+fn connect_is_refused_without_listener() {
     block_on_real(async {
         let listener = Listener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_address().to_string();
@@ -143,7 +143,7 @@ fn nobody_listening_refuses() {
 }
 
 #[test]
-fn timers_and_tasks_are_the_machines_own() {
+fn timers_and_tasks_work_on_real_runtime() {
     block_on_real(async {
         let begin = time::now();
         let (a, b) = (
@@ -166,7 +166,7 @@ fn timers_and_tasks_are_the_machines_own() {
 }
 
 #[test]
-fn a_shutdown_wakes_real_tasks() {
+fn shutdown_wakes_real_tasks() {
     block_on_real(async {
         let (trigger, shutdown) = shutdown();
         let ready = Arc::new(Notify::new());
@@ -197,12 +197,12 @@ impl Event for Counted {
 }
 
 #[test]
-fn events_reach_the_process_only_once_somebody_listens() {
+fn emit_builds_events_only_after_subscription() {
     static SUM: AtomicU64 = AtomicU64::new(0);
     emit(|| -> Counted { panic!("nobody listens, so nothing is made") });
-    observe::subscribe_process(Box::new(|envelope: &Envelope, event: &dyn Event| {
+    observe::subscribe_process(Box::new(|envelope: &EventEnvelope, event: &dyn Event| {
         let counted = (event as &dyn Any).downcast_ref::<Counted>().expect("the only kind of this program");
-        assert_eq!((envelope.life, event.kind()), (0, "counted"));
+        assert_eq!((envelope.incarnation, event.kind()), (0, "counted"));
         SUM.fetch_add(counted.0, Ordering::Relaxed);
     }));
     (1..=4).for_each(|number| emit(|| Counted(number)));
@@ -210,7 +210,7 @@ fn events_reach_the_process_only_once_somebody_listens() {
 }
 
 #[test]
-fn openraft_finds_its_runtime_here() {
+fn raft_runtime_runs_blocking_work_for_openraft() {
     fn is_runtime<R: openraft_rt::AsyncRuntime>() -> impl Future<Output = io::Result<u32>> {
         R::spawn_blocking(|| 7)
     }
@@ -218,7 +218,7 @@ fn openraft_finds_its_runtime_here() {
 }
 
 #[test]
-fn panic_is_fatal_only_under_a_lock_or_in_a_critical_task() {
+fn panic_is_fatal_only_under_lock_or_in_critical_task() {
     use runtime::task::{block_on_real, spawn, spawn_critical};
     use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
     static FATAL: AtomicUsize = AtomicUsize::new(0);
@@ -237,7 +237,7 @@ fn panic_is_fatal_only_under_a_lock_or_in_a_critical_task() {
 }
 
 #[test]
-fn paced_jobs_start_in_turns_and_go_on_when_earlier_ones_hang() {
+fn paced_limits_starts_and_proceeds_when_earlier_jobs_hang() {
     block_on_real(async {
         let (count, started) = (10 * task::parallelism() as u64, Arc::new(AtomicU64::new(0)));
         let mut hanging = Vec::new();

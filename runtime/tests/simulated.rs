@@ -5,9 +5,9 @@ compile_error!("these tests run in the simulator: build without RUSTFLAGS in the
 
 mod simulated {
     mod connections;
+    mod coverage;
     mod determinism;
     mod faults;
-    mod marks;
     mod processes;
     mod select;
     mod time;
@@ -16,7 +16,7 @@ mod simulated {
 use bytes::BytesMut;
 use runtime::{
     net::{Listener, Stream},
-    simulation::{self, HARNESS, NodeId, Options, Outcome},
+    simulation::{self, HARNESS, NodeId, SimOptions, SimOutcome},
     time::{self, Elapsed},
 };
 use std::{future::Future, io, time::Duration};
@@ -28,14 +28,14 @@ fn ms(millis: u64) -> Duration {
 }
 
 /// Runs a scenario that must succeed.
-fn run<T, F>(seed: u64, scenario: impl FnOnce() -> F + Send + 'static) -> Outcome<T>
+fn run<T, F>(seed: u64, scenario: impl FnOnce() -> F + Send + 'static) -> SimOutcome<T>
 where
     T: Send + 'static,
     F: Future<Output = T> + 'static,
 {
-    let outcome = simulation::run(seed, Options::default(), scenario);
-    if let Err(failure) = &outcome.result {
-        panic!("seed {seed}: {failure}");
+    let outcome = simulation::run(seed, SimOptions::default(), scenario);
+    if let Err(error) = &outcome.result {
+        panic!("seed {seed}: {error}");
     }
     outcome
 }
@@ -71,7 +71,7 @@ async fn echo_server() -> NodeId {
 }
 
 /// Accepts connections and never reads from them.
-async fn deaf() {
+async fn accept_without_reading() {
     let listener = Listener::bind("0.0.0.0:80").await.expect("the port is free");
     let mut held = Vec::new();
     loop {
@@ -102,13 +102,13 @@ async fn read_exactly(stream: &mut Stream, count: usize) -> io::Result<BytesMut>
 }
 
 /// The kind of error of something that must fail.
-fn failure<T>(result: io::Result<T>) -> io::ErrorKind {
+fn error_kind<T>(result: io::Result<T>) -> io::ErrorKind {
     result.map(|_| ()).expect_err("must fail").kind()
 }
 
-fn cut_both(a: NodeId, b: NodeId) {
-    simulation::net::cut(a, b);
-    simulation::net::cut(b, a);
+fn block_both(a: NodeId, b: NodeId) {
+    simulation::net::block(a, b);
+    simulation::net::block(b, a);
 }
 
 /// How long something takes on the virtual clock.
@@ -119,7 +119,7 @@ async fn timed<T>(future: impl Future<Output = T>) -> (T, Duration) {
 }
 
 #[test]
-fn the_harness_is_node_zero_and_has_its_name() {
+fn harness_is_named_and_running_at_start() {
     run(1, || async {
         assert_eq!(simulation::name_of(HARNESS), "harness");
         assert!(simulation::is_running(HARNESS));

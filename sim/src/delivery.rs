@@ -2,8 +2,8 @@
 //! commit of another (at least once), and some never, where somebody had committed them before (at most once).
 
 use crate::{
-    event::{ClientEvent, Member, MemberEvent, NamedPartition, Tag},
-    observed::Fact,
+    event::{ClientEvent, GroupMember, MemberEvent, NamedPartition, RecordTag},
+    observed::AnyEvent,
 };
 use protocol::ids::Offset;
 use std::{
@@ -16,32 +16,34 @@ type Records = BTreeSet<(NamedPartition, Offset)>;
 
 /// See the module.
 #[derive(Clone, Debug, Default)]
-pub struct Delivery {
+pub struct DeliveryStats {
     groups: BTreeMap<u32, String>,
     processed: BTreeMap<String, Records>,
     /// Of the topics that groups read, when all was read from its beginning in the end.
-    there: Records,
+    drained: Records,
     /// How many records were processed again by members of the same group.
-    pub again: u64,
+    pub reprocessed: u64,
 }
 
-impl Delivery {
+impl DeliveryStats {
     /// Counts one event.
-    pub fn count(&mut self, fact: &Fact<'_>) {
+    pub fn count(&mut self, fact: &AnyEvent<'_>) {
         match fact {
-            Fact::Member(MemberEvent { member: Member { group, reader }, .. }) if !self.groups.contains_key(reader) => {
+            AnyEvent::Member(MemberEvent { member: GroupMember { group, reader }, .. })
+                if !self.groups.contains_key(reader) =>
+            {
                 self.groups.insert(*reader, group.clone());
             }
             // The last record of each partition is written when the groups have gone, and is none of theirs.
-            Fact::Client(ClientEvent::Polled { reader: ClientEvent::DRAIN, tag, .. })
-                if tag.writer == Tag::DRAIN_WRITER => {}
-            Fact::Client(ClientEvent::Polled { from, offset, reader: ClientEvent::DRAIN, .. }) => {
-                self.there.insert((from.clone(), *offset));
+            AnyEvent::Client(ClientEvent::Polled { reader: ClientEvent::DRAIN, tag, .. })
+                if tag.writer == RecordTag::DRAIN_WRITER => {}
+            AnyEvent::Client(ClientEvent::Polled { from, offset, reader: ClientEvent::DRAIN, .. }) => {
+                self.drained.insert((from.clone(), *offset));
             }
-            Fact::Client(ClientEvent::Polled { from, offset, reader, .. }) => {
+            AnyEvent::Client(ClientEvent::Polled { from, offset, reader, .. }) => {
                 if let Some(group) = self.groups.get(reader) {
                     let processed = self.processed.entry(group.clone()).or_default();
-                    self.again += u64::from(!processed.insert((from.clone(), *offset)));
+                    self.reprocessed += u64::from(!processed.insert((from.clone(), *offset)));
                 }
             }
             _ => {}
@@ -54,18 +56,18 @@ impl Delivery {
     }
 
     /// How many records no member of a group has processed, of the partitions of which somebody in it has processed any.
-    pub fn left_out(&self) -> u64 {
-        let of_group = |processed: &Records| {
+    pub fn skipped(&self) -> u64 {
+        let skipped_by_group = |processed: &Records| {
             let partitions: BTreeSet<&NamedPartition> = processed.iter().map(|(partition, _)| partition).collect();
-            self.there.difference(processed).filter(|(partition, _)| partitions.contains(partition)).count() as u64
+            self.drained.difference(processed).filter(|(partition, _)| partitions.contains(partition)).count() as u64
         };
-        self.processed.values().map(of_group).sum()
+        self.processed.values().map(skipped_by_group).sum()
     }
 }
 
-impl fmt::Display for Delivery {
+impl fmt::Display for DeliveryStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "processed again {}  left out {}", self.again, self.left_out())
+        write!(f, "processed again {}  left out {}", self.reprocessed, self.skipped())
     }
 }
 
@@ -73,25 +75,25 @@ impl fmt::Display for Delivery {
 mod tests {
     use super::*;
     use crate::{
-        event::MemberDid,
-        invariants::stories::{member, named_partition},
+        event::MemberAction,
+        invariants::fixture::{member, named_partition},
     };
 
-    fn polled(delivery: &mut Delivery, reader: u32, offset: i64) {
-        let writer = if offset < 4 { 1 } else { Tag::DRAIN_WRITER };
-        let tag = Tag { writer, operation: offset as u64 };
+    fn polled(delivery: &mut DeliveryStats, reader: u32, offset: i64) {
+        let writer = if offset < 4 { 1 } else { RecordTag::DRAIN_WRITER };
+        let tag = RecordTag { writer, operation: offset as u64 };
         let event = ClientEvent::Polled { from: named_partition(), offset: Offset(offset), tag, reader };
-        delivery.count(&Fact::Client(&event));
+        delivery.count(&AnyEvent::Client(&event));
     }
 
     #[test]
-    fn what_two_members_process_is_processed_again_and_what_none_did_is_left_out() {
-        let mut delivery = Delivery::default();
+    fn delivery_stats_count_reprocessed_and_skipped_records() {
+        let mut delivery = DeliveryStats::default();
         for number in [1, 2] {
-            delivery.count(&Fact::Member(&MemberEvent { member: member(number), what: MemberDid::Ended }));
+            delivery.count(&AnyEvent::Member(&MemberEvent { member: member(number), action: MemberAction::Ended }));
         }
         polled(&mut delivery, 77, 0);
-        assert_eq!((delivery.again, delivery.left_out()), (0, 0));
+        assert_eq!((delivery.reprocessed, delivery.skipped()), (0, 0));
         polled(&mut delivery, member(1).reader, 0);
         polled(&mut delivery, member(1).reader, 1);
         polled(&mut delivery, member(2).reader, 1);

@@ -4,10 +4,10 @@
 //! for the second one show whatever leaks into a run.
 
 use crate::{
-    run::{self, Options, Outcome},
+    run::{self, RunOptions, RunOutcome},
     scenario::Scenario,
     swarm,
-    token::{self, Job, SWARM},
+    token::{self, SWARM, SimJob},
 };
 use runtime::{disk::Disk, time};
 use std::{
@@ -24,18 +24,18 @@ const RUN_SECONDS_MAX: u64 = 600;
 ///
 /// # Errors
 /// Says what is wrong with the name or the file.
-pub fn scenario(job: &Job) -> Result<Scenario, String> {
+pub fn scenario(job: &SimJob) -> Result<Scenario, String> {
     if job.source == SWARM {
         return Ok(swarm::scenario(job.seed));
     }
-    kept(&job.source)
+    load_scenario(&job.source)
 }
 
 /// A scenario that was built in, or that is in a file.
 ///
 /// # Errors
 /// As [`scenario`].
-pub fn kept(source: &str) -> Result<Scenario, String> {
+pub fn load_scenario(source: &str) -> Result<Scenario, String> {
     if source.ends_with(".toml") {
         let path = PathBuf::from(source);
         let (folder, name) = (path.parent().unwrap_or(&path), path.file_name().unwrap_or_default().to_string_lossy());
@@ -45,7 +45,7 @@ pub fn kept(source: &str) -> Result<Scenario, String> {
         let text = String::from_utf8(bytes).map_err(|_| format!("{source} is not UTF-8"))?;
         return Scenario::parse(&text).map_err(|error| format!("{source}: {error}"));
     }
-    let (name, text) = token::kept(source)?;
+    let (name, text) = token::builtin_scenario(source)?;
     Scenario::parse(text).map_err(|error| format!("{name}: {error}"))
 }
 
@@ -53,29 +53,29 @@ pub fn kept(source: &str) -> Result<Scenario, String> {
 ///
 /// # Errors
 /// As [`scenario`].
-pub fn here(job: &Job, options: Options) -> Result<Outcome, String> {
+pub fn run_in_process(job: &SimJob, options: RunOptions) -> Result<RunOutcome, String> {
     let scenario = scenario(job)?;
-    Ok(run::run(&scenario, job.seed, Options { mutant: job.mutant.clone(), ..options }))
+    Ok(run::run(&scenario, job.seed, RunOptions { mutant: job.mutant.clone(), ..options }))
 }
 
 /// One job, done.
 #[derive(Clone, Debug)]
-pub struct Done {
+pub struct JobResult {
     /// Which.
-    pub job: Job,
+    pub job: SimJob,
     /// What it came to; of two runs, the first.
-    pub outcome: Outcome,
+    pub outcome: RunOutcome,
     /// The hash of the second run, if there was one and it differs.
     pub other_hash: Option<String>,
 }
 
 /// How far a batch of jobs is.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Progress {
+pub struct JobProgress {
     /// Jobs done.
     pub done: usize,
     /// Jobs in all, where that is known.
-    pub of: Option<usize>,
+    pub total: Option<usize>,
     /// Jobs that failed.
     pub failed: usize,
     /// Virtual seconds so far, second runs not counted.
@@ -85,9 +85,9 @@ pub struct Progress {
 }
 
 /// What a batch of jobs is told.
-pub struct Plan {
+pub struct JobPlan {
     /// The jobs.
-    pub jobs: Box<dyn Iterator<Item = Job>>,
+    pub jobs: Box<dyn Iterator<Item = SimJob>>,
     /// How many processes at a time.
     pub parallel: usize,
     /// Each twice, in different surroundings.
@@ -95,45 +95,45 @@ pub struct Plan {
     /// No further job is started once one has failed.
     pub stop_at_failure: bool,
     /// No job is started after.
-    pub until: Option<time::Instant>,
+    pub deadline: Option<time::Instant>,
 }
 
-impl Plan {
+impl JobPlan {
     /// Each job once, all of them, so many at a time.
-    pub fn new(jobs: impl IntoIterator<Item = Job> + 'static, parallel: usize) -> Self {
+    pub fn new(jobs: impl IntoIterator<Item = SimJob> + 'static, parallel: usize) -> Self {
         let jobs = Box::new(jobs.into_iter());
-        Self { jobs, parallel: parallel.max(1), twice: false, stop_at_failure: false, until: None }
+        Self { jobs, parallel: parallel.max(1), twice: false, stop_at_failure: false, deadline: None }
     }
 }
 
 /// What else a run in a process of its own is told.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Extra<'a> {
+pub struct ProcessOptions<'a> {
     /// In the other surroundings.
     pub second: bool,
     /// The text of every event comes back with the outcome.
-    pub keep: bool,
+    pub keep_trace: bool,
     /// The leak that is let into it.
     pub canary: Option<&'a str>,
     /// Where what happened in it is written down: an absolute path.
     pub folder: Option<&'a Path>,
 }
 
-struct Running {
+struct RunningJob {
     job: usize,
     second: bool,
     child: Child,
     report: PathBuf,
-    since: time::Instant,
+    started_at: time::Instant,
 }
 
 /// Where the processes of this one put their reports.
-struct Scratch {
+struct ReportDir {
     path: PathBuf,
     disk: Disk,
 }
 
-impl Scratch {
+impl ReportDir {
     fn new() -> std::io::Result<Self> {
         let path = std::env::temp_dir().join(format!("gregor-sim-{}", std::process::id()));
         Ok(Self { disk: Disk::real(&path)?, path })
@@ -144,48 +144,51 @@ impl Scratch {
 ///
 /// # Errors
 /// A process that could not be started.
-pub async fn execute(mut plan: Plan, mut told: impl FnMut(&Progress, &Done)) -> std::io::Result<Vec<Done>> {
-    let scratch = Scratch::new()?;
-    let mut progress = Progress { of: plan.jobs.size_hint().1, ..Progress::default() };
-    let (mut all, mut begun) = (Vec::new(), Vec::<Job>::new());
-    let (mut waiting, mut running) = (VecDeque::<(usize, bool)>::new(), Vec::<Running>::new());
-    let mut half: BTreeMap<usize, (bool, Outcome)> = BTreeMap::new();
+pub async fn execute(
+    mut plan: JobPlan,
+    mut on_result: impl FnMut(&JobProgress, &JobResult),
+) -> std::io::Result<Vec<JobResult>> {
+    let scratch = ReportDir::new()?;
+    let mut progress = JobProgress { total: plan.jobs.size_hint().1, ..JobProgress::default() };
+    let (mut all, mut started) = (Vec::new(), Vec::<SimJob>::new());
+    let (mut waiting, mut running) = (VecDeque::<(usize, bool)>::new(), Vec::<RunningJob>::new());
+    let mut unpaired: BTreeMap<usize, (bool, RunOutcome)> = BTreeMap::new();
     let mut stop = false;
     loop {
         while running.len() < plan.parallel {
-            if waiting.is_empty() && !stop && plan.until.is_none_or(|until| time::now() < until) {
+            if waiting.is_empty() && !stop && plan.deadline.is_none_or(|deadline| time::now() < deadline) {
                 let Some(job) = plan.jobs.next() else { break };
-                waiting.push_back((begun.len(), false));
-                waiting.extend(plan.twice.then_some((begun.len(), true)));
-                begun.push(job);
+                waiting.push_back((started.len(), false));
+                waiting.extend(plan.twice.then_some((started.len(), true)));
+                started.push(job);
             }
             let Some((job, second)) = waiting.pop_front() else { break };
-            running.push(start(&begun[job], job, Extra { second, ..Extra::default() }, &scratch)?);
+            running.push(start(&started[job], job, ProcessOptions { second, ..ProcessOptions::default() }, &scratch)?);
         }
         if running.is_empty() {
             break;
         }
         time::sleep(Duration::from_millis(2)).await;
         for at in (0..running.len()).rev() {
-            if !running[at].has_ended() {
+            if !running[at].has_exited() {
                 continue;
             }
             let ended = running.swap_remove(at);
             let outcome = read_report(&scratch.disk, &ended.report);
-            let (outcome, second) = match (plan.twice, half.remove(&ended.job)) {
+            let (outcome, second) = match (plan.twice, unpaired.remove(&ended.job)) {
                 (false, _) => (outcome, None),
                 (true, Some((true, second))) => (outcome, Some(second)),
                 (true, Some((false, first))) => (first, Some(outcome)),
                 (true, None) => {
-                    half.insert(ended.job, (ended.second, outcome));
+                    unpaired.insert(ended.job, (ended.second, outcome));
                     continue;
                 }
             };
             let other_hash = second.map(|second| second.hash).filter(|hash| *hash != outcome.hash);
-            let done = Done { job: begun[ended.job].clone(), outcome, other_hash };
+            let done = JobResult { job: started[ended.job].clone(), outcome, other_hash };
             progress.add(&done);
             stop |= plan.stop_at_failure && progress.failed > 0;
-            told(&progress, &done);
+            on_result(&progress, &done);
             all.push(done);
         }
     }
@@ -193,19 +196,19 @@ pub async fn execute(mut plan: Plan, mut told: impl FnMut(&Progress, &Done)) -> 
     Ok(all)
 }
 
-impl Progress {
+impl JobProgress {
     /// This and what came after it.
-    pub fn and(&self, later: &Self) -> Self {
+    pub fn merge(&self, later: &Self) -> Self {
         Self {
             done: self.done + later.done,
-            of: self.of,
+            total: self.total,
             failed: self.failed + later.failed,
             virtual_seconds: self.virtual_seconds + later.virtual_seconds,
             cpu_seconds: self.cpu_seconds + later.cpu_seconds,
         }
     }
 
-    fn add(&mut self, done: &Done) {
+    fn add(&mut self, done: &JobResult) {
         self.done += 1;
         self.virtual_seconds += done.outcome.virtual_seconds;
         self.cpu_seconds += done.outcome.cpu_seconds;
@@ -217,10 +220,10 @@ impl Progress {
 ///
 /// # Errors
 /// The process could not be started.
-pub async fn again(job: &Job, extra: Extra<'_>) -> std::io::Result<Outcome> {
-    let scratch = Scratch::new()?;
-    let mut running = start(job, 0, extra, &scratch)?;
-    while !running.has_ended() {
+pub async fn rerun(job: &SimJob, options: ProcessOptions<'_>) -> std::io::Result<RunOutcome> {
+    let scratch = ReportDir::new()?;
+    let mut running = start(job, 0, options, &scratch)?;
+    while !running.has_exited() {
         time::sleep(Duration::from_millis(2)).await;
     }
     let outcome = read_report(&scratch.disk, &running.report);
@@ -230,23 +233,23 @@ pub async fn again(job: &Job, extra: Extra<'_>) -> std::io::Result<Outcome> {
 
 /// Where two runs of one job went apart.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Difference {
+pub struct TraceDivergence {
     /// The last events that both have.
     pub before: Vec<String>,
     /// What came then in the one, and in the other.
-    pub then: [Vec<String>; 2],
+    pub after: [Vec<String>; 2],
 }
 
 /// How much of each side is told.
 const CONTEXT: usize = 4;
 
-impl Difference {
+impl TraceDivergence {
     /// The first one of two traces, a line an event; nothing where they are equal.
     pub fn first(one: &[String], other: &[String]) -> Option<Self> {
         let at = one.iter().zip(other).position(|(one, other)| one != other).unwrap_or(one.len().min(other.len()));
         let after = |lines: &[String]| lines[at..lines.len().min(at + CONTEXT)].to_vec();
         let before = one[at.saturating_sub(CONTEXT)..at].to_vec();
-        (one.len() > at || other.len() > at).then(|| Self { before, then: [after(one), after(other)] })
+        (one.len() > at || other.len() > at).then(|| Self { before, after: [after(one), after(other)] })
     }
 }
 
@@ -254,23 +257,24 @@ impl Difference {
 ///
 /// # Errors
 /// A process that could not be started.
-pub async fn difference(job: &Job, canary: Option<&str>) -> std::io::Result<Option<Difference>> {
-    let one = again(job, Extra { keep: true, canary, ..Extra::default() }).await?;
-    let other = again(job, Extra { keep: true, canary, second: true, ..Extra::default() }).await?;
-    Ok(Difference::first(&one.kept, &other.kept))
+pub async fn find_divergence(job: &SimJob, canary: Option<&str>) -> std::io::Result<Option<TraceDivergence>> {
+    let one = rerun(job, ProcessOptions { keep_trace: true, canary, ..ProcessOptions::default() }).await?;
+    let other =
+        rerun(job, ProcessOptions { keep_trace: true, canary, second: true, ..ProcessOptions::default() }).await?;
+    Ok(TraceDivergence::first(&one.kept, &other.kept))
 }
 
-impl Running {
-    fn has_ended(&mut self) -> bool {
-        if self.since.elapsed() > Duration::from_secs(RUN_SECONDS_MAX) {
+impl RunningJob {
+    fn has_exited(&mut self) -> bool {
+        if self.started_at.elapsed() > Duration::from_secs(RUN_SECONDS_MAX) {
             self.child.kill().ok();
         }
         !matches!(self.child.try_wait(), Ok(None))
     }
 }
 
-fn start(job: &Job, index: usize, extra: Extra<'_>, scratch: &Scratch) -> std::io::Result<Running> {
-    let report = scratch.path.join(format!("{index}-{}.json", extra.second));
+fn start(job: &SimJob, index: usize, options: ProcessOptions<'_>, scratch: &ReportDir) -> std::io::Result<RunningJob> {
+    let report = scratch.path.join(format!("{index}-{}.json", options.second));
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["sim", "one", &job.source, "--seed", &format!("{:x}", job.seed)]);
     command.arg("--report").arg(&report);
@@ -278,39 +282,39 @@ fn start(job: &Job, index: usize, extra: Extra<'_>, scratch: &Scratch) -> std::i
         // A planted bug may well panic: its report says so, and a replay tells where.
         command.args(["--mutant", mutant]).stderr(Stdio::null());
     }
-    if let Some(canary) = extra.canary {
+    if let Some(canary) = options.canary {
         command.args(["--canary", canary]);
     }
-    if let Some(folder) = extra.folder {
+    if let Some(folder) = options.folder {
         command.arg("--folder").arg(folder);
     }
-    if extra.keep {
+    if options.keep_trace {
         command.arg("--keep");
     }
     command.stdin(Stdio::null()).stdout(Stdio::null());
-    if extra.second && job.source == SWARM {
+    if options.second && job.source == SWARM {
         command.current_dir("/");
     }
-    if extra.second {
+    if options.second {
         // A run that is recorded is the same run.
         command.arg("--record");
         command.env_clear().env("TZ", "Asia/Kathmandu").env("HOME", "/nowhere").env("PADDING", "x".repeat(4_000));
     }
-    Ok(Running { job: index, second: extra.second, child: command.spawn()?, report, since: time::now() })
+    Ok(RunningJob { job: index, second: options.second, child: command.spawn()?, report, started_at: time::now() })
 }
 
-fn read_report(disk: &Disk, report: &Path) -> Outcome {
+fn read_report(disk: &Disk, report: &Path) -> RunOutcome {
     let name = report.file_name().expect("it has a name").to_string_lossy();
     let read = disk.read(&name).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
     disk.remove_file(&name).ok();
-    read.unwrap_or_else(|| Outcome {
-        failure: Some(run::Failure {
-            claim: "process".into(),
+    read.unwrap_or_else(|| RunOutcome {
+        failure: Some(run::RunFailure {
+            invariant: "process".into(),
             what: "the run's process ended without a report".into(),
             at_seconds: 0.0,
             after_faults: 0,
         }),
-        ..Outcome::default()
+        ..RunOutcome::default()
     })
 }
 
@@ -319,13 +323,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_difference_of_two_traces_is_told_with_what_came_before() {
+    fn trace_divergence_reports_first_differing_event_with_context() {
         let trace = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
-        let of = |one: &str, other: &str| Difference::first(&trace(one), &trace(other));
-        assert_eq!(of("a b c", "a b c"), None);
-        let found = of("a b c d e f g h i j k", "a b c d e X").expect("they differ");
+        let diverge = |one: &str, other: &str| TraceDivergence::first(&trace(one), &trace(other));
+        assert_eq!(diverge("a b c", "a b c"), None);
+        let found = diverge("a b c d e f g h i j k", "a b c d e X").expect("they differ");
         assert_eq!(found.before, ["b", "c", "d", "e"]);
-        assert_eq!(found.then, [trace("f g h i"), trace("X")]);
-        assert_eq!(of("a b", "a").expect("one is longer").then, [trace("b"), Vec::new()]);
+        assert_eq!(found.after, [trace("f g h i"), trace("X")]);
+        assert_eq!(diverge("a b", "a").expect("one is longer").after, [trace("b"), Vec::new()]);
     }
 }

@@ -7,7 +7,7 @@ mod raw;
 
 pub use client::PartitionName;
 pub use disk::DiskChange;
-pub use member::{Committed, Member, MemberDid, MemberEvent};
+pub use member::{CommitValue, GroupMember, MemberAction, MemberEvent};
 pub use raw::{BadBatch, RawReply, RawRequest};
 
 use protocol::ids::{Offset, PartitionIndex, TopicId, TopicPartition};
@@ -43,7 +43,7 @@ impl NamedPartition {
     }
 
     /// Whether both have one name, whichever topic had it.
-    pub fn has_name_of(&self, other: &Self) -> bool {
+    pub fn has_same_name(&self, other: &Self) -> bool {
         (&self.topic, self.partition) == (&other.topic, other.partition)
     }
 }
@@ -56,14 +56,14 @@ impl fmt::Display for NamedPartition {
 
 /// The identity of a record that a workload wrote: unique in a run, carried in the record's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Tag {
+pub struct RecordTag {
     /// Which writer.
     pub writer: u32,
     /// The writer's operation, counted from zero.
     pub operation: u64,
 }
 
-impl Tag {
+impl RecordTag {
     /// Writers of the final check have ids from here on.
     pub const DRAIN_WRITER: u32 = 1 << 24;
 
@@ -86,7 +86,7 @@ impl Tag {
     }
 }
 
-impl std::fmt::Display for Tag {
+impl std::fmt::Display for RecordTag {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}:{}", self.writer, self.operation)
     }
@@ -94,19 +94,22 @@ impl std::fmt::Display for Tag {
 
 /// The key of a record that is one of few.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Keyed {
+pub struct RecordKey {
     /// Which.
     pub key: u32,
     /// The record has no value: it deletes its key.
-    pub deletes: bool,
+    pub is_tombstone: bool,
 }
 
-impl Keyed {
+impl RecordKey {
     /// What a writer's operation writes, where there are so many keys: the same in every run, and often what was written before.
-    pub fn of(tag: Tag, keys: u32) -> Self {
-        const DELETES_EVERY: u64 = 6;
+    pub fn from_tag(tag: RecordTag, keys: u32) -> Self {
+        const TOMBSTONE_EVERY: u64 = 6;
         let mixed = (tag.operation + (u64::from(tag.writer) << 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 24;
-        Self { key: (mixed % u64::from(keys.max(1))) as u32, deletes: (mixed >> 20).is_multiple_of(DELETES_EVERY) }
+        Self {
+            key: (mixed % u64::from(keys.max(1))) as u32,
+            is_tombstone: (mixed >> 20).is_multiple_of(TOMBSTONE_EVERY),
+        }
     }
 }
 
@@ -118,29 +121,29 @@ pub enum ClientEvent {
         /// Where to.
         to: NamedPartition,
         /// Which record.
-        tag: Tag,
+        tag: RecordTag,
         /// With acks=all by an idempotent producer: the strongest promise.
         safe: bool,
         /// Its key, if it has one.
-        keyed: Option<Keyed>,
+        keyed: Option<RecordKey>,
     },
     /// The record was acknowledged.
     SendAcknowledged {
         /// Where to.
         to: NamedPartition,
         /// Which record.
-        tag: Tag,
+        tag: RecordTag,
         /// The offset that the broker reported; `None` with acks=0.
         offset: Option<Offset>,
         /// With acks=all, by an idempotent producer or not: the record is never lost.
         safe: bool,
     },
     /// The record was refused: it must never become visible.
-    SendRefused {
+    SendRejected {
         /// Where to.
         to: NamedPartition,
         /// Which record.
-        tag: Tag,
+        tag: RecordTag,
         /// The broker's error.
         error: String,
     },
@@ -149,19 +152,19 @@ pub enum ClientEvent {
         /// Where to.
         to: NamedPartition,
         /// Which record.
-        tag: Tag,
+        tag: RecordTag,
     },
     /// An operator is about to delete records.
     DeletionInvoked {
         /// Where.
-        of: PartitionName,
+        tp: PartitionName,
         /// Those before this offset; nothing stands for all that are committed.
         before: Option<Offset>,
     },
     /// Records were deleted on every live replica.
     DeletionAcknowledged {
         /// Where.
-        of: PartitionName,
+        tp: PartitionName,
         /// No live replica keeps anything below.
         low_watermark: Offset,
     },
@@ -172,7 +175,7 @@ pub enum ClientEvent {
         /// At which offset.
         offset: Offset,
         /// Which record.
-        tag: Tag,
+        tag: RecordTag,
         /// Which reader; the final drain is reader `u32::MAX`.
         reader: u32,
     },
@@ -186,7 +189,7 @@ pub enum ClientEvent {
         reader: u32,
     },
     /// A reader received a batch that is not what was written.
-    GotDamaged {
+    PolledCorrupt {
         /// Where from.
         from: NamedPartition,
         /// Where it is in the partition.
@@ -214,23 +217,23 @@ impl ClientEvent {
     /// The reader that reads everything after the cluster was healed.
     pub const DRAIN: u32 = u32::MAX;
     /// Readers with numbers from here on are members of groups: what they read begins where their group was.
-    pub const GROUPED: u32 = 1 << 24;
+    pub const FIRST_MEMBER: u32 = 1 << 24;
     /// Each member is another reader each time that it comes back.
-    pub const LIVES: u32 = 1 << 10;
+    pub const IDS_PER_MEMBER: u32 = 1 << 10;
 
     /// The topic, by name, and the partition that it is about.
-    pub fn place(&self) -> (&str, PartitionIndex) {
+    pub fn topic_partition(&self) -> (&str, PartitionIndex) {
         match self {
             Self::SendInvoked { to: at, .. }
             | Self::SendAcknowledged { to: at, .. }
-            | Self::SendRefused { to: at, .. }
+            | Self::SendRejected { to: at, .. }
             | Self::SendUnknown { to: at, .. }
             | Self::Polled { from: at, .. }
             | Self::PolledForeign { from: at, .. }
-            | Self::GotDamaged { from: at, .. }
+            | Self::PolledCorrupt { from: at, .. }
             | Self::RawSent { at, .. }
             | Self::RawReplied { at, .. } => (&at.topic, at.partition),
-            Self::DeletionInvoked { of, .. } | Self::DeletionAcknowledged { of, .. } => (&of.topic, of.partition),
+            Self::DeletionInvoked { tp, .. } | Self::DeletionAcknowledged { tp, .. } => (&tp.topic, tp.partition),
         }
     }
 }
@@ -240,25 +243,25 @@ impl Event for ClientEvent {
         match self {
             Self::SendInvoked { .. } => "send-invoked",
             Self::SendAcknowledged { .. } => "send-acknowledged",
-            Self::SendRefused { .. } => "send-refused",
+            Self::SendRejected { .. } => "send-refused",
             Self::SendUnknown { .. } => "send-unknown",
             Self::DeletionInvoked { .. } => "deletion-invoked",
             Self::DeletionAcknowledged { .. } => "deletion-acknowledged",
             Self::Polled { .. } => "polled",
             Self::PolledForeign { .. } => "polled-foreign",
-            Self::GotDamaged { .. } => "got-damaged",
+            Self::PolledCorrupt { .. } => "polled-corrupt",
             Self::RawSent { .. } => "raw-sent",
             Self::RawReplied { .. } => "raw-replied",
         }
     }
 
     fn digest(&self, into: &mut Digest) {
-        const NO_RECORD: Tag = Tag { writer: u32::MAX, operation: 0 };
+        const NO_RECORD: RecordTag = RecordTag { writer: u32::MAX, operation: 0 };
         let (tag, extra) = match self {
-            Self::SendInvoked { tag, .. } | Self::SendRefused { tag, .. } | Self::SendUnknown { tag, .. } => (tag, -1),
+            Self::SendInvoked { tag, .. } | Self::SendRejected { tag, .. } | Self::SendUnknown { tag, .. } => (tag, -1),
             Self::SendAcknowledged { tag, offset, .. } => (tag, offset.map_or(-1, |offset| offset.0)),
             Self::Polled { offset, tag, .. } => (tag, offset.0),
-            Self::PolledForeign { offset, .. } | Self::GotDamaged { offset, .. } => (&NO_RECORD, offset.0),
+            Self::PolledForeign { offset, .. } | Self::PolledCorrupt { offset, .. } => (&NO_RECORD, offset.0),
             Self::DeletionInvoked { before, .. } => (&NO_RECORD, before.map_or(-1, |before| before.0)),
             Self::DeletionAcknowledged { low_watermark, .. } => (&NO_RECORD, low_watermark.0),
             Self::RawSent { request, .. } => {
@@ -270,7 +273,7 @@ impl Event for ClientEvent {
                 (&NO_RECORD, -1)
             }
         };
-        let (topic, partition) = self.place();
+        let (topic, partition) = self.topic_partition();
         into.str(topic);
         into.i64(i64::from(partition.0));
         into.u64(u64::from(tag.writer));
@@ -281,7 +284,7 @@ impl Event for ClientEvent {
 
 /// Who cannot be expected to do their part while a fault lasts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Impairs {
+pub enum Impairment {
     /// These nodes.
     Nodes(Vec<i32>),
     /// What these two have to do with each other: the cluster can do without either of them.
@@ -304,7 +307,7 @@ pub enum Budget {
 
 /// What the world did to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum WorldEvent {
+pub enum ClusterEvent {
     /// The world's machines stand ready, and none runs yet.
     Built {
         /// How many of them are controllers.
@@ -323,7 +326,7 @@ pub enum WorldEvent {
         /// What it does to whom, in words.
         what: String,
         /// Who cannot be expected to do their part while it lasts.
-        impairs: Impairs,
+        impairs: Impairment,
     },
     /// A fault ended.
     FaultEnded {
@@ -333,12 +336,12 @@ pub enum WorldEvent {
         kind: &'static str,
     },
     /// An operator begins to do something.
-    Operated {
+    Operation {
         /// What, in a scenario's words.
         what: String,
     },
     /// A bit of what a node has stored flipped, and nobody was told.
-    Rotted {
+    Corrupted {
         /// The node's id in the cluster.
         broker: i32,
         /// In which partition.
@@ -376,16 +379,16 @@ pub enum WorldEvent {
         offset: protocol::ids::MetadataOffset,
     },
     /// A node that is down never comes back.
-    TakenAway {
+    NodeLost {
         /// The node's id in the cluster.
         broker: i32,
     },
     /// A node's process found nothing more that it could do, and ended; how that counts is told by the event that follows.
-    EndedItself {
+    Exited {
         /// The node's id in the cluster.
         broker: i32,
         /// Something was wrong with its disks for which it may.
-        explained: bool,
+        justified: bool,
     },
     /// A node's process ended in good order.
     Stopped {
@@ -403,21 +406,21 @@ pub enum WorldEvent {
     Settled,
 }
 
-impl Event for WorldEvent {
+impl Event for ClusterEvent {
     fn kind(&self) -> &'static str {
         match self {
             Self::Built { .. } => "built",
             Self::FaultBegan { .. } => "fault-began",
             Self::FaultEnded { .. } => "fault-ended",
-            Self::Operated { .. } => "operated",
+            Self::Operation { .. } => "operated",
             Self::VotersChanged { .. } => "voters-changed",
             Self::QuorumRestored { .. } => "quorum-restored",
-            Self::Rotted { .. } => "rotted",
+            Self::Corrupted { .. } => "corrupted",
             Self::Crashed { .. } => "crashed",
             Self::DiskReplaced { .. } => "disk-replaced",
             Self::DiskChanged { .. } => "disk-changed",
-            Self::TakenAway { .. } => "taken-away",
-            Self::EndedItself { .. } => "ended-itself",
+            Self::NodeLost { .. } => "node-lost",
+            Self::Exited { .. } => "node-exited",
             Self::Stopped { .. } => "stopped",
             Self::Started { .. } => "started",
             Self::Healed => "healed",
@@ -443,8 +446,8 @@ impl Event for WorldEvent {
             }
             Self::VotersChanged { voters } => voters.iter().for_each(|id| into.i64(i64::from(*id))),
             Self::QuorumRestored { offset } => into.i64(offset.0),
-            Self::Operated { what } => into.str(what),
-            Self::Rotted { broker, partition, offset } => {
+            Self::Operation { what } => into.str(what),
+            Self::Corrupted { broker, partition, offset } => {
                 into.i64(i64::from(*broker));
                 into.bytes(partition.topic_id.0.as_bytes());
                 into.i64(i64::from(partition.partition.0));
@@ -459,8 +462,8 @@ impl Event for WorldEvent {
                 change.digest(into);
             }
             Self::DiskReplaced { broker }
-            | Self::TakenAway { broker }
-            | Self::EndedItself { broker, .. }
+            | Self::NodeLost { broker }
+            | Self::Exited { broker, .. }
             | Self::Stopped { broker }
             | Self::Started { broker } => into.i64(i64::from(*broker)),
             Self::Healed | Self::Settled => {}
@@ -473,9 +476,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tag_is_read_back_from_its_value() {
-        let tag = Tag { writer: 7, operation: u64::MAX - 3 };
-        assert_eq!(Tag::from_value(&tag.to_value()), Some(tag));
-        assert_eq!(Tag::from_value(b"something else"), None);
+    fn record_tag_round_trips_through_record_value() {
+        let tag = RecordTag { writer: 7, operation: u64::MAX - 3 };
+        assert_eq!(RecordTag::from_value(&tag.to_value()), Some(tag));
+        assert_eq!(RecordTag::from_value(b"something else"), None);
     }
 }

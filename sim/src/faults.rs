@@ -3,7 +3,7 @@
 //! A fault begins, lasts, and ends; both ends act on the [`World`] and on nothing else. Overlapping faults are the world's
 //! business: it counts cuts and remembers who is down.
 
-use crate::{event::Impairs, world::World};
+use crate::{event::Impairment, world::SimCluster};
 use protocol::api::ApiKey;
 
 mod bridge;
@@ -14,6 +14,7 @@ mod clock_jump;
 mod clock_skew;
 mod clog;
 mod control_delay;
+mod corruption;
 mod crash_loop;
 mod data_cut;
 mod directory_offline;
@@ -40,14 +41,13 @@ mod power_loss;
 mod quorum;
 mod reset;
 mod restart;
-mod rot;
 mod slow_cpu;
 mod slow_link;
 mod sync_fails;
 
 /// Whom a fault hits, and how hard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Target {
+pub struct FaultTarget {
     /// The node.
     pub node: i32,
     /// The other node, for a fault between two; a fault that needs one and has none takes the next node.
@@ -58,57 +58,57 @@ pub struct Target {
     pub api: Option<ApiKey>,
 }
 
-impl Target {
+impl FaultTarget {
     /// The client that it names, if it names one.
-    fn client(&self, world: &World) -> Option<i32> {
-        Some(self.node).filter(|id| world.is_client(*id))
+    fn client(&self, cluster: &SimCluster) -> Option<i32> {
+        Some(self.node).filter(|id| cluster.is_client(*id))
     }
 }
 
 /// What beginning a fault came to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Begun {
+pub enum BeginResult {
     /// It happened, as told.
-    Yes(String),
+    Injected(String),
     /// It could not: the node was down already, say.
-    No(&'static str),
+    Skipped(&'static str),
 }
 
 /// What ending a fault came to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum EndResult {
     /// It is over.
-    Yes,
+    Done,
     /// It cannot end now: it is asked again a little later.
-    NotYet,
+    Pending,
 }
 
 /// A fault under way.
 pub trait Fault {
     /// Makes it happen.
-    fn begin(&mut self, world: &mut World) -> Begun;
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult;
     /// Makes it stop.
-    fn end(&mut self, world: &mut World) -> Ended;
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult;
     /// Who cannot be expected to do their part meanwhile.
-    fn impairs(&self, world: &World) -> Impairs;
+    fn impairs(&self, cluster: &SimCluster) -> Impairment;
 }
 
 /// A kind of fault.
-pub struct Kind {
+pub struct FaultKind {
     /// As scenarios name it.
     pub name: &'static str,
     /// What it does, in one line.
-    pub about: &'static str,
+    pub description: &'static str,
     /// Makes one.
-    pub make: fn(Target) -> Box<dyn Fault>,
+    pub create: fn(FaultTarget) -> Box<dyn Fault>,
     /// The strengths that the swarm draws from, smallest and largest; `None` where it has none.
     pub strength: Option<(u64, u64)>,
     /// The longest time for which the swarm lets it last, in milliseconds.
-    pub lasts_ms_max: u64,
+    pub max_duration_ms: u64,
 }
 
 /// Every kind of fault.
-pub fn all() -> &'static [Kind] {
+pub fn all() -> &'static [FaultKind] {
     &[
         kill::KIND,
         power_loss::KIND,
@@ -129,13 +129,13 @@ pub fn all() -> &'static [Kind] {
         disk_stall::KIND,
         clock_skew::KIND,
         hold::REQUESTS,
-        hold::ANSWERS,
+        hold::RESPONSES,
         sync_fails::KIND,
         disk_full::KIND,
         disk_error::KIND,
-        rot::BIT_FLIP,
-        rot::HEADER_FLIP,
-        rot::MISDIRECTED_WRITE,
+        corruption::BIT_FLIP,
+        corruption::HEADER_FLIP,
+        corruption::MISDIRECTED_WRITE,
         lost_files::KIND,
         disk_replaced::KIND,
         disk_offline::KIND,
@@ -161,6 +161,6 @@ pub fn all() -> &'static [Kind] {
 }
 
 /// The kind with this name.
-pub fn find(name: &str) -> Option<&'static Kind> {
+pub fn find(name: &str) -> Option<&'static FaultKind> {
     all().iter().find(|kind| kind.name == name)
 }

@@ -5,13 +5,13 @@ use std::fmt;
 
 /// See the module. `sent = acknowledged + refused + unknown` once every client has stopped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct History {
+pub struct HistoryStats {
     /// Records handed to a producer.
     pub sent: u64,
     /// Records that were acknowledged.
     pub acknowledged: u64,
     /// Records that were refused for certain.
-    pub refused: u64,
+    pub rejected: u64,
     /// Records of which nobody knows.
     pub unknown: u64,
     /// Records that readers received while the faults ran.
@@ -20,18 +20,18 @@ pub struct History {
     pub drained: u64,
 }
 
-impl History {
+impl HistoryStats {
     /// Counts one event.
     pub fn count(&mut self, event: &ClientEvent) {
         match event {
             ClientEvent::SendInvoked { .. } => self.sent += 1,
             ClientEvent::SendAcknowledged { .. } => self.acknowledged += 1,
-            ClientEvent::SendRefused { .. } => self.refused += 1,
+            ClientEvent::SendRejected { .. } => self.rejected += 1,
             ClientEvent::SendUnknown { .. } => self.unknown += 1,
             ClientEvent::Polled { reader: ClientEvent::DRAIN, .. } => self.drained += 1,
             ClientEvent::Polled { .. } => self.polled += 1,
             ClientEvent::PolledForeign { .. }
-            | ClientEvent::GotDamaged { .. }
+            | ClientEvent::PolledCorrupt { .. }
             | ClientEvent::RawSent { .. }
             | ClientEvent::RawReplied { .. }
             | ClientEvent::DeletionInvoked { .. }
@@ -40,12 +40,12 @@ impl History {
     }
 }
 
-impl fmt::Display for History {
+impl fmt::Display for HistoryStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { sent, acknowledged, refused, unknown, polled, drained } = self;
+        let Self { sent, acknowledged, rejected, unknown, polled, drained } = self;
         write!(
             f,
-            "sent {sent}  acknowledged {acknowledged}  refused {refused}  unknown {unknown}  polled {polled}  drained {drained}"
+            "sent {sent}  acknowledged {acknowledged}  refused {rejected}  unknown {unknown}  polled {polled}  drained {drained}"
         )
     }
 }

@@ -3,9 +3,9 @@
 //! An invariant reads events and the [`Ledger`], never a broker.
 
 use crate::{
-    event::{Budget, WorldEvent},
+    event::{Budget, ClusterEvent},
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use std::fmt;
 
@@ -23,6 +23,8 @@ mod epochs_advance;
 mod epochs_are_the_logs;
 mod failure_is_final;
 mod fenced_leads_nothing;
+#[cfg(test)]
+pub(crate) mod fixture;
 mod flushed_before_visible;
 mod follower_copies_its_leader;
 mod follower_high_watermark_is_committed;
@@ -64,8 +66,6 @@ mod recovery_keeps_synced;
 mod refused_is_never_seen;
 mod send_order;
 mod settles;
-#[cfg(test)]
-pub(crate) mod stories;
 mod truncated_is_set_aside;
 mod truncation_ends;
 mod unclean_election_is_declared;
@@ -80,23 +80,23 @@ pub trait Invariant {
     fn name(&self) -> &'static str;
 
     /// The claim in one line, with its number in `docs/invariants.md`.
-    fn claim(&self) -> &'static str;
+    fn description(&self) -> &'static str;
 
     /// What it is about: [`Invariant::check`] is asked of facts of these kinds, and of no others.
-    fn judges(&self) -> Kinds {
-        Kinds::NONE
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::NONE
     }
 
     /// The same for [`Invariant::before`], which most do not have.
-    fn looks_before(&self) -> Kinds {
-        Kinds::NONE
+    fn precheck_kinds(&self) -> EventKinds {
+        EventKinds::NONE
     }
 
     /// Judges an event against what the ledger held before it, where the event itself destroys the evidence.
     ///
     /// # Errors
     /// As [`Invariant::check`].
-    fn before(&mut self, _ledger: &Ledger, _observed: &Observed<'_>) -> Result<(), String> {
+    fn precheck(&mut self, _ledger: &Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
         Ok(())
     }
 
@@ -104,7 +104,7 @@ pub trait Invariant {
     ///
     /// # Errors
     /// The two facts that contradict each other.
-    fn check(&mut self, _ledger: &mut Ledger, _observed: &Observed<'_>) -> Result<(), String> {
+    fn check(&mut self, _ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
         Ok(())
     }
 
@@ -112,14 +112,14 @@ pub trait Invariant {
     ///
     /// # Errors
     /// As [`Invariant::check`].
-    fn at_end(&mut self, _ledger: &mut Ledger, _end: &End) -> Result<(), String> {
+    fn at_end(&mut self, _ledger: &mut Ledger, _end: &RunEnd) -> Result<(), String> {
         Ok(())
     }
 }
 
 /// What may be taken out of a log without any client's knowledge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Removal {
+pub enum RecordRemoval {
     /// Nothing.
     None,
     /// Records with an earlier value of their key.
@@ -130,7 +130,7 @@ pub enum Removal {
 
 /// How a run ended.
 #[derive(Clone, Debug, Default)]
-pub struct End {
+pub struct RunEnd {
     /// Why the cluster did not settle in time, if it did not.
     pub unsettled: Option<String>,
     /// The final drain read every partition to its end.
@@ -143,9 +143,9 @@ pub struct Violation {
     /// Which one.
     pub invariant: &'static str,
     /// What it claims.
-    pub claim: &'static str,
+    pub description: &'static str,
     /// The contradiction.
-    pub what: String,
+    pub message: String,
     /// Virtual nanoseconds since the start.
     pub at: u64,
     /// The event's number.
@@ -155,7 +155,7 @@ pub struct Violation {
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.at as f64 / 1e9;
-        write!(f, "{} at {seconds:.3} s: {} ({})", self.invariant, self.what, self.claim)
+        write!(f, "{} at {seconds:.3} s: {} ({})", self.invariant, self.message, self.description)
     }
 }
 
@@ -228,27 +228,27 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
 }
 
 /// Which claims are asked of a kind of facts, by their places: most of what happens concerns few of them.
-type Asked = [Vec<usize>; Kinds::COUNT];
+type DispatchTable = [Vec<usize>; EventKinds::COUNT];
 
 /// All invariants together with the ledger that they read.
-pub struct Judge {
+pub struct InvariantChecker {
     /// The ledger, for reports and for the fault budget.
     pub ledger: Ledger,
     invariants: Vec<Box<dyn Invariant>>,
-    asked: Asked,
-    asked_before: Asked,
+    checks: DispatchTable,
+    prechecks: DispatchTable,
     /// The first broken claim.
     pub violation: Option<Violation>,
 }
 
-impl Default for Judge {
+impl Default for InvariantChecker {
     fn default() -> Self {
         Self::of(all())
     }
 }
 
 /// The claims that are judged by what clients asked and were told, whatever cluster they spoke to.
-const OF_HISTORY: [&str; 10] = [
+const HISTORY_ONLY: [&str; 10] = [
     "acked_is_kept",
     "one_value_per_offset",
     "one_offset_per_value",
@@ -262,7 +262,7 @@ const OF_HISTORY: [&str; 10] = [
 ];
 
 /// Those of them that hold only where nothing is taken out of a log that no client is told of.
-const OF_WHOLE_LOGS: [&str; 2] = ["acked_is_kept", "polls_in_order"];
+const NEEDS_FULL_LOG: [&str; 2] = ["acked_is_kept", "polls_in_order"];
 
 /// The claims that hold even where faults destroy more than the cluster can bear: what is said is true, however little it is.
 const BEYOND_BUDGET: [&str; 34] = [
@@ -304,7 +304,7 @@ const BEYOND_BUDGET: [&str; 34] = [
 
 /// The claims that a restore of the quorum breaks by itself: offsets and broker epochs are used again, and the restored ISRs are
 /// stale until a broker reports the restore. Every claim about logs, leaders and clients still holds.
-const UNDONE_BY_RESTORE: [&str; 5] = [
+const VIOLATED_BY_RESTORE: [&str; 5] = [
     "nothing_is_uncommitted",
     "one_broker_epoch",
     "isr_covers_high_watermark",
@@ -312,14 +312,14 @@ const UNDONE_BY_RESTORE: [&str; 5] = [
     "unclean_is_excluded",
 ];
 
-impl Judge {
+impl InvariantChecker {
     /// One that judges by the requests of clients and their responses alone, where so much may have been removed.
-    pub fn of_history(removal: Removal) -> Self {
+    pub fn for_history(removal: RecordRemoval) -> Self {
         let holds = |name| match removal {
-            Removal::None => OF_HISTORY.contains(&name),
-            Removal::Compaction => OF_HISTORY.contains(&name) && !OF_WHOLE_LOGS.contains(&name),
-            Removal::Deletion => {
-                OF_HISTORY.contains(&name) && !OF_WHOLE_LOGS.contains(&name) && name != "last_values_stay"
+            RecordRemoval::None => HISTORY_ONLY.contains(&name),
+            RecordRemoval::Compaction => HISTORY_ONLY.contains(&name) && !NEEDS_FULL_LOG.contains(&name),
+            RecordRemoval::Deletion => {
+                HISTORY_ONLY.contains(&name) && !NEEDS_FULL_LOG.contains(&name) && name != "last_values_stay"
             }
         };
         Self::of(all().into_iter().filter(|invariant| holds(invariant.name())))
@@ -327,86 +327,91 @@ impl Judge {
 
     fn of(invariants: impl IntoIterator<Item = Box<dyn Invariant>>) -> Self {
         let invariants: Vec<_> = invariants.into_iter().collect();
-        let of_kinds = |of: fn(&dyn Invariant) -> Kinds| {
-            let whom = |kind| (0..invariants.len()).filter(|at| of(&*invariants[*at]).has(kind)).collect();
-            Kinds::EACH.map(whom)
+        let table = |kinds_of: fn(&dyn Invariant) -> EventKinds| {
+            let indexes =
+                |kind| (0..invariants.len()).filter(|at| kinds_of(&*invariants[*at]).contains(kind)).collect();
+            EventKinds::EACH.map(indexes)
         };
-        let (asked, asked_before) = (of_kinds(|claim| claim.judges()), of_kinds(|claim| claim.looks_before()));
-        Self { ledger: Ledger::default(), invariants, asked, asked_before, violation: None }
+        let (checks, prechecks) =
+            (table(|invariant| invariant.check_kinds()), table(|invariant| invariant.precheck_kinds()));
+        Self { ledger: Ledger::default(), invariants, checks, prechecks, violation: None }
     }
 
     /// Asks only claims that are chosen, from now on.
-    fn keep(&mut self, is_kept: impl Fn(&dyn Invariant) -> bool) {
+    fn retain(&mut self, is_kept: impl Fn(&dyn Invariant) -> bool) {
         let invariants = std::mem::take(&mut self.invariants).into_iter().filter(|invariant| is_kept(&**invariant));
-        let Self { invariants, asked, asked_before, .. } = Self::of(invariants);
-        (self.invariants, self.asked, self.asked_before) = (invariants, asked, asked_before);
+        let Self { invariants, checks, prechecks, .. } = Self::of(invariants);
+        (self.invariants, self.checks, self.prechecks) = (invariants, checks, prechecks);
     }
 
     /// Only accounts for events from now on.
-    pub fn ask_nothing(&mut self) {
-        self.keep(|_| false);
+    pub fn disable_checks(&mut self) {
+        self.retain(|_| false);
     }
 
     /// Accounts for an event and asks every invariant that it concerns. After the first violation nothing more is asked.
-    pub fn observe(&mut self, observed: &Observed<'_>) {
+    pub fn observe(&mut self, observed: &ObservedEvent<'_>) {
         if self.violation.is_some() {
             return;
         }
-        if let Fact::World(WorldEvent::Built { budget: Budget::Beyond, .. }) = observed.fact {
-            self.keep(|invariant| BEYOND_BUDGET.contains(&invariant.name()));
+        if let AnyEvent::Simulator(ClusterEvent::Built { budget: Budget::Beyond, .. }) = observed.event {
+            self.retain(|invariant| BEYOND_BUDGET.contains(&invariant.name()));
         }
-        if let Fact::World(WorldEvent::QuorumRestored { .. }) = observed.fact {
-            self.keep(|invariant| !UNDONE_BY_RESTORE.contains(&invariant.name()));
+        if let AnyEvent::Simulator(ClusterEvent::QuorumRestored { .. }) = observed.event {
+            self.retain(|invariant| !VIOLATED_BY_RESTORE.contains(&invariant.name()));
         }
-        let kind = observed.fact.kind().index();
-        let ask_before = |at: &usize| Some((*at, self.invariants[*at].before(&self.ledger, observed).err()?));
-        let mut broken = self.asked_before[kind].iter().find_map(ask_before);
-        if broken.is_none() {
+        let kind = observed.event.kind().index();
+        let run_precheck = |at: &usize| Some((*at, self.invariants[*at].precheck(&self.ledger, observed).err()?));
+        let mut violated = self.prechecks[kind].iter().find_map(run_precheck);
+        if violated.is_none() {
             self.ledger.apply(observed);
-            let ask = |at: &usize| Some((*at, self.invariants[*at].check(&mut self.ledger, observed).err()?));
-            broken = self.asked[kind].iter().find_map(ask);
+            let run_check = |at: &usize| Some((*at, self.invariants[*at].check(&mut self.ledger, observed).err()?));
+            violated = self.checks[kind].iter().find_map(run_check);
         }
-        self.violation = broken
-            .map(|(at, what)| violation(&*self.invariants[at], &what, &self.ledger, (observed.at, observed.ordinal)));
+        self.violation = violated.map(|(at, message)| {
+            violation(&*self.invariants[at], &message, &self.ledger, (observed.at, observed.ordinal))
+        });
     }
 
     /// Asks every invariant about the whole run.
-    pub fn end(&mut self, end: &End) {
+    pub fn end(&mut self, end: &RunEnd) {
         for invariant in &mut self.invariants {
             if self.violation.is_none()
-                && let Err(what) = invariant.at_end(&mut self.ledger, end)
+                && let Err(message) = invariant.at_end(&mut self.ledger, end)
             {
                 let when = (self.ledger.now, 0);
-                self.violation = Some(violation(&**invariant, &what, &self.ledger, when));
+                self.violation = Some(violation(&**invariant, &message, &self.ledger, when));
             }
         }
     }
 }
 
-fn violation(invariant: &dyn Invariant, what: &str, ledger: &Ledger, (at, ordinal): (u64, u64)) -> Violation {
+fn violation(invariant: &dyn Invariant, message: &str, ledger: &Ledger, (at, ordinal): (u64, u64)) -> Violation {
     // Brokers know topics by their ids; whoever reads this knows names.
     let topics = ledger.image.topics();
-    let what = topics.fold(what.to_owned(), |what, topic| what.replace(&topic.id.to_string(), &topic.name));
-    Violation { invariant: invariant.name(), claim: invariant.claim(), what, at, ordinal }
+    let message = topics.fold(message.to_owned(), |message, topic| message.replace(&topic.id.to_string(), &topic.name));
+    Violation { invariant: invariant.name(), description: invariant.description(), message, at, ordinal }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{stories::named_partition, *};
-    use crate::event::{ClientEvent, Tag};
+    use super::{fixture::named_partition, *};
+    use crate::event::{ClientEvent, RecordTag};
     use protocol::ids::{BrokerId, Offset};
 
     #[test]
-    fn read_of_an_uncommitted_record_is_found_beyond_the_fault_budget() {
-        let mut judge = Judge::default();
-        let built = WorldEvent::Built { controllers: 3, budget: Budget::Beyond, replica_lag_ms: 2_000 };
-        let tag = Tag { writer: 1, operation: 1 };
+    fn checker_detects_uncommitted_read_beyond_fault_budget() {
+        let mut checker = InvariantChecker::default();
+        let built = ClusterEvent::Built { controllers: 3, budget: Budget::Beyond, replica_lag_ms: 2_000 };
+        let tag = RecordTag { writer: 1, operation: 1 };
         let sent = ClientEvent::SendInvoked { to: named_partition(), tag, safe: true, keyed: None };
         let polled = ClientEvent::Polled { from: named_partition(), offset: Offset(0), tag, reader: 0 };
-        for (ordinal, fact) in (0..).zip([Fact::World(&built), Fact::Client(&sent), Fact::Client(&polled)]) {
-            assert!(judge.violation.is_none());
-            judge.observe(&Observed { at: ordinal, ordinal, broker: BrokerId(-1), fact });
+        for (ordinal, event) in
+            (0..).zip([AnyEvent::Simulator(&built), AnyEvent::Client(&sent), AnyEvent::Client(&polled)])
+        {
+            assert!(checker.violation.is_none());
+            checker.observe(&ObservedEvent { at: ordinal, ordinal, broker: BrokerId(-1), event });
         }
-        assert_eq!(judge.violation.map(|violation| violation.invariant), Some("reads_are_committed"));
+        assert_eq!(checker.violation.map(|violation| violation.invariant), Some("reads_are_committed"));
     }
 }

@@ -3,10 +3,10 @@
 //!
 //! One ledger serves all invariants, so that each event is accounted for once.
 
-use crate::event::{Budget, DiskChange, NamedPartition, PartitionName, WorldEvent};
-use crate::observed::{Fact, Observed};
-use crate::operations::Operation;
-use crate::rising::{Rising, count_below};
+use crate::event::{Budget, ClusterEvent, DiskChange, NamedPartition, PartitionName};
+use crate::observed::{AnyEvent, ObservedEvent};
+use crate::operations::AdminOperation;
+use crate::sorted_map::{SortedMap, count_below};
 use broker::event::ReplicaEvent;
 use metadata::{
     delta,
@@ -21,8 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 mod agreement;
 mod budget;
-mod cleaned;
 mod committed;
+mod compaction;
 mod disks;
 mod groups;
 mod logs;
@@ -30,12 +30,12 @@ mod quorum;
 mod reads;
 mod sent;
 
-pub use agreement::Disagreement;
-pub use cleaned::Cleaned;
-pub use committed::Committed;
+pub use agreement::LogDivergence;
+pub use committed::CommittedLog;
+pub use compaction::CompactionHistory;
 pub use groups::GroupLogs;
 pub use reads::GroupReads;
-pub use sent::{Sent, SentRecords};
+pub use sent::{SentRecord, SentRecords};
 
 /// One batch in a replica's log, by its outside.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,7 +86,7 @@ impl Batches {
     }
 
     /// The batch that holds this offset.
-    pub fn holding(&self, offset: Offset) -> Option<&Batch> {
+    pub fn containing(&self, offset: Offset) -> Option<&Batch> {
         let batch = self.batches.get(count_below(&self.batches, |batch| batch.last_offset < offset))?;
         (batch.base_offset <= offset).then_some(batch)
     }
@@ -136,31 +136,31 @@ pub struct Replica {
     /// The maximal in-sync replicas by its last high watermark event.
     pub maximal_isr: BTreeSet<BrokerId>,
     /// While it leads: the broker epochs under which its followers last fetched from it.
-    pub fetched_under: BTreeMap<BrokerId, BrokerEpoch>,
+    pub follower_epochs: BTreeMap<BrokerId, BrokerEpoch>,
     /// A truncation that may not be on the device: to where, and from where.
-    pub cut_from: Option<(Offset, Offset)>,
+    pub unsynced_truncation: Option<(Offset, Offset)>,
     /// What that took away: segments whose removal is not on the device come back.
-    uncut: Vec<Batch>,
+    truncated_batches: Vec<Batch>,
     /// Up to where it was on the device before.
-    uncut_synced: Offset,
+    previously_synced: Offset,
     /// It was to begin anew, and has not yet: what it had is nothing that anybody counts on.
     pub emptying: bool,
     /// One past what a write that failed may have left a part of, since the log was opened.
-    pub writing: Offset,
+    pub failed_write_end: Offset,
     /// The gaps in its log, each with its first offset and the one after, as of when it was last opened.
     pub missing: Vec<(Offset, Offset)>,
     /// The same, of a log that is about to be opened.
     pub found_missing: Vec<(Offset, Offset)>,
     /// The CRCs of the batches that were in a missing range. The log keeps the sound ones between two corrupt ones of a segment.
-    pub in_missing: BTreeMap<Offset, u32>,
+    pub missing_crcs: BTreeMap<Offset, u32>,
     /// What a recovery under way has gone through.
     recovered: Vec<Batch>,
     /// Its log equals what is committed up to here.
-    agreed: Offset,
+    verified_end: Offset,
     /// It ended without a clean stop, and the controllers have not taken its new life into the in-sync replicas since.
     pub unclean: bool,
     /// And it lost bytes that were not on the device.
-    pub damaged: bool,
+    pub lost_data: bool,
     /// What it lost was below this offset.
     pub lost_below: Offset,
 }
@@ -179,7 +179,7 @@ pub struct Node {
     /// Those that it had, and deleted.
     deleted: BTreeMap<TopicPartition, Replica>,
     /// Those in the last backup of its disks.
-    copied: BTreeMap<TopicPartition, Replica>,
+    backup: BTreeMap<TopicPartition, Replica>,
 }
 
 impl Node {
@@ -201,17 +201,17 @@ pub struct Ledger {
     /// Virtual time of the last event, in nanoseconds.
     pub now: u64,
     /// The smallest `min.insync.replicas` that each topic has asked for since it was created, where it was created with one.
-    pub asked_least: BTreeMap<TopicId, usize>,
+    pub lowest_configured_min_isr: BTreeMap<TopicId, usize>,
     /// The smallest number of replicas that each partition has had.
-    replicas_least: BTreeMap<TopicPartition, usize>,
+    lowest_replica_count: BTreeMap<TopicPartition, usize>,
     /// The partitions for which an operator asked for an unclean election that has not been held.
-    given_up: BTreeSet<TopicPartition>,
+    unclean_requests: BTreeSet<TopicPartition>,
     /// The topics to which others write than those who tag their records; nothing where a tested program may write to any.
-    pub foreign: Option<BTreeSet<String>>,
+    pub untagged_topics: Option<BTreeSet<String>>,
     /// The nodes, by id.
     pub nodes: BTreeMap<BrokerId, Node>,
     /// What was committed, by partition.
-    pub committed: BTreeMap<TopicPartition, Committed>,
+    pub committed: BTreeMap<TopicPartition, CommittedLog>,
     /// The cluster's metadata, as far as any node has applied it.
     pub image: Image,
     /// The image before each of the last records, by next offset, to compare snapshots with.
@@ -228,7 +228,7 @@ pub struct Ledger {
     /// `min(min.insync.replicas, replicas)` by partition, as its leaders last said.
     pub min_isr: BTreeMap<TopicPartition, usize>,
     /// The smallest of those: what was acknowledged under it is promised no more than it.
-    min_isr_least: BTreeMap<TopicPartition, usize>,
+    lowest_min_isr: BTreeMap<TopicPartition, usize>,
     /// Up to where any replica has deleted from the beginning of its log.
     pub deleted: BTreeMap<TopicPartition, Offset>,
     /// The batches that the last event committed, with their partition.
@@ -236,7 +236,7 @@ pub struct Ledger {
     /// What clients were told of the records that they sent.
     pub sent: SentRecords,
     /// The CRC with which the first batch of a leader epoch at an offset was written to a partition, wherever.
-    written: BTreeMap<TopicPartition, Rising<(LeaderEpoch, Offset), u32>>,
+    written_crcs: BTreeMap<TopicPartition, SortedMap<(LeaderEpoch, Offset), u32>>,
     /// What coordinators wrote of groups.
     pub groups: GroupLogs,
     /// What the members of groups have read.
@@ -244,9 +244,9 @@ pub struct Ledger {
     /// The ids of the topics that have had a name.
     names: BTreeMap<String, Vec<TopicId>>,
     /// What cleaners took out of logs.
-    cleaned: BTreeMap<TopicPartition, Cleaned>,
+    cleaned: BTreeMap<TopicPartition, CompactionHistory>,
     /// What rotted, until it was copied anew.
-    rot: BTreeMap<(BrokerId, TopicPartition), budget::Rot>,
+    corruption: BTreeMap<(BrokerId, TopicPartition), budget::ReplicaCorruption>,
     /// How much of the metadata each node has, as a controller and as a broker.
     metadata: BTreeMap<(BrokerId, bool), MetadataOffset>,
     /// The metadata record that the last event brought for the first time, with the image before it.
@@ -254,27 +254,27 @@ pub struct Ledger {
 }
 
 /// No broker has this epoch.
-const NO_LIFE: BrokerEpoch = BrokerEpoch(-1);
+const NO_BROKER_EPOCH: BrokerEpoch = BrokerEpoch(-1);
 /// How many images are kept to compare late snapshots with.
 const IMAGES_KEPT: usize = 4096;
 
 impl Ledger {
     /// Accounts for one event.
-    pub fn apply(&mut self, observed: &Observed<'_>) {
+    pub fn apply(&mut self, observed: &ObservedEvent<'_>) {
         self.now = observed.at;
         self.newly_committed.clear();
         self.new_record = None;
-        self.metadata_heard(observed);
-        match observed.fact {
-            Fact::Log(event) => self.log_event(observed.broker, event),
-            Fact::Replica(event) => self.replica_event(observed.broker, event),
-            Fact::Controller(event) => self.controller_event(observed.broker, event),
-            Fact::World(event) => self.world_event(event),
-            Fact::Client(event) => {
+        self.track_metadata_offset(observed);
+        match observed.event {
+            AnyEvent::Log(event) => self.log_event(observed.broker, event),
+            AnyEvent::Replica(event) => self.replica_event(observed.broker, event),
+            AnyEvent::Controller(event) => self.controller_event(observed.broker, event),
+            AnyEvent::Simulator(event) => self.world_event(event),
+            AnyEvent::Client(event) => {
                 self.sent.observe(event);
                 self.reads.client_event(event);
             }
-            Fact::Member(event) => self.reads.member_event(event),
+            AnyEvent::Member(event) => self.reads.member_event(event),
         }
     }
 
@@ -293,20 +293,20 @@ impl Ledger {
 
     /// Whether the leader last heard of the follower from another life of it than the one that runs: what it counts on may
     /// be lost, and the controllers do not count on it.
-    pub fn is_another_life(&self, leader: BrokerId, partition: TopicPartition, follower: BrokerId) -> bool {
-        let heard = self.replica(leader, partition).and_then(|replica| replica.fetched_under.get(&follower));
-        let runs = self.nodes.get(&follower).and_then(|node| node.broker_epoch);
-        heard.is_some_and(|heard| Some(*heard) != runs)
+    pub fn has_stale_follower_epoch(&self, leader: BrokerId, partition: TopicPartition, follower: BrokerId) -> bool {
+        let fetched = self.replica(leader, partition).and_then(|replica| replica.follower_epochs.get(&follower));
+        let running = self.nodes.get(&follower).and_then(|node| node.broker_epoch);
+        fetched.is_some_and(|fetched| Some(*fetched) != running)
     }
 
     /// A partition by the names that clients know, as long as there is such a topic.
-    pub fn named(&self, name: &PartitionName) -> Option<TopicPartition> {
+    pub fn resolve_name(&self, name: &PartitionName) -> Option<TopicPartition> {
         let topic = self.image.topic_by_name(&name.topic)?;
         Some(TopicPartition { topic_id: topic.id, partition: name.partition })
     }
 
     /// Whether clients alone said what happened: nothing is known of the cluster's metadata.
-    pub fn is_history_alone(&self) -> bool {
+    pub fn has_only_client_history(&self) -> bool {
         self.image.offset() == MetadataOffset(0)
     }
 
@@ -317,20 +317,20 @@ impl Ledger {
     }
 
     /// The partition that has this name now, as clients see it.
-    pub fn current(&self, topic: &str, partition: PartitionIndex) -> Option<NamedPartition> {
+    pub fn current_partition(&self, topic: &str, partition: PartitionIndex) -> Option<NamedPartition> {
         let topic_id = self.image.topic_by_name(topic)?.id;
         Some(NamedPartition::new(PartitionName::new(topic, partition), topic_id))
     }
 
     /// The partition that a client means which does not know yet which topic has this name.
-    pub fn meant(&self, by_name: &NamedPartition) -> NamedPartition {
-        let current = || self.current(&by_name.topic, by_name.partition);
-        (by_name.topic_id == TopicId::ZERO).then(current).flatten().unwrap_or_else(|| by_name.clone())
+    pub fn resolve_topic_id(&self, by_name: &NamedPartition) -> NamedPartition {
+        let current_partition = || self.current_partition(&by_name.topic, by_name.partition);
+        (by_name.topic_id == TopicId::ZERO).then(current_partition).flatten().unwrap_or_else(|| by_name.clone())
     }
 
     /// Up to where records were deleted from a partition as clients see it.
-    pub fn deleted_below(&self, at: &NamedPartition) -> Offset {
-        self.deleted.get(&at.by_id()).copied().unwrap_or(Offset::ZERO)
+    pub fn deleted_below(&self, tp: &NamedPartition) -> Offset {
+        self.deleted.get(&tp.by_id()).copied().unwrap_or(Offset::ZERO)
     }
 
     /// The image whose next offset is this, while it is remembered.
@@ -340,16 +340,16 @@ impl Ledger {
 
     /// A broker to which a partition no longer belongs, or whose replica the controllers know to be lost, has dropped its log: a
     /// leader that has not heard of it yet does not speak of the one that it begins next.
-    fn left(&mut self, broker: BrokerId, of: TopicPartition) {
-        let has_it = |state: &PartitionImage| {
+    fn replica_removed(&mut self, broker: BrokerId, tp: TopicPartition) {
+        let is_hosted = |state: &PartitionImage| {
             state.replicas.contains(&broker) && state.directory_of(broker) != DirectoryId::LOST
         };
-        if self.image.partition(of).is_some_and(has_it) {
+        if self.image.partition(tp).is_some_and(is_hosted) {
             return;
         }
-        let copies = self.nodes.values_mut().filter_map(|node| node.replicas.get_mut(&of));
+        let copies = self.nodes.values_mut().filter_map(|node| node.replicas.get_mut(&tp));
         for leader in copies.filter(|replica| replica.leading.is_some()) {
-            leader.fetched_under.insert(broker, NO_LIFE);
+            leader.follower_epochs.insert(broker, NO_BROKER_EPOCH);
         }
     }
 
@@ -366,13 +366,13 @@ impl Ledger {
             ReplicaEvent::BecameLeader { partition, leader_epoch, isr, high_watermark, .. } => {
                 let replica = self.replica_mut(broker, *partition);
                 if replica.leading.replace(*leader_epoch) != Some(*leader_epoch) {
-                    replica.fetched_under.clear();
+                    replica.follower_epochs.clear();
                 }
                 replica.isr.clone_from(isr);
                 replica.maximal_isr.clone_from(isr);
                 replica.high_watermark = *high_watermark;
-                self.unclean_leader_gives_up(broker, *partition);
-                self.elected_uncleanly(*partition, *high_watermark);
+                self.accept_unclean_data_loss(broker, *partition);
+                self.record_unclean_election(*partition, *high_watermark);
             }
             ReplicaEvent::BecameFollower { partition, high_watermark, .. } => {
                 let replica = self.replica_mut(broker, *partition);
@@ -383,7 +383,7 @@ impl Ledger {
                 self.replica_mut(broker, *partition).high_watermark = *high_watermark;
             }
             ReplicaEvent::HighWatermark { partition, high_watermark, isr, maximal_isr, effective_min_isr, .. } => {
-                self.leader_asks(*partition, *effective_min_isr);
+                self.record_leader_min_isr(*partition, *effective_min_isr);
                 let replica = self.replica_mut(broker, *partition);
                 replica.high_watermark = *high_watermark;
                 // It moves far more often than they do.
@@ -396,7 +396,7 @@ impl Ledger {
                 self.commit(broker, *partition, *high_watermark);
             }
             ReplicaEvent::FollowerFetched { partition, follower, broker_epoch, .. } => {
-                self.replica_mut(broker, *partition).fetched_under.insert(*follower, *broker_epoch);
+                self.replica_mut(broker, *partition).follower_epochs.insert(*follower, *broker_epoch);
             }
             ReplicaEvent::IsrProposed { partition, isr, proposed, .. } => {
                 let replica = self.replica_mut(broker, *partition);
@@ -410,38 +410,38 @@ impl Ledger {
             }
             ReplicaEvent::Stopped { partition } => self.replica_mut(broker, *partition).leading = None,
             ReplicaEvent::OutOfRange { .. }
-            | ReplicaEvent::ProduceWaits { .. }
-            | ReplicaEvent::ProduceWaited { .. }
+            | ReplicaEvent::ProduceDelayed { .. }
+            | ReplicaEvent::ProduceDelayEnded { .. }
             | ReplicaEvent::Acknowledged { .. }
-            | ReplicaEvent::SetAside { .. }
-            | ReplicaEvent::Damaged { .. }
+            | ReplicaEvent::Quarantined { .. }
+            | ReplicaEvent::CorruptionFound { .. }
             | ReplicaEvent::CoordinatorLoaded { .. }
-            | ReplicaEvent::BrokenBatch { .. }
+            | ReplicaEvent::CorruptBatch { .. }
             | ReplicaEvent::Diverged { .. } => {}
         }
     }
 
-    fn leader_asks(&mut self, of: TopicPartition, in_sync: usize) {
+    fn record_leader_min_isr(&mut self, tp: TopicPartition, min_isr: usize) {
         // It may not have heard yet that there are fewer.
-        let replicas = self.image.partition(of).map_or(in_sync, |state| state.replicas.len());
-        let in_sync = in_sync.min(replicas);
-        if self.min_isr.insert(of, in_sync) != Some(in_sync) {
-            let least = self.min_isr_least.entry(of).or_insert(in_sync);
-            *least = (*least).min(in_sync);
+        let replicas = self.image.partition(tp).map_or(min_isr, |state| state.replicas.len());
+        let min_isr = min_isr.min(replicas);
+        if self.min_isr.insert(tp, min_isr) != Some(min_isr) {
+            let lowest = self.lowest_min_isr.entry(tp).or_insert(min_isr);
+            *lowest = (*lowest).min(min_isr);
         }
     }
 
-    fn world_event(&mut self, event: &WorldEvent) {
+    fn world_event(&mut self, event: &ClusterEvent) {
         match event {
-            WorldEvent::Built { controllers, budget, .. } => {
+            ClusterEvent::Built { controllers, budget, .. } => {
                 (self.controllers, self.budget) = (*controllers as usize, *budget);
             }
-            WorldEvent::VotersChanged { voters } => {
+            ClusterEvent::VotersChanged { voters } => {
                 (self.controllers, self.catching_up) = (voters.len(), voters.iter().copied().map(BrokerId).collect())
             }
-            WorldEvent::QuorumRestored { offset } => self.quorum_restored(*offset),
-            WorldEvent::FaultBegan { kind, .. } => *self.faults.entry(kind).or_default() += 1,
-            WorldEvent::Crashed { broker, power } => {
+            ClusterEvent::QuorumRestored { offset } => self.quorum_restored(*offset),
+            ClusterEvent::FaultBegan { kind, .. } => *self.faults.entry(kind).or_default() += 1,
+            ClusterEvent::Crashed { broker, power } => {
                 let node = self.nodes.entry(BrokerId(*broker)).or_default();
                 (node.running, node.broker_epoch) = (false, None);
                 for replica in node.replicas.values_mut() {
@@ -450,37 +450,39 @@ impl Ledger {
                     replica.recovered.clear();
                     replica.unclean = true;
                     if *power && replica.log_end_offset > replica.synced {
-                        replica.damaged = true;
+                        replica.lost_data = true;
                         replica.lost_below = replica.lost_below.max(replica.log_end_offset);
                     }
                 }
             }
-            WorldEvent::DiskReplaced { broker } => {
+            ClusterEvent::DiskReplaced { broker } => {
                 let node = self.nodes.entry(BrokerId(*broker)).or_default();
                 node.deleted.clear();
                 for replica in node.replicas.values_mut() {
                     *replica = replica.lost();
                 }
-                self.rot_is_lost(BrokerId(*broker));
+                self.drop_corruption(BrokerId(*broker));
             }
-            WorldEvent::DiskChanged { broker, change } => self.disk_changed(BrokerId(*broker), change),
-            WorldEvent::Stopped { broker } => {
+            ClusterEvent::DiskChanged { broker, change } => self.disk_changed(BrokerId(*broker), change),
+            ClusterEvent::Stopped { broker } => {
                 let node = self.nodes.entry(BrokerId(*broker)).or_default();
                 (node.running, node.broker_epoch) = (false, None);
                 node.replicas.values_mut().for_each(|replica| replica.leading = None);
             }
-            WorldEvent::Started { broker } => self.nodes.entry(BrokerId(*broker)).or_default().running = true,
-            WorldEvent::Operated { what } => {
-                if let Ok(Operation::ElectUncleanly(name)) = Operation::parse(what) {
-                    self.given_up.extend(self.named(&name));
+            ClusterEvent::Started { broker } => self.nodes.entry(BrokerId(*broker)).or_default().running = true,
+            ClusterEvent::Operation { what } => {
+                if let Ok(AdminOperation::ElectUncleanly(name)) = AdminOperation::parse(what) {
+                    self.unclean_requests.extend(self.resolve_name(&name));
                 }
             }
-            WorldEvent::Rotted { broker, partition, offset } => self.rots(BrokerId(*broker), *partition, *offset),
-            WorldEvent::FaultEnded { .. }
-            | WorldEvent::EndedItself { .. }
-            | WorldEvent::TakenAway { .. }
-            | WorldEvent::Healed
-            | WorldEvent::Settled => {}
+            ClusterEvent::Corrupted { broker, partition, offset } => {
+                self.corrupt_batch(BrokerId(*broker), *partition, *offset)
+            }
+            ClusterEvent::FaultEnded { .. }
+            | ClusterEvent::Exited { .. }
+            | ClusterEvent::NodeLost { .. }
+            | ClusterEvent::Healed
+            | ClusterEvent::Settled => {}
         }
     }
 
@@ -497,8 +499,8 @@ impl Ledger {
         if let Record::Partition { topic_id, partition, .. } | Record::PartitionChange { topic_id, partition, .. } =
             record
         {
-            let of = TopicPartition { topic_id: *topic_id, partition: *partition };
-            self.partition_changed(of);
+            let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
+            self.partition_changed(tp);
         }
         if let Record::Topic { name, topic_id } = record {
             self.names.entry(name.to_string()).or_default().push(*topic_id);
@@ -506,7 +508,7 @@ impl Ledger {
         if let Record::Config { resource: ConfigResource::Topic(topic), name, value } = record
             && name == "min.insync.replicas"
         {
-            self.least_min_isr(topic, value.as_deref().and_then(|value| value.parse().ok()).unwrap_or(1));
+            self.record_topic_min_isr(topic, value.as_deref().and_then(|value| value.parse().ok()).unwrap_or(1));
         }
         self.images.insert(self.image.offset(), self.image.clone());
         if self.images.len() > IMAGES_KEPT {
@@ -519,54 +521,56 @@ impl Ledger {
 impl Ledger {
     /// While a topic asks for so few in sync, a leader alone may be all that is in sync, and nobody else is eligible
     /// (KIP-966): whether or not it acknowledges anything meanwhile, no more is promised.
-    fn least_min_isr(&mut self, topic: &str, asked: usize) {
+    fn record_topic_min_isr(&mut self, topic: &str, min_isr: usize) {
         let Some(topic) = self.image.topic_by_name(topic) else { return };
-        match self.asked_least.get_mut(&topic.id) {
-            Some(least) => *least = (*least).min(asked),
+        match self.lowest_configured_min_isr.get_mut(&topic.id) {
+            Some(lowest) => *lowest = (*lowest).min(min_isr),
             // A topic that had none has the default of its brokers.
-            None if topic.partitions().next().is_none() => drop(self.asked_least.insert(topic.id, asked)),
+            None if topic.partitions().next().is_none() => {
+                drop(self.lowest_configured_min_isr.insert(topic.id, min_isr))
+            }
             None => {}
         }
         for (partition, state) in topic.partitions() {
-            let of = TopicPartition { topic_id: topic.id, partition };
-            let effective = asked.min(state.replicas.len());
-            let least = self.min_isr_least.entry(of).or_insert(effective);
-            *least = (*least).min(effective);
+            let tp = TopicPartition { topic_id: topic.id, partition };
+            let effective = min_isr.min(state.replicas.len());
+            let lowest = self.lowest_min_isr.entry(tp).or_insert(effective);
+            *lowest = (*lowest).min(effective);
         }
     }
 
     /// On so many replicas a partition must have had every record that it commits, whatever its leader says.
-    pub fn in_sync_at_least(&self, of: TopicPartition) -> usize {
-        let asked = self.asked_least.get(&of.topic_id).copied().unwrap_or(1);
-        asked.min(self.replicas_least.get(&of).copied().unwrap_or(1))
+    pub fn min_isr_lower_bound(&self, tp: TopicPartition) -> usize {
+        let min_isr = self.lowest_configured_min_isr.get(&tp.topic_id).copied().unwrap_or(1);
+        min_isr.min(self.lowest_replica_count.get(&tp).copied().unwrap_or(1))
     }
 
-    fn partition_changed(&mut self, of: TopicPartition) {
-        let Some(state) = self.image.partition(of) else { return };
+    fn partition_changed(&mut self, tp: TopicPartition) {
+        let Some(state) = self.image.partition(tp) else { return };
         let (leader, isr, replicas) = (state.leader, state.isr.clone(), state.replicas.len());
-        let least = self.replicas_least.entry(of).or_insert(replicas);
-        *least = (*least).min(replicas);
+        let lowest = self.lowest_replica_count.entry(tp).or_insert(replicas);
+        *lowest = (*lowest).min(replicas);
         // Of fewer replicas no more are asked for, whether or not their leader has said so yet.
-        for asked in [self.min_isr.get_mut(&of), self.min_isr_least.get_mut(&of)].into_iter().flatten() {
-            *asked = (*asked).min(replicas);
+        for min_isr in [self.min_isr.get_mut(&tp), self.lowest_min_isr.get_mut(&tp)].into_iter().flatten() {
+            *min_isr = (*min_isr).min(replicas);
         }
         if let Some(leader) = leader {
-            let last = self.last_leader.insert(of, leader);
+            let last = self.last_leader.insert(tp, leader);
             self.leader_changes += u64::from(last.is_some_and(|last| last != leader));
         }
         for member in isr.into_iter().filter(|member| self.is_current(*member)).collect::<Vec<_>>() {
-            let replica = self.replica_mut(member, of);
-            (replica.unclean, replica.damaged) = (false, false);
-            self.rot_is_mended(member, of);
+            let replica = self.replica_mut(member, tp);
+            (replica.unclean, replica.lost_data) = (false, false);
+            self.clear_repaired_corruption(member, tp);
         }
     }
 }
 
 impl Replica {
-    fn cut(&mut self, to: Offset) {
+    fn truncate(&mut self, to: Offset) {
         self.log.truncate(to);
         self.synced = self.synced.min(to);
-        self.agreed = self.agreed.min(to);
+        self.verified_end = self.verified_end.min(to);
         self.high_watermark = self.high_watermark.min(to);
     }
 }

@@ -5,10 +5,13 @@
 
 #![cfg_attr(not(madsim), allow(unused))]
 
+#[cfg(madsim)]
+pub mod coverage;
 pub mod delivery;
 #[cfg(madsim)]
 pub mod driver;
 pub mod event;
+pub mod event_log;
 #[cfg(madsim)]
 pub mod faults;
 #[cfg(madsim)]
@@ -16,16 +19,14 @@ pub mod guide;
 pub mod history;
 pub mod invariants;
 pub mod ledger;
+pub mod liveness;
 #[cfg(madsim)]
 pub mod logs;
 pub mod mutants;
 pub mod observed;
 pub mod operations;
-#[cfg(madsim)]
-pub mod reach;
 pub mod recording;
 pub mod report;
-pub mod rising;
 #[cfg(madsim)]
 pub mod run;
 #[cfg(madsim)]
@@ -34,9 +35,9 @@ pub mod scenario;
 pub mod service;
 #[cfg(madsim)]
 pub mod shrink;
-pub mod story;
+pub mod sorted_map;
+mod stable_keys;
 pub mod summary;
-pub mod survivors;
 #[cfg(madsim)]
 pub mod swarm;
 pub mod timeline;

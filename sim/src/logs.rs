@@ -2,8 +2,8 @@
 //!
 //! Our own crates are heard from `debug` on, everybody else from `warn`.
 
-use crate::recording::{Recorder, What};
-use runtime::simulation::{here, now_ns};
+use crate::recording::{RecordedEvent, Recorder};
+use runtime::simulation::{current_process, now_ns};
 use std::fmt;
 use tracing::{
     Level, Metadata, Subscriber,
@@ -14,20 +14,20 @@ use tracing::{
 
 /// A line is cut after so many characters.
 const LINE_LENGTH_MAX: usize = 400;
-const OURS: [&str; 6] = ["broker", "client", "controller", "metadata", "sim", "storage"];
+const OWN_CRATES: [&str; 6] = ["broker", "client", "controller", "metadata", "sim", "storage"];
 
 /// Adds what this thread logs to a recording, until the guard is dropped.
-pub fn gather(into: Recorder) -> tracing::subscriber::DefaultGuard {
-    tracing::subscriber::set_default(Listener(into))
+pub fn capture(into: Recorder) -> tracing::subscriber::DefaultGuard {
+    tracing::subscriber::set_default(LogCapture(into))
 }
 
-struct Listener(Recorder);
+struct LogCapture(Recorder);
 
-impl Subscriber for Listener {
+impl Subscriber for LogCapture {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         let head = metadata.target().split("::").next().unwrap_or_default();
-        let most = if OURS.contains(&head) { Level::DEBUG } else { Level::WARN };
-        *metadata.level() <= most
+        let max_level = if OWN_CRATES.contains(&head) { Level::DEBUG } else { Level::WARN };
+        *metadata.level() <= max_level
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
@@ -43,12 +43,12 @@ impl Subscriber for Listener {
     fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
 
     fn event(&self, event: &tracing::Event<'_>) {
-        let Some(here) = here() else { return };
+        let Some(here) = current_process() else { return };
         let mut line = Line::default();
         event.record(&mut line);
         let metadata = event.metadata();
         let (level, target) = (metadata.level().as_str().to_ascii_lowercase(), metadata.target().to_owned());
-        let what = What::Log { level, target, message: line.whole() };
+        let what = RecordedEvent::Log { level, target, message: line.finish() };
         self.0.lock().log(now_ns(), here.node, what);
     }
 
@@ -65,7 +65,7 @@ struct Line {
 }
 
 impl Line {
-    fn whole(mut self) -> String {
+    fn finish(mut self) -> String {
         self.message.push_str(&self.fields);
         match self.message.char_indices().nth(LINE_LENGTH_MAX) {
             Some((end, _)) => format!("{}…", &self.message[..end]),

@@ -29,6 +29,6 @@ pub fn all() -> impl Iterator<Item = &'static Mutant> {
 }
 
 /// The mutant with this id or name.
-pub fn find(words: &str) -> Option<&'static Mutant> {
-    all().find(|mutant| mutant.id.eq_ignore_ascii_case(words) || mutant.name == words)
+pub fn find(id_or_name: &str) -> Option<&'static Mutant> {
+    all().find(|mutant| mutant.id.eq_ignore_ascii_case(id_or_name) || mutant.name == id_or_name)
 }

@@ -1,6 +1,6 @@
 //! Pure. One event with its circumstances, as invariants and the timeline see it.
 
-use crate::event::{ClientEvent, MemberEvent, WorldEvent};
+use crate::event::{ClientEvent, ClusterEvent, MemberEvent};
 use broker::event::ReplicaEvent;
 use controller::event::ControllerEvent;
 use protocol::ids::BrokerId;
@@ -8,7 +8,7 @@ use storage::event::LogEvent;
 
 /// An event of one of the kinds that are judged.
 #[derive(Clone, Copy, Debug)]
-pub enum Fact<'a> {
+pub enum AnyEvent<'a> {
     /// A log said something.
     Log(&'a LogEvent),
     /// A broker said something.
@@ -20,12 +20,12 @@ pub enum Fact<'a> {
     /// A member of a group did something, or was told.
     Member(&'a MemberEvent),
     /// The world did something.
-    World(&'a WorldEvent),
+    Simulator(&'a ClusterEvent),
 }
 
 /// See the module.
 #[derive(Clone, Copy, Debug)]
-pub struct Observed<'a> {
+pub struct ObservedEvent<'a> {
     /// Virtual nanoseconds since the start of the run.
     pub at: u64,
     /// The event's number in the run.
@@ -33,14 +33,14 @@ pub struct Observed<'a> {
     /// The node that emitted it, or the machine of the client; meaningless for the world.
     pub broker: BrokerId,
     /// What happened.
-    pub fact: Fact<'a>,
+    pub event: AnyEvent<'a>,
 }
 
 /// Kinds of facts, a bit each: nearly all claims are about few of them, and most of what happens is of few.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Kinds(u8);
+pub struct EventKinds(u8);
 
-impl Kinds {
+impl EventKinds {
     /// None.
     pub const NONE: Self = Self(0);
     /// What logs say.
@@ -56,17 +56,17 @@ impl Kinds {
     /// What members of groups do and are told.
     pub const MEMBER: Self = Self(1 << 5);
     /// What the world does.
-    pub const WORLD: Self = Self(1 << 6);
+    pub const SIMULATOR: Self = Self(1 << 6);
     /// How many there are.
     pub const COUNT: usize = 7;
     /// One after the other.
     pub const EACH: [Self; Self::COUNT] =
-        [Self::LOG, Self::REPLICA, Self::FETCHES, Self::CONTROLLER, Self::CLIENT, Self::MEMBER, Self::WORLD];
+        [Self::LOG, Self::REPLICA, Self::FETCHES, Self::CONTROLLER, Self::CLIENT, Self::MEMBER, Self::SIMULATOR];
     /// All of them.
     pub const ALL: Self = Self(u8::MAX);
 
     /// Whether a fact of this kind is one of them.
-    pub fn has(self, kind: Self) -> bool {
+    pub fn contains(self, kind: Self) -> bool {
         self.0 & kind.0 != 0
     }
 
@@ -76,7 +76,7 @@ impl Kinds {
     }
 }
 
-impl std::ops::BitOr for Kinds {
+impl std::ops::BitOr for EventKinds {
     type Output = Self;
 
     fn bitor(self, other: Self) -> Self {
@@ -84,17 +84,17 @@ impl std::ops::BitOr for Kinds {
     }
 }
 
-impl Fact<'_> {
+impl AnyEvent<'_> {
     /// Of which kind it is.
-    pub fn kind(&self) -> Kinds {
+    pub fn kind(&self) -> EventKinds {
         match self {
-            Self::Log(_) => Kinds::LOG,
-            Self::Replica(ReplicaEvent::FollowerFetched { .. }) => Kinds::FETCHES,
-            Self::Replica(_) => Kinds::REPLICA,
-            Self::Controller(_) => Kinds::CONTROLLER,
-            Self::Client(_) => Kinds::CLIENT,
-            Self::Member(_) => Kinds::MEMBER,
-            Self::World(_) => Kinds::WORLD,
+            Self::Log(_) => EventKinds::LOG,
+            Self::Replica(ReplicaEvent::FollowerFetched { .. }) => EventKinds::FETCHES,
+            Self::Replica(_) => EventKinds::REPLICA,
+            Self::Controller(_) => EventKinds::CONTROLLER,
+            Self::Client(_) => EventKinds::CLIENT,
+            Self::Member(_) => EventKinds::MEMBER,
+            Self::Simulator(_) => EventKinds::SIMULATOR,
         }
     }
 }

@@ -8,7 +8,7 @@
 use crate::event::ClientEvent;
 use client::{
     PartitionName,
-    admin::{Admin, ConfigChange, ConfigChanges, ConfigResource, ElectionType},
+    admin::{Admin, AlterConfigOp, AlterConfigOps, ConfigResource, ElectionType},
     cluster::Cluster,
 };
 use protocol::ids::{BrokerId, Offset, PartitionIndex};
@@ -20,7 +20,7 @@ const ADMIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// See the module.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Operation {
+pub enum AdminOperation {
     /// The preferred leader of a partition is to lead it.
     Elect(PartitionName),
     /// Any replica of a partition that nobody leads is to lead it, whatever it lacks.
@@ -43,13 +43,13 @@ pub enum Operation {
     Finalize(i16),
 }
 
-impl Operation {
+impl AdminOperation {
     /// Reads a scenario's words.
     ///
     /// # Errors
     /// Says what an operation looks like.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let wrong = || {
+        let invalid = || {
             format!(
                 "'{text}' is not an operation: write it as 'elect orders-0', 'elect orders-0 uncleanly', 'reassign orders-0 to 1,2,4', 'cancel orders-0', \
                  'grow orders to 5', 'throttle orders to 2000', 'unthrottle orders', \
@@ -57,42 +57,42 @@ impl Operation {
             )
         };
         let words: Vec<&str> = text.split_whitespace().collect();
-        let partition = |place: &str| {
-            let (topic, index) = place.rsplit_once('-')?;
+        let partition = |tp: &str| {
+            let (topic, index) = tp.rsplit_once('-')?;
             Some(PartitionName::new(topic, PartitionIndex(index.parse().ok()?)))
         };
         let parsed = match &*words {
-            ["elect", place] => partition(place).map(Self::Elect),
-            ["elect", place, "uncleanly"] => partition(place).map(Self::ElectUncleanly),
+            ["elect", tp] => partition(tp).map(Self::Elect),
+            ["elect", tp, "uncleanly"] => partition(tp).map(Self::ElectUncleanly),
             ["unregister", id] => id.parse().ok().map(|id| Self::Unregister(BrokerId(id))),
             ["finalize", level] => level.parse().ok().map(Self::Finalize),
-            ["cancel", place] => partition(place).map(Self::Cancel),
+            ["cancel", tp] => partition(tp).map(Self::Cancel),
             ["grow", topic, "to", count] => count.parse().ok().map(|count| Self::Grow((*topic).into(), count)),
             ["throttle", topic, "to", rate] => {
                 rate.parse().ok().map(|rate| Self::Throttle((*topic).into(), Some(rate)))
             }
             ["unthrottle", topic] => Some(Self::Throttle((*topic).into(), None)),
-            ["delete", place] => partition(place).map(|name| Self::Delete(name, None)),
-            ["delete", place, "to", offset] => {
-                partition(place).zip(offset.parse().ok()).map(|(name, offset)| Self::Delete(name, Some(Offset(offset))))
+            ["delete", tp] => partition(tp).map(|name| Self::Delete(name, None)),
+            ["delete", tp, "to", offset] => {
+                partition(tp).zip(offset.parse().ok()).map(|(name, offset)| Self::Delete(name, Some(Offset(offset))))
             }
-            ["reassign", place, "to", brokers] => {
+            ["reassign", tp, "to", brokers] => {
                 let brokers: Option<Vec<BrokerId>> =
                     brokers.split(',').map(|id| id.parse().ok().map(BrokerId)).collect();
-                partition(place).zip(brokers).map(|(name, brokers)| Self::Reassign(name, brokers))
+                partition(tp).zip(brokers).map(|(name, brokers)| Self::Reassign(name, brokers))
             }
-            ["set", topic, settings @ ..] if !settings.is_empty() => {
-                let pair = |setting: &&str| setting.split_once('=').map(|(key, value)| (key.into(), value.into()));
-                settings.iter().map(pair).collect::<Option<_>>().map(|pairs| Self::Set((*topic).into(), pairs))
+            ["set", topic, configs @ ..] if !configs.is_empty() => {
+                let pair = |config: &&str| config.split_once('=').map(|(key, value)| (key.into(), value.into()));
+                configs.iter().map(pair).collect::<Option<_>>().map(|pairs| Self::Set((*topic).into(), pairs))
             }
             _ => None,
         };
-        parsed.ok_or_else(wrong)
+        parsed.ok_or_else(invalid)
     }
 
     /// Does it, once, and tells whether the cluster says that it did. That nobody answers, or that the cluster refuses, is
     /// what may happen.
-    pub async fn carry_out(&self, cluster: &Cluster) -> bool {
+    pub async fn execute(&self, cluster: &Cluster) -> bool {
         let admin = &Admin::new(cluster.clone(), ADMIN_TIMEOUT);
         match self {
             Self::Elect(name) => admin.elect_leaders(ElectionType::Preferred, std::slice::from_ref(name)).await.is_ok(),
@@ -101,15 +101,17 @@ impl Operation {
             }
             Self::Reassign(name, brokers) => {
                 let target = BTreeMap::from([(name.clone(), Some(brokers.clone()))]);
-                admin.reassign_partitions(&target).await.is_ok()
+                admin.alter_partition_reassignments(&target).await.is_ok()
             }
-            Self::Cancel(name) => admin.reassign_partitions(&BTreeMap::from([(name.clone(), None)])).await.is_ok(),
+            Self::Cancel(name) => {
+                admin.alter_partition_reassignments(&BTreeMap::from([(name.clone(), None)])).await.is_ok()
+            }
             Self::Grow(topic, count) => {
                 admin.create_partitions(&BTreeMap::from([(topic.clone(), *count)]), false).await.is_ok()
             }
-            Self::Set(topic, settings) => {
-                let settings = settings.iter().map(|(key, value)| (key.clone(), ConfigChange::Set(value.clone())));
-                alter(admin, [(ConfigResource::Topic(topic.clone()), settings.collect())]).await
+            Self::Set(topic, configs) => {
+                let configs = configs.iter().map(|(key, value)| (key.clone(), AlterConfigOp::Set(value.clone())));
+                alter(admin, [(ConfigResource::Topic(topic.clone()), configs.collect())]).await
             }
             Self::Throttle(topic, bytes_per_s) => throttle(admin, topic, *bytes_per_s).await,
             Self::Delete(name, before) => delete(admin, name, *before).await,
@@ -121,32 +123,35 @@ impl Operation {
     }
 }
 
-async fn alter(admin: &Admin, changes: impl IntoIterator<Item = (ConfigResource, ConfigChanges)>) -> bool {
-    let altered = admin.alter_configs(&changes.into_iter().collect(), false).await;
+async fn alter(admin: &Admin, changes: impl IntoIterator<Item = (ConfigResource, AlterConfigOps)>) -> bool {
+    let altered = admin.incremental_alter_configs(&changes.into_iter().collect(), false).await;
     altered.is_ok_and(|outcomes| outcomes.values().all(Result::is_ok))
 }
 
 /// Which replicas are limited, and how much they may send and fetch (KIP-73).
 async fn throttle(admin: &Admin, topic: &str, bytes_per_s: Option<u64>) -> bool {
-    let change = |value: Option<String>| value.map_or(ConfigChange::Delete, ConfigChange::Set);
-    let both = |end: &str, value: Option<String>| -> ConfigChanges {
-        ["leader", "follower"].map(|who| (format!("{who}.replication.throttled.{end}"), change(value.clone()))).into()
+    let change = |value: Option<String>| value.map_or(AlterConfigOp::Delete, AlterConfigOp::Set);
+    let both = |suffix: &str, value: Option<String>| -> AlterConfigOps {
+        ["leader", "follower"]
+            .map(|role| (format!("{role}.replication.throttled.{suffix}"), change(value.clone())))
+            .into()
     };
-    let of_topic = (ConfigResource::Topic(topic.to_owned()), both("replicas", bytes_per_s.map(|_| "*".to_owned())));
-    let of_all = (ConfigResource::Broker(None), both("rate", bytes_per_s.map(|rate| rate.to_string())));
-    alter(admin, [of_topic, of_all]).await
+    let topic_configs =
+        (ConfigResource::Topic(topic.to_owned()), both("replicas", bytes_per_s.map(|_| "*".to_owned())));
+    let broker_configs = (ConfigResource::Broker(None), both("rate", bytes_per_s.map(|rate| rate.to_string())));
+    alter(admin, [topic_configs, broker_configs]).await
 }
 
 async fn delete(admin: &Admin, name: &PartitionName, before: Option<Offset>) -> bool {
-    observe::emit(|| ClientEvent::DeletionInvoked { of: name.clone(), before });
-    let wanted = BTreeMap::from([(name.clone(), before)]);
-    let deleted = admin.delete_records(&wanted).await.unwrap_or_default();
+    observe::emit(|| ClientEvent::DeletionInvoked { tp: name.clone(), before });
+    let offsets = BTreeMap::from([(name.clone(), before)]);
+    let deleted = admin.delete_records(&offsets).await.unwrap_or_default();
     let Some(Ok(low_watermark)) = deleted.get(name) else { return false };
-    observe::emit(|| ClientEvent::DeletionAcknowledged { of: name.clone(), low_watermark: *low_watermark });
+    observe::emit(|| ClientEvent::DeletionAcknowledged { tp: name.clone(), low_watermark: *low_watermark });
     true
 }
 
-impl fmt::Display for Operation {
+impl fmt::Display for AdminOperation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Elect(name) => write!(f, "elect {name}"),
@@ -159,9 +164,9 @@ impl fmt::Display for Operation {
                 let brokers: Vec<String> = brokers.iter().map(ToString::to_string).collect();
                 write!(f, "reassign {name} to {}", brokers.join(","))
             }
-            Self::Set(topic, settings) => {
+            Self::Set(topic, configs) => {
                 write!(f, "set {topic}")?;
-                settings.iter().try_for_each(|(key, value)| write!(f, " {key}={value}"))
+                configs.iter().try_for_each(|(key, value)| write!(f, " {key}={value}"))
             }
             Self::Finalize(level) => write!(f, "finalize {level}"),
             Self::Unregister(broker_id) => write!(f, "unregister {broker_id}"),
@@ -176,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn operations_are_read_as_they_are_written_or_refused() {
+    fn parse_round_trips_valid_operations_and_rejects_invalid_ones() {
         for words in [
             "elect my-topic-3",
             "elect orders-0 uncleanly",
@@ -191,9 +196,9 @@ mod tests {
             "unregister 3",
             "finalize 28",
         ] {
-            assert_eq!(Operation::parse(words).expect("an operation").to_string(), words);
+            assert_eq!(AdminOperation::parse(words).expect("an operation").to_string(), words);
         }
-        for wrong in [
+        for invalid in [
             "",
             "elect",
             "elect orders",
@@ -203,7 +208,7 @@ mod tests {
             "set orders a",
             "grow orders to many",
         ] {
-            assert!(Operation::parse(wrong).is_err(), "{wrong}");
+            assert!(AdminOperation::parse(invalid).is_err(), "{invalid}");
         }
     }
 }

@@ -3,13 +3,13 @@
 //!
 //! A run that is recorded is the same run: nothing here draws, waits or emits.
 
+pub mod event_text;
 pub mod messages;
-pub mod telling;
 
 use crate::{
-    event::{Impairs, WorldEvent},
+    event::{ClusterEvent, Impairment},
     ledger::Ledger,
-    observed::{Fact, Observed},
+    observed::{AnyEvent, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use metadata::record::Record;
@@ -21,26 +21,26 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The id of whoever is no node of the cluster and no client: faults, operators, the verdict.
-pub const WORLD: i32 = 0;
+pub const SIMULATOR: i32 = 0;
 /// Clients have ids from here.
 pub const FIRST_CLIENT: i32 = 1001;
 
 /// One thing that happened.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Entry {
+pub struct RecordingEntry {
     /// Virtual nanoseconds since the run began.
     pub at: u64,
     /// To whom: a node by its id in the cluster, a client from [`FIRST_CLIENT`], or [`WORLD`].
     pub node: i32,
     /// What.
     #[serde(flatten)]
-    pub what: What,
+    pub what: RecordedEvent,
 }
 
 /// What happened.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
-pub enum What {
+pub enum RecordedEvent {
     /// A request or a response left.
     Message {
         /// For whom.
@@ -69,7 +69,7 @@ pub enum What {
         nodes: Vec<i32>,
     },
     /// A fault ended.
-    FaultOver {
+    FaultEnd {
         /// As when it began.
         id: u32,
         /// Its kind.
@@ -105,7 +105,7 @@ pub enum What {
         log_end_offset: i64,
     },
     /// Anything else that somebody said.
-    Said {
+    Observed {
         /// In one word.
         event: String,
         /// Of which partition, if of one.
@@ -129,12 +129,12 @@ pub enum What {
     /// A part of the run begins.
     Phase {
         /// Which.
-        phase: Phase,
+        phase: RunPhase,
     },
     /// A claim broke.
-    Broken {
+    Violation {
         /// Which.
-        claim: String,
+        invariant: String,
         /// The two facts that contradict each other.
         what: String,
     },
@@ -159,9 +159,9 @@ pub enum ProcessState {
 /// The parts of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Phase {
+pub enum RunPhase {
     /// The cluster is up, and the timeline begins.
-    Story,
+    Timeline,
     /// All faults are healed.
     Healed,
     /// Every partition is whole.
@@ -178,8 +178,8 @@ const RANK: u8 = u8::MAX;
 #[derive(Clone, Debug, Default)]
 pub struct Recording {
     /// What happened, in order.
-    pub entries: Vec<Entry>,
-    messages: messages::Messages,
+    pub entries: Vec<RecordingEntry>,
+    messages: messages::MessageTracker,
     /// The ids that the cluster and its clients have, of the nodes of the runtime.
     ids: BTreeMap<NodeId, i32>,
     /// The names that topics have or had.
@@ -193,12 +193,12 @@ impl Recording {
     }
 
     /// Tells which id a node of the runtime has.
-    pub fn know(&mut self, node: NodeId, id: i32) {
+    pub fn register_node(&mut self, node: NodeId, id: i32) {
         self.ids.insert(node, id);
     }
 
     fn id_of(&self, node: NodeId) -> i32 {
-        self.ids.get(&node).copied().unwrap_or(WORLD)
+        self.ids.get(&node).copied().unwrap_or(SIMULATOR)
     }
 
     /// A partition by its topic's name; a topic that was deleted is known by the name that it had.
@@ -213,38 +213,38 @@ impl Recording {
     }
 
     /// Notes a line that a node logged.
-    pub fn log(&mut self, at: u64, node: NodeId, line: What) {
+    pub fn log(&mut self, at: u64, node: NodeId, line: RecordedEvent) {
         let node = self.id_of(node);
         self.add(at, node, line);
     }
 
     /// Notes how the run failed, unless that is known.
-    pub fn failed(&mut self, at: u64, claim: &str, what: &str) {
-        if !self.entries.iter().any(|entry| matches!(entry.what, What::Broken { .. })) {
-            self.broken(at, claim, what);
+    pub fn record_failure(&mut self, at: u64, invariant: &str, what: &str) {
+        if !self.entries.iter().any(|entry| matches!(entry.what, RecordedEvent::Violation { .. })) {
+            self.record_violation(at, invariant, what);
         }
     }
 
-    fn add(&mut self, at: u64, node: i32, what: What) {
-        self.entries.push(Entry { at, node, what });
+    fn add(&mut self, at: u64, node: i32, what: RecordedEvent) {
+        self.entries.push(RecordingEntry { at, node, what });
     }
 
     /// A part of the run begins.
-    pub fn phase(&mut self, at: u64, phase: Phase) {
-        self.add(at, WORLD, What::Phase { phase });
+    pub fn phase(&mut self, at: u64, phase: RunPhase) {
+        self.add(at, SIMULATOR, RecordedEvent::Phase { phase });
     }
 
     /// A claim broke.
-    pub fn broken(&mut self, at: u64, claim: &str, what: &str) {
-        self.add(at, WORLD, What::Broken { claim: claim.into(), what: what.into() });
+    pub fn record_violation(&mut self, at: u64, invariant: &str, what: &str) {
+        self.add(at, SIMULATOR, RecordedEvent::Violation { invariant: invariant.into(), what: what.into() });
     }
 
     /// Notes an event of a node. `accounted` says whether it is in the ledger.
-    pub fn observe(&mut self, node: NodeId, observed: &Observed<'_>, ledger: &Ledger, accounted: bool) {
+    pub fn observe(&mut self, node: NodeId, observed: &ObservedEvent<'_>, ledger: &Ledger, applied: bool) {
         let (at, node) = (observed.at, self.id_of(node));
-        match observed.fact {
-            Fact::World(event) => self.world(at, event, ledger),
-            Fact::Replica(ReplicaEvent::HighWatermark {
+        match observed.event {
+            AnyEvent::Simulator(event) => self.simulator_event(at, event, ledger),
+            AnyEvent::Replica(ReplicaEvent::HighWatermark {
                 partition,
                 leader_epoch,
                 leading,
@@ -252,7 +252,7 @@ impl Recording {
                 log_end_offset,
                 ..
             }) => {
-                let what = What::HighWatermark {
+                let what = RecordedEvent::HighWatermark {
                     partition: self.name(*partition, ledger),
                     leader_epoch: leader_epoch.0,
                     leading: *leading,
@@ -261,81 +261,98 @@ impl Recording {
                 };
                 self.add(at, node, what);
             }
-            fact => {
-                let told = telling::tell(fact);
-                let partition = match (told.partition, fact) {
+            event => {
+                let text = event_text::describe(event);
+                let partition = match (text.partition, event) {
                     (Some(partition), _) => Some(self.name(partition, ledger)),
-                    (None, Fact::Client(event)) => {
-                        let (topic, partition) = event.place();
+                    (None, AnyEvent::Client(event)) => {
+                        let (topic, partition) = event.topic_partition();
                         Some(format!("{topic}-{partition}"))
                     }
-                    (None, Fact::Member(event)) => event.what.partitions().first().map(ToString::to_string),
+                    (None, AnyEvent::Member(event)) => event.action.partitions().first().map(ToString::to_string),
                     (None, _) => None,
                 };
-                let (event, what, notable) = (told.event.to_owned(), told.what, told.notable);
-                self.add(at, node, What::Said { event, partition, what, notable });
+                let (event, what, notable) = (text.event.to_owned(), text.what, text.notable);
+                self.add(at, node, RecordedEvent::Observed { event, partition, what, notable });
             }
         }
-        if let Some((_, record, _)) = ledger.new_record.as_ref().filter(|_| accounted) {
+        if let Some((_, record, _)) = ledger.new_record.as_ref().filter(|_| applied) {
             self.record(at, record, ledger);
         }
     }
 
-    fn world(&mut self, at: u64, event: &WorldEvent, ledger: &Ledger) {
+    fn simulator_event(&mut self, at: u64, event: &ClusterEvent, ledger: &Ledger) {
         match event {
-            WorldEvent::Built { .. } => {}
-            WorldEvent::FaultBegan { id, kind, what, impairs } => {
+            ClusterEvent::Built { .. } => {}
+            ClusterEvent::FaultBegan { id, kind, what, impairs } => {
                 let nodes = match impairs {
-                    Impairs::Nodes(nodes) => nodes.clone(),
-                    Impairs::Link(one, other) => vec![*one, *other],
+                    Impairment::Nodes(nodes) => nodes.clone(),
+                    Impairment::Link(one, other) => vec![*one, *other],
                 };
-                self.add(at, WORLD, What::Fault { id: *id, fault: (*kind).into(), what: what.clone(), nodes });
+                self.add(
+                    at,
+                    SIMULATOR,
+                    RecordedEvent::Fault { id: *id, fault: (*kind).into(), what: what.clone(), nodes },
+                );
             }
-            WorldEvent::FaultEnded { id, kind } => {
-                self.add(at, WORLD, What::FaultOver { id: *id, fault: (*kind).into() });
+            ClusterEvent::FaultEnded { id, kind } => {
+                self.add(at, SIMULATOR, RecordedEvent::FaultEnd { id: *id, fault: (*kind).into() });
             }
-            WorldEvent::Operated { what } => {
+            ClusterEvent::Operation { what } => {
                 let what = format!("an operator asks for: {what}");
-                self.add(at, WORLD, What::Said { event: "operated".into(), partition: None, what, notable: true });
+                self.add(
+                    at,
+                    SIMULATOR,
+                    RecordedEvent::Observed { event: "operated".into(), partition: None, what, notable: true },
+                );
             }
-            WorldEvent::Rotted { broker, partition, offset } => {
+            ClusterEvent::Corrupted { broker, partition, offset } => {
                 let what = format!("the batch at offset {offset} is damaged on the disk");
                 let partition = Some(self.name(*partition, ledger));
-                self.add(at, *broker, What::Said { event: "rotted".into(), partition, what, notable: true });
+                self.add(
+                    at,
+                    *broker,
+                    RecordedEvent::Observed { event: "corrupted".into(), partition, what, notable: true },
+                );
             }
-            WorldEvent::Crashed { broker, power } => {
+            ClusterEvent::Crashed { broker, power } => {
                 let state = if *power { ProcessState::LostPower } else { ProcessState::Killed };
-                self.add(at, *broker, What::Process { state });
+                self.add(at, *broker, RecordedEvent::Process { state });
             }
-            WorldEvent::DiskReplaced { broker } => {
+            ClusterEvent::DiskReplaced { broker } => {
                 let what = "the disk with its partitions is gone; it has an empty one now".to_owned();
                 let event = "disk-replaced".to_owned();
-                self.add(at, *broker, What::Said { event, partition: None, what, notable: true });
+                self.add(at, *broker, RecordedEvent::Observed { event, partition: None, what, notable: true });
             }
-            WorldEvent::DiskChanged { broker, change } => {
+            ClusterEvent::DiskChanged { broker, change } => {
                 let (event, what) = ("disk-changed".to_owned(), format!("it {change}"));
-                self.add(at, *broker, What::Said { event, partition: None, what, notable: true });
+                self.add(at, *broker, RecordedEvent::Observed { event, partition: None, what, notable: true });
             }
-            WorldEvent::TakenAway { broker } => {
-                let (event, what) = ("taken-away".to_owned(), "it will never come back".to_owned());
-                self.add(at, *broker, What::Said { event, partition: None, what, notable: true });
+            ClusterEvent::NodeLost { broker } => {
+                let (event, what) = ("node-lost".to_owned(), "it will never come back".to_owned());
+                self.add(at, *broker, RecordedEvent::Observed { event, partition: None, what, notable: true });
             }
-            WorldEvent::EndedItself { broker, .. } => {
-                self.add(at, *broker, What::Process { state: ProcessState::EndedItself });
+            ClusterEvent::Exited { broker, .. } => {
+                self.add(at, *broker, RecordedEvent::Process { state: ProcessState::EndedItself });
             }
-            WorldEvent::Stopped { broker } => self.add(at, *broker, What::Process { state: ProcessState::Stopped }),
-            WorldEvent::Started { broker } => self.add(at, *broker, What::Process { state: ProcessState::Started }),
+            ClusterEvent::Stopped { broker } => {
+                self.add(at, *broker, RecordedEvent::Process { state: ProcessState::Stopped })
+            }
+            ClusterEvent::Started { broker } => {
+                self.add(at, *broker, RecordedEvent::Process { state: ProcessState::Started })
+            }
             // The fault and the disks that changed are recorded already.
-            WorldEvent::VotersChanged { .. } | WorldEvent::QuorumRestored { .. } => {}
-            WorldEvent::Healed => self.phase(at, Phase::Healed),
-            WorldEvent::Settled => self.phase(at, Phase::Settled),
+            ClusterEvent::VotersChanged { .. } | ClusterEvent::QuorumRestored { .. } => {}
+            ClusterEvent::Healed => self.phase(at, RunPhase::Healed),
+            ClusterEvent::Settled => self.phase(at, RunPhase::Settled),
         }
     }
 
     /// What the controllers have just committed.
     fn record(&mut self, at: u64, record: &Record, ledger: &Ledger) {
         let mut fenced = |broker_id: &BrokerId, event: &str, what: &str| {
-            let what = What::Said { event: event.into(), partition: None, what: what.into(), notable: true };
+            let what =
+                RecordedEvent::Observed { event: event.into(), partition: None, what: what.into(), notable: true };
             self.add(at, broker_id.0, what);
         };
         match record {
@@ -344,13 +361,13 @@ impl Recording {
             Record::Partition { topic_id, partition, .. } | Record::PartitionChange { topic_id, partition, .. } => {
                 let partition = TopicPartition { topic_id: *topic_id, partition: *partition };
                 let Some(state) = ledger.image.partition(partition) else { return };
-                let what = What::Committed {
+                let what = RecordedEvent::Committed {
                     partition: self.name(partition, ledger),
                     leader: state.leader.map(|leader| leader.0),
                     leader_epoch: state.leader_epoch.0,
                     isr: state.isr.iter().map(|id| id.0).collect(),
                 };
-                self.add(at, WORLD, what);
+                self.add(at, SIMULATOR, what);
             }
             _ => {}
         }
@@ -359,12 +376,12 @@ impl Recording {
     /// Notes what happened on the network.
     #[cfg(madsim)]
     pub fn network(&mut self, at: u64, event: &net::NetworkEvent) {
-        let way =
-            messages::Way { connection: event.connection, from: self.id_of(event.from), to: self.id_of(event.to) };
+        let direction =
+            messages::FlowId { connection: event.connection, from: self.id_of(event.from), to: self.id_of(event.to) };
         match event.kind {
-            net::NetworkKind::Connected => self.messages.connected(way),
-            net::NetworkKind::Sent => self.messages.sent(at, way, &event.payload, &mut self.entries),
-            net::NetworkKind::Delivered => self.messages.delivered(at, way, event.bytes, &mut self.entries),
+            net::NetworkEventKind::Connected => self.messages.connected(direction),
+            net::NetworkEventKind::Sent => self.messages.sent(at, direction, &event.payload, &mut self.entries),
+            net::NetworkEventKind::Delivered => self.messages.delivered(at, direction, event.bytes, &mut self.entries),
             _ => {}
         }
     }
@@ -375,27 +392,36 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_is_one_line_that_is_read_back() {
-        let message =
-            |arrives| What::Message { to: 2, api: "Fetch".into(), version: 17, request: true, bytes: 90, arrives };
-        let said = What::Said { event: "diverged".into(), partition: None, what: "cuts".into(), notable: true };
-        for what in [message(Some(7)), message(None), said, What::Process { state: ProcessState::LostPower }] {
-            let entry = Entry { at: 5, node: 1, what };
+    fn entry_round_trips_as_one_json_line() {
+        let message = |arrives| RecordedEvent::Message {
+            to: 2,
+            api: "Fetch".into(),
+            version: 17,
+            request: true,
+            bytes: 90,
+            arrives,
+        };
+        let described =
+            RecordedEvent::Observed { event: "diverged".into(), partition: None, what: "cuts".into(), notable: true };
+        for what in
+            [message(Some(7)), message(None), described, RecordedEvent::Process { state: ProcessState::LostPower }]
+        {
+            let entry = RecordingEntry { at: 5, node: 1, what };
             let line = serde_json::to_string(&entry).expect("it is JSON");
             assert!(!line.contains('\n') && line.contains("\"kind\":"), "{line}");
-            assert_eq!(serde_json::from_str::<Entry>(&line).expect("it is read"), entry);
+            assert_eq!(serde_json::from_str::<RecordingEntry>(&line).expect("it is read"), entry);
         }
     }
 
     #[test]
-    fn a_failure_is_told_once_and_lines_have_the_ids_of_the_cluster() {
+    fn recording_maps_node_ids_and_records_failure_once() {
         let mut recording = Recording::default();
-        recording.know(NodeId(7), 101);
-        let line = What::Log { level: "warn".into(), target: "broker".into(), message: "oh".into() };
+        recording.register_node(NodeId(7), 101);
+        let line = RecordedEvent::Log { level: "warn".into(), target: "broker".into(), message: "oh".into() };
         recording.log(15, NodeId(7), line.clone());
         recording.log(16, NodeId(8), line);
-        recording.broken(17, "settles", "it does not");
-        recording.failed(18, "settles", "it does not");
-        assert_eq!(recording.entries.iter().map(|entry| entry.node).collect::<Vec<_>>(), [101, WORLD, WORLD]);
+        recording.record_violation(17, "settles", "it does not");
+        recording.record_failure(18, "settles", "it does not");
+        assert_eq!(recording.entries.iter().map(|entry| entry.node).collect::<Vec<_>>(), [101, SIMULATOR, SIMULATOR]);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A swarm's seed draws one of these too, so that whatever a seed found can be printed, kept and changed by hand.
 
-use crate::{event::Budget, faults::hold, operations::Operation, when::Condition};
+use crate::{event::Budget, faults::hold, operations::AdminOperation, when::StepCondition};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,7 +12,7 @@ use std::{
 
 mod removal;
 
-pub use removal::Removal;
+pub use removal::RecordRemoval;
 
 /// A whole scenario.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -27,19 +27,19 @@ pub struct Scenario {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pins: Vec<String>,
     /// How long the faults' phase lasts, in virtual time.
-    pub lasts: Span,
+    pub lasts: TimeSpan,
     /// The cluster.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub cluster: Cluster,
+    pub cluster: ClusterSpec,
     /// Its topics.
     #[serde(rename = "topic")]
-    pub topics: Vec<Topic>,
+    pub topics: Vec<TopicSpec>,
     /// Its clients.
     #[serde(rename = "workload", default, skip_serializing_if = "Vec::is_empty")]
     pub workloads: Vec<Workload>,
     /// What happens to it, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub timeline: Vec<Step>,
+    pub timeline: Vec<TimelineStep>,
     /// What is expected beyond the invariants.
     #[serde(default, skip_serializing_if = "Expect::is_empty")]
     pub expect: Expect,
@@ -48,7 +48,7 @@ pub struct Scenario {
 /// The nodes and their configuration.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Cluster {
+pub struct ClusterSpec {
     /// Brokers, with ids from 1.
     pub brokers: i32,
     /// Controllers: on the first brokers when combined, else on nodes of their own with ids from 101.
@@ -90,15 +90,15 @@ impl Scenario {
     }
 }
 
-impl Cluster {
+impl ClusterSpec {
     /// The server properties that are set on any node.
     pub fn property_names(&self) -> BTreeSet<String> {
-        let of_nodes = self.node_properties.values().flat_map(BTreeMap::keys);
-        self.properties.keys().chain(of_nodes).cloned().collect()
+        let per_node = self.node_properties.values().flat_map(BTreeMap::keys);
+        self.properties.keys().chain(per_node).cloned().collect()
     }
 }
 
-impl Default for Cluster {
+impl Default for ClusterSpec {
     fn default() -> Self {
         Self {
             brokers: 3,
@@ -116,7 +116,7 @@ impl Default for Cluster {
 /// A topic that exists before the clients start.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Topic {
+pub struct TopicSpec {
     /// Its name.
     pub name: String,
     /// Its number of partitions.
@@ -187,7 +187,7 @@ pub struct Workload {
     pub idempotent: bool,
     /// After how long a producer gives a record up; a minute without it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub gives_up: Option<Span>,
+    pub gives_up: Option<TimeSpan>,
     /// After how many records a producer has written everything that it wanted to; without it, it never has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub records: Option<u64>,
@@ -196,13 +196,13 @@ pub struct Workload {
     pub keys: Option<u32>,
     /// How the members of a group share its partitions.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub assigning: Assigning,
+    pub assigning: RebalanceMode,
     /// When the members of a group commit: after they have processed what they read, or before.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub delivers: Delivers,
+    pub delivers: DeliverySemantics,
     /// After how long a client asks for metadata again though nothing failed (`metadata.max.age.ms`); 5 s without it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub metadata_age: Option<Span>,
+    pub metadata_age: Option<TimeSpan>,
     /// How many bytes a leader waits for before it answers a fetch of these consumers (`fetch.min.bytes`); 1 without it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fetch_min_bytes: Option<i32>,
@@ -214,7 +214,7 @@ pub struct Workload {
 
 impl Workload {
     /// See [`Workload::metadata_age`].
-    pub const METADATA_AGE: Span = Span(Duration::from_secs(5));
+    pub const METADATA_AGE: TimeSpan = TimeSpan(Duration::from_secs(5));
 
     /// The group whose members its clients are.
     pub fn group(&self) -> String {
@@ -281,7 +281,7 @@ impl WorkloadKind {
 /// How the members of a group share its partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Assigning {
+pub enum RebalanceMode {
     /// All give up everything in each rebalance.
     #[default]
     Eager,
@@ -293,7 +293,7 @@ pub enum Assigning {
     Mixed,
 }
 
-impl Assigning {
+impl RebalanceMode {
     /// Every way.
     pub const ALL: [Self; 4] = [Self::Eager, Self::Cooperative, Self::Coordinator, Self::Mixed];
 }
@@ -301,7 +301,7 @@ impl Assigning {
 /// How often the members of a group process a record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Delivers {
+pub enum DeliverySemantics {
     /// They commit what they have processed: whoever dies in between has it processed again.
     #[default]
     AtLeastOnce,
@@ -327,16 +327,16 @@ pub enum Acks {
 /// One line of the timeline: a fault, a restart or an operation, at a time or when something is true.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Step {
+pub struct TimelineStep {
     /// At this virtual time since the start of the story.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub at: Option<Span>,
+    pub at: Option<TimeSpan>,
     /// When this is first true, or true after `at`: `high_watermark(orders-0) >= 400`, `leader_epoch(orders-0) changes`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub when: Option<String>,
     /// This long after `when` was first true.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub after: Option<Span>,
+    pub after: Option<TimeSpan>,
     /// The fault ends once this is true, if not before: `leader_epoch(orders-0) changes`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
@@ -352,7 +352,7 @@ pub struct Step {
     pub other: Option<String>,
     /// How long the fault lasts; without it, until the end of the story or a restart.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub lasts: Option<Span>,
+    pub lasts: Option<TimeSpan>,
     /// How strong it is, for faults with a strength: a loss in percent, a delay in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub strength: Option<u64>,
@@ -367,7 +367,7 @@ pub struct Step {
     pub restart: Option<String>,
     /// Repeats the step this often after `at`, as long as the story lasts.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub every: Option<Span>,
+    pub every: Option<TimeSpan>,
 }
 
 /// What is expected of a run beyond the invariants.
@@ -376,7 +376,7 @@ pub struct Step {
 pub struct Expect {
     /// The cluster is whole again within this time after healing.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub settles_within: Option<Span>,
+    pub settles_within: Option<TimeSpan>,
     /// At least so many records are acknowledged.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub acked_at_least: Option<u64>,
@@ -411,9 +411,9 @@ pub struct Bounds {
 
 /// A duration as people write one: `10s`, `300ms`, `2m`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Span(pub Duration);
+pub struct TimeSpan(pub Duration);
 
-impl Span {
+impl TimeSpan {
     /// So many milliseconds.
     pub fn millis(millis: u64) -> Self {
         Self(Duration::from_millis(millis))
@@ -431,7 +431,7 @@ impl Span {
     pub fn parse(text: &str) -> Result<Self, String> {
         let digits = text.len() - text.trim_start_matches(|symbol: char| symbol.is_ascii_digit()).len();
         let (number, unit) = text.split_at(digits);
-        let millis_a_unit = match unit {
+        let unit_millis = match unit {
             "ms" => 1,
             "s" => 1000,
             "m" => 60_000,
@@ -439,24 +439,24 @@ impl Span {
         };
         let number: u64 =
             number.parse().map_err(|_| format!("'{text}' is not a duration: write it as 300ms, 10s or 2m"))?;
-        Ok(Self::millis(number.saturating_mul(millis_a_unit)))
+        Ok(Self::millis(number.saturating_mul(unit_millis)))
     }
 }
 
-impl fmt::Display for Span {
+impl fmt::Display for TimeSpan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let millis = self.0.as_millis();
         if millis.is_multiple_of(1000) { write!(f, "{}s", millis / 1000) } else { write!(f, "{millis}ms") }
     }
 }
 
-impl Serialize for Span {
+impl Serialize for TimeSpan {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
     }
 }
 
-impl<'de> Deserialize<'de> for Span {
+impl<'de> Deserialize<'de> for TimeSpan {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Self::parse(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
     }
@@ -491,20 +491,20 @@ impl Scenario {
                 return Err("a step of the timeline has 'at' or 'when'".into());
             }
             for condition in step.when.iter().chain(&step.until) {
-                Condition::parse(condition)?;
+                StepCondition::parse(condition)?;
             }
             if step.until.is_some() && step.fault.is_none() {
                 return Err("'until' belongs to a 'fault'".into());
             }
-            let done = [&step.fault, &step.restart, &step.operation];
-            if done.into_iter().flatten().count() != 1 {
+            let actions = [&step.fault, &step.restart, &step.operation];
+            if actions.into_iter().flatten().count() != 1 {
                 return Err("a step of the timeline has one of 'fault', 'restart' and 'operation'".into());
             }
             if step.after.is_some() && step.when.is_none() {
                 return Err("'after' belongs to 'when'".into());
             }
             if let Some(operation) = &step.operation {
-                Operation::parse(operation)?;
+                AdminOperation::parse(operation)?;
             }
             step.check_api()?;
             step.check_client()?;
@@ -513,12 +513,12 @@ impl Scenario {
             return Err(format!("there is no mutant '{unknown}' to catch"));
         }
         let mut properties = metadata::config::Properties::new();
-        let of_nodes = self.cluster.node_properties.iter();
-        if let Some((id, _)) = of_nodes.clone().find(|(id, _)| id.parse::<i32>().is_err()) {
+        let per_node = self.cluster.node_properties.iter();
+        if let Some((id, _)) = per_node.clone().find(|(id, _)| id.parse::<i32>().is_err()) {
             return Err(format!("'{id}' is not a node id: write [cluster.node_properties.2]"));
         }
-        for (name, value) in self.cluster.properties.iter().chain(of_nodes.flat_map(|(_, own)| own)) {
-            properties.set(name, value, metadata::config::Origin::File).map_err(|error| error.to_string())?;
+        for (name, value) in self.cluster.properties.iter().chain(per_node.flat_map(|(_, own)| own)) {
+            properties.set(name, value, metadata::config::PropertyOrigin::File).map_err(|error| error.to_string())?;
         }
         for workload in &self.workloads {
             if !self.topics.iter().any(|topic| topic.name == workload.topic) {
@@ -529,7 +529,7 @@ impl Scenario {
     }
 }
 
-impl Step {
+impl TimelineStep {
     /// A client can be hit by what is made for clients, and by what holds messages back.
     fn check_client(&self) -> Result<(), String> {
         let names_client = self.node.as_deref().is_some_and(|node| node.starts_with("client "));
@@ -575,15 +575,15 @@ mod tests {
     "#;
 
     #[test]
-    fn a_file_is_read_and_written_back() {
+    fn scenario_round_trips_through_toml() {
         let scenario = Scenario::parse(FILE).expect("a valid file");
-        assert_eq!(scenario.lasts, Span::millis(60_000));
+        assert_eq!(scenario.lasts, TimeSpan::millis(60_000));
         assert_eq!(scenario.topics[0].replicas, 3);
         assert_eq!(Scenario::parse(&scenario.to_toml()).expect("its own output"), scenario);
     }
 
     #[test]
-    fn unknown_words_are_refused() {
+    fn parse_rejects_unknown_key_unknown_fault_and_invalid_duration() {
         assert!(Scenario::parse(&FILE.replace("acks", "ack")).is_err());
         assert!(
             Scenario::parse(&FILE.replace("power-loss", "meteor")).expect_err("no such fault").contains("power-loss")

@@ -13,7 +13,7 @@
 //! ```
 
 use crate::{
-    run::{self, Options, Outcome},
+    run::{self, RunOptions, RunOutcome},
     scenario::Scenario,
 };
 
@@ -39,13 +39,13 @@ pub fn run<F>(
     scenario: &str,
     seed: u64,
     program: impl FnOnce(Vec<String>) -> F + Send + 'static,
-) -> Result<Outcome, String>
+) -> Result<RunOutcome, String>
 where
     F: Future<Output = Result<(), String>> + Send + 'static,
 {
     let scenario = Scenario::parse(scenario)?;
-    let service: run::Service = Box::new(move |bootstrap| Box::pin(program(bootstrap)));
-    Ok(run::run_with(&scenario, seed, Options::default(), Some(service)))
+    let service: run::ProgramUnderTest = Box::new(move |bootstrap| Box::pin(program(bootstrap)));
+    Ok(run::run_with(&scenario, seed, RunOptions::default(), Some(service)))
 }
 
 /// A test: runs a program from each seed, and panics with the story of the first in which the program complains, panics or
@@ -63,11 +63,14 @@ pub fn check<F>(
     for seed in seeds {
         let outcome = match run(scenario, seed, program.clone()) {
             Ok(outcome) => outcome,
-            Err(wrong) => panic!("{wrong}"),
+            Err(error) => panic!("{error}"),
         };
         if let Some(failure) = outcome.failure {
-            let story = outcome.story.join("\n");
-            panic!("seed {seed}: {}: {}\nat {:.3} s virtual\n{story}", failure.claim, failure.what, failure.at_seconds);
+            let event_log = outcome.event_log.join("\n");
+            panic!(
+                "seed {seed}: {}: {}\nat {:.3} s virtual\n{event_log}",
+                failure.invariant, failure.what, failure.at_seconds
+            );
         }
     }
 }
@@ -94,20 +97,20 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_waits_for_all_survives_the_death_of_leaders() {
+    fn program_with_acks_all_survives_leader_failures() {
         check(THREE_BROKERS, 1..=2, |bootstrap| write(bootstrap, Acks::All));
     }
 
     #[test]
-    fn what_a_program_complains_of_fails_the_run() {
-        let told = run(THREE_BROKERS, 1, |_| async { Err("the till is empty".to_owned()) }).expect("a good file");
-        let failure = told.failure.expect("it complains");
-        assert_eq!((failure.claim.as_str(), failure.what.as_str()), ("service", "the till is empty"));
+    fn run_fails_when_program_returns_error() {
+        let outcome = run(THREE_BROKERS, 1, |_| async { Err("the till is empty".to_owned()) }).expect("a good file");
+        let failure = outcome.failure.expect("it complains");
+        assert_eq!((failure.invariant.as_str(), failure.what.as_str()), ("service", "the till is empty"));
     }
 
     #[test]
-    fn a_program_that_does_not_end_fails_the_run() {
-        let told = run(THREE_BROKERS, 1, |_| std::future::pending()).expect("a good file");
-        assert_eq!(told.failure.expect("it hangs").claim, "settles");
+    fn run_fails_when_program_does_not_finish() {
+        let outcome = run(THREE_BROKERS, 1, |_| std::future::pending()).expect("a good file");
+        assert_eq!(outcome.failure.expect("it hangs").invariant, "settles");
     }
 }

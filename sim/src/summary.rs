@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 /// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Summary {
+pub struct RunSummary {
     /// What `gregor sim replay` takes.
     pub token: String,
     /// Where the scenario comes from.
@@ -19,9 +19,9 @@ pub struct Summary {
     /// The code that ran.
     pub code_version: String,
     /// What broke: an invariant's name, `expectation`, `panic`, `deadlock`, `stuck`.
-    pub claim: Option<String>,
+    pub invariant: Option<String>,
     /// What the broken claim says, in one line.
-    pub claim_words: Option<String>,
+    pub invariant_description: Option<String>,
     /// The two facts that contradict each other.
     pub what: Option<String>,
     /// When it broke, in virtual seconds since the run began.
@@ -43,22 +43,22 @@ pub struct Summary {
 }
 
 #[cfg(madsim)]
-impl Summary {
+impl RunSummary {
     /// Of a job of this binary, whose scenario has this title.
-    pub fn of(job: &crate::token::Job, title: &str, outcome: &crate::run::Outcome) -> Self {
+    pub fn of(job: &crate::token::SimJob, title: &str, outcome: &crate::run::RunOutcome) -> Self {
         let failure = outcome.failure.as_ref();
-        let claim = failure.map(|failure| failure.claim.clone());
+        let name = failure.map(|failure| failure.invariant.clone());
         let all = crate::invariants::all();
-        let broken = all.iter().find(|invariant| Some(invariant.name()) == claim.as_deref());
+        let violated = all.iter().find(|invariant| Some(invariant.name()) == name.as_deref());
         Self {
-            token: crate::token::Token::of(job).to_string(),
+            token: crate::token::ReplayToken::of(job).to_string(),
             source: job.source.clone(),
             title: title.into(),
             seed: format!("{:x}", job.seed),
             mutant: job.mutant.clone(),
             code_version: crate::token::CODE_VERSION.into(),
-            claim_words: broken.map(|invariant| invariant.claim().to_owned()),
-            claim,
+            invariant_description: violated.map(|invariant| invariant.description().to_owned()),
+            invariant: name,
             what: failure.map(|failure| failure.what.clone()),
             at_seconds: failure.map(|failure| failure.at_seconds),
             hash: outcome.hash.clone(),

@@ -5,52 +5,55 @@
 use crate::{
     event::Budget,
     faults::{self, hold},
-    scenario::{Acks, Assigning, Cluster, Delivers, Expect, Scenario, Span, Step, Topic, Workload, WorkloadKind},
+    scenario::{
+        Acks, ClusterSpec, DeliverySemantics, Expect, RebalanceMode, Scenario, TimeSpan, TimelineStep, TopicSpec,
+        Workload, WorkloadKind,
+    },
 };
-use draws::Draws;
+use draws::KeyedRng;
 use std::collections::BTreeMap;
 
 mod changes;
 mod clients;
+mod conditional;
 mod draws;
-mod facts;
 mod sparse;
 mod variation;
 
 /// How long the faults' phase lasts, in milliseconds.
-const LASTS_MS: u64 = 45_000;
+const DURATION_MS: u64 = 45_000;
 /// No fault begins before, so that there is something to break, nor later than this before the end.
 const QUIET_MS: u64 = 2_000;
 
 /// The kinds of faults that cost a leader its lead.
-const DEPOSING: [&str; 5] = ["kill", "power-loss", "pause", "restart", "isolate"];
+const FAILOVER_FAULTS: [&str; 5] = ["kill", "power-loss", "pause", "restart", "isolate"];
 /// The kinds that may hit all nodes at once; the fault budget says how many it may be.
-const AT_ONCE: [&str; 4] = ["kill", "power-loss", "pause", "restart"];
+const ALL_NODE_FAULTS: [&str; 4] = ["kill", "power-loss", "pause", "restart"];
 /// Ordinals of the draws under a kind's name: whether it is on, and its bid for each step.
 const ON: u64 = 0;
-const FIRST_BID: u64 = 1;
+const FIRST_SCORE: u64 = 1;
 /// Who coordinates the only group.
 const COORDINATOR: &str = "leader of __consumer_offsets-0";
 /// The kinds that leave something rotten.
-const ROT: [&str; 3] = ["bit-flip", "header-flip", "misdirected-write"];
+const CORRUPTION_FAULTS: [&str; 3] = ["bit-flip", "header-flip", "misdirected-write"];
 /// How soon after one of these whoever leads next may fall too, in milliseconds.
-const HEIR_MS_MAX: u64 = 2_000;
+const NEXT_KILL_MS_MAX: u64 = 2_000;
 
 /// So many seeds of a hundred have a consumer group.
-const GROUP: u64 = 30;
+const GROUP_PERCENT: u64 = 30;
 /// One seed in so many varies a kept story.
 const VARIED_EVERY: u64 = 8;
 
 /// The scenario of a seed: mostly whatever the dice say, now and then a variation of a story that is kept because it is
 /// dangerous.
 pub fn scenario(seed: u64) -> Scenario {
-    let draws = Draws { seed };
+    let draws = KeyedRng { seed };
     let mut scenario = match draws.draw("varied", 0).is_multiple_of(VARIED_EVERY) {
         true => variation::scenario(&draws),
         false => {
             let mut scenario = drawn(&draws);
             clients::draw(&draws, &mut scenario);
-            scenario.timeline.extend(facts::steps(&draws, scenario.cluster.brokers));
+            scenario.timeline.extend(conditional::steps(&draws, scenario.cluster.brokers));
             sparse::stretch(&draws, &mut scenario);
             scenario
         }
@@ -59,7 +62,7 @@ pub fn scenario(seed: u64) -> Scenario {
     scenario
 }
 
-fn drawn(draws: &Draws) -> Scenario {
+fn drawn(draws: &KeyedRng) -> Scenario {
     let seed = draws.seed;
     let partitions = partitions(draws);
     // Mostly what people run. A leader that may be alone in sync is a world of its own, and so is one that waits for all.
@@ -80,8 +83,8 @@ fn drawn(draws: &Draws) -> Scenario {
         gives_up: None,
         records: None,
         keys: None,
-        assigning: Assigning::default(),
-        delivers: Delivers::default(),
+        assigning: RebalanceMode::default(),
+        delivers: DeliverySemantics::default(),
         metadata_age: None,
         fetch_min_bytes: None,
         pattern: None,
@@ -93,14 +96,14 @@ fn drawn(draws: &Draws) -> Scenario {
     if draws.chance("reread", 0, 25) {
         workloads.push(Workload { kind: WorkloadKind::Reread, clients: 1, ..workloads[0].clone() });
     }
-    workloads.extend(careless(draws, &workloads[0]));
+    workloads.extend(weak_producer(draws, &workloads[0]));
     workloads.extend(operators(draws, &workloads[0]));
-    let nodes = Nodes::draw(draws, &workloads);
+    let nodes = Topology::draw(draws, &workloads);
     let (replicas, min_insync_replicas) = (replicas.min(nodes.brokers as i16), min_insync_replicas.min(nodes.brokers));
     let configs = compaction(draws, &mut workloads).unwrap_or_else(|| retention(draws));
-    let mut topics = vec![Topic { name: "orders".into(), partitions, replicas, min_insync_replicas, configs }];
+    let mut topics = vec![TopicSpec { name: "orders".into(), partitions, replicas, min_insync_replicas, configs }];
     if draws.chance("recreate", 0, 20) {
-        topics.push(Topic { name: "fleeting".into(), partitions: 1, ..topics[0].clone() });
+        topics.push(TopicSpec { name: "fleeting".into(), partitions: 1, ..topics[0].clone() });
         workloads.push(Workload {
             kind: WorkloadKind::Recreate,
             topic: "fleeting".into(),
@@ -112,7 +115,7 @@ fn drawn(draws: &Draws) -> Scenario {
         title: format!("what the swarm drew from seed {seed:x}"),
         seeds: vec![seed],
         pins: Vec::new(),
-        lasts: Span::millis(LASTS_MS),
+        lasts: TimeSpan::millis(DURATION_MS),
         cluster: cluster(draws, nodes, &workloads),
         timeline: timeline(draws, nodes.brokers, has_group(&workloads)),
         topics,
@@ -122,36 +125,37 @@ fn drawn(draws: &Draws) -> Scenario {
 }
 
 /// A producer that does not ask for every guarantee.
-fn careless(draws: &Draws, like: &Workload) -> Option<Workload> {
+fn weak_producer(draws: &KeyedRng, template: &Workload) -> Option<Workload> {
     // Whoever waits for all and soon gives up is told of refusals.
-    let gives_up = Some(Span::millis(draws.log_between("gives-up", 0, 500, 5_000)));
+    let gives_up = Some(TimeSpan::millis(draws.log_between("gives-up", 0, 500, 5_000)));
     let (acks, gives_up) = match draws.draw("acks", 0) % 4 {
         0 => (Acks::Zero, None),
         1 => (Acks::One, None),
         _ => (Acks::All, gives_up),
     };
-    let workload = Workload { clients: 1, acks, idempotent: false, gives_up, ..like.clone() };
+    let workload = Workload { clients: 1, acks, idempotent: false, gives_up, ..template.clone() };
     draws.chance("mixed-acks", 0, 30).then_some(workload)
 }
 
 /// Who shares out one or two partitions hardly ever takes back what was to go: with more of them more is found.
-fn partitions(draws: &Draws) -> i32 {
-    let has_many = draws.chance("group", 0, GROUP) && draws.chance("many-partitions", 0, 60);
+fn partitions(draws: &KeyedRng) -> i32 {
+    let has_many = draws.chance("group", 0, GROUP_PERCENT) && draws.chance("many-partitions", 0, 60);
     let (least, most) = if has_many { (4, 8) } else { (1, 3) };
     draws.between("partitions", 0, least, most) as i32
 }
 
 /// The members of a group, if there is one.
-fn group(draws: &Draws, like: &Workload) -> Option<Workload> {
-    let assigning = Assigning::ALL[draws.draw("assigning", 0) as usize % Assigning::ALL.len()];
+fn group(draws: &KeyedRng, template: &Workload) -> Option<Workload> {
+    let assigning = RebalanceMode::ALL[draws.draw("assigning", 0) as usize % RebalanceMode::ALL.len()];
     let clients = draws.between("members", 0, 1, 4) as i32;
-    let delivers = if draws.chance("delivers", 0, 25) { Delivers::AtMostOnce } else { Delivers::AtLeastOnce };
-    let members = Workload { kind: WorkloadKind::Group, clients, assigning, delivers, ..like.clone() };
-    draws.chance("group", 0, GROUP).then_some(members)
+    let delivers =
+        if draws.chance("delivers", 0, 25) { DeliverySemantics::AtMostOnce } else { DeliverySemantics::AtLeastOnce };
+    let members = Workload { kind: WorkloadKind::Group, clients, assigning, delivers, ..template.clone() };
+    draws.chance("group", 0, GROUP_PERCENT).then_some(members)
 }
 
 /// The operators of the topic, each on a machine of its own.
-fn operators(draws: &Draws, like: &Workload) -> Vec<Workload> {
+fn operators(draws: &KeyedRng, template: &Workload) -> Vec<Workload> {
     let operators = [
         (WorkloadKind::Reassign, draws.chance("reassign", 0, 20)),
         (WorkloadKind::Reconfigure, draws.chance("reconfigure", 0, 15)),
@@ -160,12 +164,12 @@ fn operators(draws: &Draws, like: &Workload) -> Vec<Workload> {
         (WorkloadKind::Throttle, draws.chance("throttle", 0, 10)),
     ];
     let on = operators.into_iter().filter(|(_, on)| *on);
-    on.map(|(kind, _)| Workload { kind, clients: 1, ..like.clone() }).collect()
+    on.map(|(kind, _)| Workload { kind, clients: 1, ..template.clone() }).collect()
 }
 
 /// The load by which the simulator's speed is measured: five brokers, three controllers apart, six clients that write 500
 /// records a second between them with three replicas each, and the faults that the seed draws.
-pub fn load(seed: u64) -> Scenario {
+pub fn benchmark(seed: u64) -> Scenario {
     const BROKERS: i32 = 5;
     let produce = Workload {
         kind: WorkloadKind::Produce,
@@ -178,21 +182,26 @@ pub fn load(seed: u64) -> Scenario {
         gives_up: None,
         records: None,
         keys: None,
-        assigning: Assigning::default(),
-        delivers: Delivers::default(),
+        assigning: RebalanceMode::default(),
+        delivers: DeliverySemantics::default(),
         metadata_age: None,
         fetch_min_bytes: None,
         pattern: None,
     };
-    let orders =
-        Topic { name: "orders".into(), partitions: 6, replicas: 3, min_insync_replicas: 2, configs: BTreeMap::new() };
+    let orders = TopicSpec {
+        name: "orders".into(),
+        partitions: 6,
+        replicas: 3,
+        min_insync_replicas: 2,
+        configs: BTreeMap::new(),
+    };
     Scenario {
         title: format!("500 records a second under what the swarm drew from seed {seed:x}"),
         seeds: vec![seed],
         pins: Vec::new(),
-        lasts: Span::millis(LASTS_MS),
-        cluster: Cluster { brokers: BROKERS, combined: false, ..Cluster::default() },
-        timeline: timeline(&Draws { seed }, BROKERS, false),
+        lasts: TimeSpan::millis(DURATION_MS),
+        cluster: ClusterSpec { brokers: BROKERS, combined: false, ..ClusterSpec::default() },
+        timeline: timeline(&KeyedRng { seed }, BROKERS, false),
         topics: vec![orders],
         workloads: vec![produce],
         expect: Expect::default(),
@@ -201,7 +210,7 @@ pub fn load(seed: u64) -> Scenario {
 
 /// How the topic keeps the last record of each key, if it does, and of how few keys the records are. Nobody deletes its records
 /// by hand then: that is not allowed.
-fn compaction(draws: &Draws, workloads: &mut [Workload]) -> Option<BTreeMap<String, String>> {
+fn compaction(draws: &KeyedRng, workloads: &mut [Workload]) -> Option<BTreeMap<String, String>> {
     let is_on = draws.chance("compaction", 0, 20);
     if !is_on || workloads.iter().any(|workload| workload.kind == WorkloadKind::DeleteRecords) {
         return None;
@@ -219,7 +228,7 @@ fn compaction(draws: &Draws, workloads: &mut [Workload]) -> Option<BTreeMap<Stri
 }
 
 /// How the topic lets go of its records, if it does: some seconds' worth, or some segments.
-fn retention(draws: &Draws) -> BTreeMap<String, String> {
+fn retention(draws: &KeyedRng) -> BTreeMap<String, String> {
     let mut configs = BTreeMap::new();
     let mut set = |key: &str, value: u64| configs.insert(key.to_string(), value.to_string());
     match draws.draw("retention", 0) % 8 {
@@ -234,18 +243,18 @@ fn retention(draws: &Draws) -> BTreeMap<String, String> {
 
 /// The nodes of a cluster.
 #[derive(Clone, Copy)]
-struct Nodes {
+struct Topology {
     brokers: i32,
     controllers: i32,
     combined: bool,
 }
 
-impl Nodes {
+impl Topology {
     /// Mostly as many as most clusters have; now and then one alone, or many, and more where partitions move.
-    fn draw(draws: &Draws, workloads: &[Workload]) -> Self {
-        let moves = workloads.iter().any(|workload| workload.kind == WorkloadKind::Reassign);
+    fn draw(draws: &KeyedRng, workloads: &[Workload]) -> Self {
+        let reassigns = workloads.iter().any(|workload| workload.kind == WorkloadKind::Reassign);
         let brokers = match draws.draw("brokers", 0) % 20 {
-            _ if moves => draws.between("brokers", 1, 4, 5),
+            _ if reassigns => draws.between("brokers", 1, 4, 5),
             0 => 1,
             1 => 2,
             2 | 3 => draws.between("brokers", 2, 4, 7),
@@ -268,7 +277,7 @@ impl Nodes {
 /// What a record of a workload takes in a log when it is alone in its batch.
 const RECORD_BYTES: u64 = 90;
 
-fn cluster(draws: &Draws, nodes: Nodes, workloads: &[Workload]) -> Cluster {
+fn cluster(draws: &KeyedRng, nodes: Topology, workloads: &[Workload]) -> ClusterSpec {
     let producing = workloads.iter().filter(|workload| workload.kind == WorkloadKind::Produce);
     let longest = draws.log_between("delay", 0, 200, 20_000);
     // A follower that may fetch less than is written while a fetch is on its way never catches up: four times as much.
@@ -294,24 +303,24 @@ fn cluster(draws: &Draws, nodes: Nodes, workloads: &[Workload]) -> Cluster {
         (false, true) => Budget::Edge,
         (false, false) => Budget::Within,
     };
-    let Nodes { brokers, controllers, combined } = nodes;
+    let Topology { brokers, controllers, combined } = nodes;
     let delay_us = (longest / 10, longest);
-    Cluster { brokers, controllers, combined, budget, delay_us, properties, ..Cluster::default() }
+    ClusterSpec { brokers, controllers, combined, budget, delay_us, properties, ..ClusterSpec::default() }
 }
 
 fn has_group(workloads: &[Workload]) -> bool {
     workloads.iter().any(|workload| workload.kind == WorkloadKind::Group)
 }
 
-fn timeline(draws: &Draws, brokers: i32, has_group: bool) -> Vec<Step> {
-    let anybody = |what, step| draws.between(what, step, 1, brokers as u64).to_string();
+fn timeline(draws: &KeyedRng, brokers: i32, has_group: bool) -> Vec<TimelineStep> {
+    let any_broker = |what, step| draws.between(what, step, 1, brokers as u64).to_string();
     // Clients crash by draws of their own.
     let kinds = faults::all().iter().filter(|kind| kind.name != faults::client_kill::KIND.name);
     let kinds = kinds.filter(|kind| !changes::draws(kind.name));
     let mut on: Vec<_> = kinds.filter(|kind| draws.chance(kind.name, ON, 50)).collect();
     // A run in which nobody has to give up a lead shows little.
-    if !on.iter().any(|kind| DEPOSING.contains(&kind.name)) {
-        let any = DEPOSING[draws.draw("deposing", 0) as usize % DEPOSING.len()];
+    if !on.iter().any(|kind| FAILOVER_FAULTS.contains(&kind.name)) {
+        let any = FAILOVER_FAULTS[draws.draw("deposing", 0) as usize % FAILOVER_FAULTS.len()];
         on.extend(faults::find(any));
     }
     // Short pauses between faults, or long ones: fixed for a seed.
@@ -320,39 +329,39 @@ fn timeline(draws: &Draws, brokers: i32, has_group: bool) -> Vec<Step> {
     let mut at = QUIET_MS;
     for step in 0.. {
         at += draws.between("begin", step, pause_ms / 2, pause_ms * 3 / 2);
-        if at + QUIET_MS > LASTS_MS {
+        if at + QUIET_MS > DURATION_MS {
             break;
         }
         // The story begins with somebody's fall.
-        let fall = on.iter().find(|kind| step == 0 && DEPOSING.contains(&kind.name));
+        let failover = on.iter().find(|kind| step == 0 && FAILOVER_FAULTS.contains(&kind.name));
         // Each kind bids for each step, so that one kind more moves only the steps that it gets.
-        let most = on.iter().max_by_key(|kind| draws.draw(kind.name, FIRST_BID + step));
-        let kind = fall.or(most).expect("one of the deposing kinds is on");
-        let least = if fall.is_some() { 4_500 } else { 200 };
-        let lasts = draws.log_between("lasts", step, least, kind.lasts_ms_max);
+        let most = on.iter().max_by_key(|kind| draws.draw(kind.name, FIRST_SCORE + step));
+        let kind = failover.or(most).expect("one of the deposing kinds is on");
+        let least = if failover.is_some() { 4_500 } else { 200 };
+        let lasts = draws.log_between("lasts", step, least, kind.max_duration_ms);
         // Half of the faults aim at whoever leads, or coordinates the group; the other half at anybody.
         let node = match draws.draw("whom", step) % 8 {
-            _ if fall.is_some() => "leader of orders-0".to_string(),
+            _ if failover.is_some() => "leader of orders-0".to_string(),
             0 | 1 if has_group => COORDINATOR.to_string(),
             0..=3 => "leader of orders-0".to_string(),
             4 => "active controller".to_string(),
-            5 if AT_ONCE.contains(&kind.name) && draws.chance("everybody", step, 50) => "all".to_string(),
-            _ => anybody("node", step),
+            5 if ALL_NODE_FAULTS.contains(&kind.name) && draws.chance("all-nodes", step, 50) => "all".to_string(),
+            _ => any_broker("node", step),
         };
-        steps.push(Step {
-            at: Some(Span::millis(at)),
+        steps.push(TimelineStep {
+            at: Some(TimeSpan::millis(at)),
             fault: Some(kind.name.into()),
             node: Some(node.clone()),
-            other: Some(anybody("other", step)),
-            lasts: Some(Span::millis(lasts)),
+            other: Some(any_broker("other", step)),
+            lasts: Some(TimeSpan::millis(lasts)),
             strength: kind.strength.map(|(least, most)| draws.log_between("strength", step, least, most)),
             api: kind
                 .name
                 .starts_with("hold-")
                 .then(|| hold::APIS[draws.draw("api", step) as usize % hold::APIS.len()].into()),
-            ..Step::default()
+            ..TimelineStep::default()
         });
-        steps.extend(consequences(draws, step, (kind.name, &node), (at, lasts), brokers));
+        steps.extend(follow_ups(draws, step, (kind.name, &node), (at, lasts), brokers));
         // Half of the time the next fault comes while this one lasts.
         at += if draws.chance("overlap", step, 50) { 0 } else { lasts };
     }
@@ -361,19 +370,19 @@ fn timeline(draws: &Draws, brokers: i32, has_group: bool) -> Vec<Step> {
 
 /// What comes with a fault now and then: an operator who restarts one node restarts the others too, one after another; and
 /// whoever leads next falls soon after, while it has hardly been heard of.
-fn consequences(
-    draws: &Draws,
+fn follow_ups(
+    draws: &KeyedRng,
     step: u64,
     (kind, node): (&str, &String),
     (at, lasts): (u64, u64),
     brokers: i32,
-) -> Vec<Step> {
-    let fault = |at, kind: &str, node: String, lasts| Step {
-        at: Some(Span::millis(at)),
+) -> Vec<TimelineStep> {
+    let fault = |at, kind: &str, node: String, lasts| TimelineStep {
+        at: Some(TimeSpan::millis(at)),
         fault: Some(kind.into()),
         node: Some(node),
-        lasts: Some(Span::millis(lasts)),
-        ..Step::default()
+        lasts: Some(TimeSpan::millis(lasts)),
+        ..TimelineStep::default()
     };
     let mut steps = Vec::new();
     if kind == "restart" && draws.chance("roll", step, 30) {
@@ -381,20 +390,20 @@ fn consequences(
         steps.extend((1..=brokers).map(|id| fault(at + lasts + id as u64 * pause, kind, id.to_string(), lasts)));
     }
     // What rotted shows when it is read: whoever has it starts again, perhaps without what it knew of its log.
-    if ROT.contains(&kind) && draws.chance("rot-read", step, 60) {
-        for reader in 0..draws.between("rot-readers", step, 1, 2) {
+    if CORRUPTION_FAULTS.contains(&kind) && draws.chance("corrupt-read", step, 60) {
+        for reader in 0..draws.between("corrupt-readers", step, 1, 2) {
             let nth = step * 2 + reader;
-            let begins = at + draws.log_between("rot-read-at", nth, 100, 4_000);
-            let by = draws.draw("rot-read-by", nth) as usize % (2 * DEPOSING.len());
-            let what = DEPOSING.get(by).unwrap_or(&"lost-files");
-            let lasts = draws.log_between("rot-read-lasts", nth, 100, 3_000);
-            let strength = Some(draws.draw("rot-read-strength", nth) >> 24);
-            steps.push(Step { strength, ..fault(begins, what, node.clone(), lasts) });
+            let begins = at + draws.log_between("corrupt-read-at", nth, 100, 4_000);
+            let by = draws.draw("corrupt-read-by", nth) as usize % (2 * FAILOVER_FAULTS.len());
+            let what = FAILOVER_FAULTS.get(by).unwrap_or(&"lost-files");
+            let lasts = draws.log_between("corrupt-read-lasts", nth, 100, 3_000);
+            let strength = Some(draws.draw("corrupt-read-strength", nth) >> 24);
+            steps.push(TimelineStep { strength, ..fault(begins, what, node.clone(), lasts) });
         }
     }
-    if DEPOSING.contains(&kind) && draws.chance("heir", step, 20) {
-        let begins = at + draws.log_between("heir-at", step, 100, HEIR_MS_MAX);
-        let lasts = draws.log_between("heir-lasts", step, 200, 8_000);
+    if FAILOVER_FAULTS.contains(&kind) && draws.chance("successor", step, 20) {
+        let begins = at + draws.log_between("successor-at", step, 100, NEXT_KILL_MS_MAX);
+        let lasts = draws.log_between("successor-lasts", step, 200, 8_000);
         steps.push(fault(begins, "kill", "leader of orders-0".into(), lasts));
     }
     steps
@@ -406,7 +415,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn a_seed_is_a_file_and_the_file_is_the_seed() {
+    fn generated_scenario_round_trips_through_toml() {
         for seed in 0..50 {
             let drawn = scenario(seed);
             assert_eq!(Scenario::parse(&drawn.to_toml()).expect("the swarm's own file"), drawn);
@@ -414,25 +423,25 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_fault_is_drawn() {
+    fn swarm_generates_every_fault_kind() {
         let drawn: BTreeSet<String> =
             (0..200).flat_map(|seed| scenario(seed).timeline).filter_map(|step| step.fault).collect();
         assert_eq!(drawn, faults::all().iter().map(|kind| kind.name.to_string()).collect());
     }
 
     #[test]
-    fn the_coordinator_is_the_group_s() {
+    fn coordinator_selector_matches_offsets_partition_of_group() {
         let partitions = crate::world::OFFSETS_PARTITIONS.parse().expect("a number");
         let at = broker::coordinator::partition_for(
             &metadata::image::Image::default(),
-            &load(1).workloads[0].group(),
+            &benchmark(1).workloads[0].group(),
             partitions,
         );
         assert_eq!(COORDINATOR, format!("leader of __consumer_offsets-{}", at.0));
     }
 
     #[test]
-    fn seeds_differ() {
+    fn different_seeds_generate_different_scenarios() {
         let files: BTreeSet<String> =
             (0..100).map(|seed| scenario(seed).to_toml().replace(&format!("{seed:x}"), "")).collect();
         assert_eq!(files.len(), 100);

@@ -3,9 +3,9 @@
 //! Times are whole seconds, so that the story moves when behaviour moves and not otherwise.
 
 use crate::{
-    event::WorldEvent,
+    event::ClusterEvent,
     ledger::Ledger,
-    observed::{Fact, Observed},
+    observed::{AnyEvent, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use controller::event::ControllerEvent;
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// What the story last said of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Told {
+struct LoggedState {
     leader: Option<BrokerId>,
     leader_epoch: LeaderEpoch,
     isr: BTreeSet<BrokerId>,
@@ -25,10 +25,10 @@ struct Told {
 #[derive(Default)]
 pub struct Timeline {
     lines: Vec<String>,
-    told: BTreeMap<TopicPartition, Told>,
+    logged: BTreeMap<TopicPartition, LoggedState>,
     active: Option<(i32, u64)>,
     began_at: Option<u64>,
-    is_over: bool,
+    has_ended: bool,
 }
 
 impl Timeline {
@@ -36,14 +36,14 @@ impl Timeline {
     pub fn begin(&mut self, now: u64, ledger: &Ledger) {
         self.lines.clear();
         self.began_at = Some(now);
-        let partitions: Vec<TopicPartition> = self.told.keys().copied().collect();
-        self.told.clear();
+        let partitions: Vec<TopicPartition> = self.logged.keys().copied().collect();
+        self.logged.clear();
         partitions.into_iter().for_each(|partition| self.partition(now, partition, ledger));
     }
 
     /// The story ends now, but for lines of the run's own: what comes is that every node stops.
     pub fn end(&mut self) {
-        self.is_over = true;
+        self.has_ended = true;
     }
 
     /// The lines so far.
@@ -57,49 +57,51 @@ impl Timeline {
     }
 
     /// Adds a line of the run's own.
-    pub fn say(&mut self, at: u64, what: &str, how: &str) {
+    pub fn log(&mut self, at: u64, what: &str, detail: &str) {
         let seconds = at.saturating_sub(self.began_at.unwrap_or(at)) / 1_000_000_000;
-        self.lines.push(format!("{seconds:>4}s  {what:<11} {how}").trim_end().to_string());
+        self.lines.push(format!("{seconds:>4}s  {what:<11} {detail}").trim_end().to_string());
     }
 
     /// Tells what is worth telling of an event, after the ledger has accounted for it.
-    pub fn observe(&mut self, observed: &Observed<'_>, ledger: &Ledger) {
+    pub fn observe(&mut self, observed: &ObservedEvent<'_>, ledger: &Ledger) {
         let at = observed.at;
-        if self.is_over {
+        if self.has_ended {
             return;
         }
-        match observed.fact {
-            Fact::World(WorldEvent::FaultBegan { what, .. }) => self.say(at, "FAULT", what),
-            Fact::World(WorldEvent::FaultEnded { kind, .. }) => self.say(at, "END", kind),
-            Fact::World(WorldEvent::Operated { what }) => self.say(at, "OPERATOR", what),
-            Fact::World(WorldEvent::DiskReplaced { broker }) => {
-                self.say(at, &format!("broker {broker}"), "has an empty disk now");
+        match observed.event {
+            AnyEvent::Simulator(ClusterEvent::FaultBegan { what, .. }) => self.log(at, "FAULT", what),
+            AnyEvent::Simulator(ClusterEvent::FaultEnded { kind, .. }) => self.log(at, "END", kind),
+            AnyEvent::Simulator(ClusterEvent::Operation { what }) => self.log(at, "OPERATOR", what),
+            AnyEvent::Simulator(ClusterEvent::DiskReplaced { broker }) => {
+                self.log(at, &format!("broker {broker}"), "has an empty disk now");
             }
-            Fact::World(WorldEvent::DiskChanged { broker, change }) => {
-                self.say(at, &format!("broker {broker}"), &change.to_string());
+            AnyEvent::Simulator(ClusterEvent::DiskChanged { broker, change }) => {
+                self.log(at, &format!("broker {broker}"), &change.to_string());
             }
-            Fact::World(WorldEvent::TakenAway { broker }) => self.say(at, "GONE", &format!("node {broker}, for good")),
-            Fact::World(WorldEvent::EndedItself { broker, .. }) => {
-                self.say(at, &format!("broker {broker}"), "ended itself")
+            AnyEvent::Simulator(ClusterEvent::NodeLost { broker }) => {
+                self.log(at, "GONE", &format!("node {broker}, for good"))
             }
-            Fact::Replica(ReplicaEvent::Damaged { partition }) => {
+            AnyEvent::Simulator(ClusterEvent::Exited { broker, .. }) => {
+                self.log(at, &format!("broker {broker}"), "ended itself")
+            }
+            AnyEvent::Replica(ReplicaEvent::CorruptionFound { partition }) => {
                 let topic = ledger.image.topic(partition.topic_id).map_or("?", |topic| &*topic.name);
-                let how = format!("finds its {topic}-{} damaged", partition.partition);
-                self.say(at, &format!("broker {}", observed.broker), &how);
+                let detail = format!("finds its {topic}-{} damaged", partition.partition);
+                self.log(at, &format!("broker {}", observed.broker), &detail);
             }
-            Fact::World(WorldEvent::Healed) => self.say(at, "HEAL", "everything"),
-            Fact::Controller(ControllerEvent::Activated { term })
+            AnyEvent::Simulator(ClusterEvent::Healed) => self.log(at, "HEAL", "everything"),
+            AnyEvent::Controller(ControllerEvent::Activated { term })
                 if self.active.is_none_or(|(_, known)| known < *term) =>
             {
                 self.active = Some((observed.broker.0, *term));
-                self.say(at, "controller", &format!("{} is active", observed.broker));
+                self.log(at, "controller", &format!("{} is active", observed.broker));
             }
             _ => {}
         }
         let Some((_, record, _)) = &ledger.new_record else { return };
         match record {
-            Record::FenceBroker { broker_id, .. } => self.say(at, &format!("broker {broker_id}"), "fenced"),
-            Record::UnfenceBroker { broker_id, .. } => self.say(at, &format!("broker {broker_id}"), "unfenced"),
+            Record::FenceBroker { broker_id, .. } => self.log(at, &format!("broker {broker_id}"), "fenced"),
+            Record::UnfenceBroker { broker_id, .. } => self.log(at, &format!("broker {broker_id}"), "unfenced"),
             Record::Partition { topic_id, partition, .. } | Record::PartitionChange { topic_id, partition, .. } => {
                 self.partition(at, TopicPartition { topic_id: *topic_id, partition: *partition }, ledger);
             }
@@ -113,8 +115,8 @@ impl Timeline {
             return;
         };
         let isr = state.isr.iter().copied().collect();
-        let now = Told { leader: state.leader, leader_epoch: state.leader_epoch, isr };
-        let before = self.told.insert(partition, now.clone());
+        let now = LoggedState { leader: state.leader, leader_epoch: state.leader_epoch, isr };
+        let before = self.logged.insert(partition, now.clone());
         if before.as_ref() == Some(&now) {
             return;
         }
@@ -125,13 +127,13 @@ impl Timeline {
             _ => new,
         };
         let before = before.as_ref();
-        let how = format!(
+        let detail = format!(
             "leader {}  epoch {}  isr {}",
-            change(before.map(|told| leader(told.leader)), leader(now.leader)),
-            change(before.map(|told| told.leader_epoch.to_string()), now.leader_epoch.to_string()),
-            change(before.map(|told| list(&told.isr)), list(&now.isr)),
+            change(before.map(|logged| leader(logged.leader)), leader(now.leader)),
+            change(before.map(|logged| logged.leader_epoch.to_string()), now.leader_epoch.to_string()),
+            change(before.map(|logged| list(&logged.isr)), list(&now.isr)),
         );
-        self.say(at, &name, &how);
+        self.log(at, &name, &detail);
     }
 }
 

@@ -11,7 +11,7 @@ pub const SCENARIOS: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/scena
 
 /// One run, but for the code.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Job {
+pub struct SimJob {
     /// `swarm`, the name of a kept scenario, or the path of a file that ends in `.toml`.
     pub source: String,
     /// The seed.
@@ -25,16 +25,16 @@ pub const SWARM: &str = "swarm";
 
 /// A run and the code that it was seen with.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Token {
+pub struct ReplayToken {
     /// The run.
-    pub job: Job,
+    pub job: SimJob,
     /// The code version.
     pub code_version: String,
 }
 
-impl Token {
+impl ReplayToken {
     /// The token of a run of this binary.
-    pub fn of(job: &Job) -> Self {
+    pub fn of(job: &SimJob) -> Self {
         Self { job: job.clone(), code_version: CODE_VERSION.into() }
     }
 
@@ -43,19 +43,19 @@ impl Token {
     /// # Errors
     /// Says what a token looks like.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let wrong = || format!("'{text}' is not a run: write it as swarm:5bd1e9@{CODE_VERSION}");
-        let (run, code_version) = text.rsplit_once('@').ok_or_else(wrong)?;
-        let (source, seed) = run.rsplit_once(':').ok_or_else(wrong)?;
+        let invalid = || format!("'{text}' is not a run: write it as swarm:5bd1e9@{CODE_VERSION}");
+        let (run, code_version) = text.rsplit_once('@').ok_or_else(invalid)?;
+        let (source, seed) = run.rsplit_once(':').ok_or_else(invalid)?;
         let (seed, mutant) =
             seed.split_once('+').map_or((seed, None), |(seed, mutant)| (seed, Some(mutant.to_string())));
-        let seed = u64::from_str_radix(seed, 16).map_err(|_| wrong())?;
-        Ok(Self { job: Job { source: source.into(), seed, mutant }, code_version: code_version.into() })
+        let seed = u64::from_str_radix(seed, 16).map_err(|_| invalid())?;
+        Ok(Self { job: SimJob { source: source.into(), seed, mutant }, code_version: code_version.into() })
     }
 }
 
-impl fmt::Display for Token {
+impl fmt::Display for ReplayToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Job { source, seed, mutant } = &self.job;
+        let SimJob { source, seed, mutant } = &self.job;
         write!(f, "{source}:{seed:x}")?;
         if let Some(mutant) = mutant {
             write!(f, "+{mutant}")?;
@@ -68,7 +68,7 @@ impl fmt::Display for Token {
 ///
 /// # Errors
 /// Says which names there are.
-pub fn kept(name: &str) -> Result<(&'static str, &'static str), String> {
+pub fn builtin_scenario(name: &str) -> Result<(&'static str, &'static str), String> {
     let matching = |(full, _): &&(&'static str, &'static str)| *full == name || full.rsplit('/').next() == Some(name);
     let found: Vec<_> = SCENARIOS.iter().filter(matching).collect();
     match found[..] {
@@ -86,17 +86,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_read_back() {
+    fn token_round_trips_and_rejects_malformed_input() {
         for mutant in [None, Some("Z04".to_string())] {
-            let token = Token::of(&Job { source: "isr/leader-power-loss".into(), seed: 0x5bd1, mutant });
-            assert_eq!(Token::parse(&token.to_string()), Ok(token));
+            let token = ReplayToken::of(&SimJob { source: "isr/leader-power-loss".into(), seed: 0x5bd1, mutant });
+            assert_eq!(ReplayToken::parse(&token.to_string()), Ok(token));
         }
-        assert!(Token::parse("5bd1").is_err());
-        assert!(Token::parse("swarm:xyz@1").is_err());
+        assert!(ReplayToken::parse("5bd1").is_err());
+        assert!(ReplayToken::parse("swarm:xyz@1").is_err());
     }
 
     #[test]
-    fn every_kept_scenario_is_read() {
+    fn builtin_scenarios_all_parse() {
         for (name, text) in SCENARIOS {
             crate::scenario::Scenario::parse(text).unwrap_or_else(|error| panic!("{name}: {error}"));
         }

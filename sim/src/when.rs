@@ -27,9 +27,9 @@ impl Measure {
     fn of(self, ledger: &Ledger, topic: &str, partition: PartitionIndex) -> Option<i64> {
         let topic = ledger.image.topic_by_name(topic)?;
         let state = topic.partition(partition)?;
-        let of = TopicPartition { topic_id: topic.id, partition };
+        let tp = TopicPartition { topic_id: topic.id, partition };
         Some(match self {
-            Self::HighWatermark => ledger.committed.get(&of).map_or(0, |committed| committed.true_high_watermark.0),
+            Self::HighWatermark => ledger.committed.get(&tp).map_or(0, |committed| committed.true_high_watermark.0),
             Self::LeaderEpoch => i64::from(state.leader_epoch.0),
             Self::Isr => state.isr.len() as i64,
             Self::PartitionEpoch => i64::from(state.partition_epoch.0),
@@ -39,7 +39,7 @@ impl Measure {
 
 /// See the module.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Condition {
+pub struct StepCondition {
     measure: Measure,
     topic: String,
     partition: PartitionIndex,
@@ -48,44 +48,44 @@ pub struct Condition {
     first: Option<i64>,
 }
 
-impl Condition {
+impl StepCondition {
     /// Reads a condition.
     ///
     /// # Errors
     /// Says what a condition looks like.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let wrong = || {
+        let invalid = || {
             format!(
                 "'{text}' is not a condition: write it as high_watermark(orders-0) >= 400 or leader_epoch(orders-0) changes"
             )
         };
         let words: Vec<&str> = text.split_whitespace().collect();
-        let bound = |bound: &str| bound.parse().map_err(|_| wrong());
+        let bound = |bound: &str| bound.parse().map_err(|_| invalid());
         let (what, comparison) = match *words {
             [what, "changes"] => (what, Comparison::Changes),
             [what, ">=", least] => (what, Comparison::AtLeast(bound(least)?)),
             [what, "<=", most] => (what, Comparison::AtMost(bound(most)?)),
-            _ => return Err(wrong()),
+            _ => return Err(invalid()),
         };
-        let (measure, place) = what.strip_suffix(')').and_then(|what| what.split_once('(')).ok_or_else(wrong)?;
-        let (topic, partition) = place.rsplit_once('-').ok_or_else(wrong)?;
+        let (measure, place) = what.strip_suffix(')').and_then(|what| what.split_once('(')).ok_or_else(invalid)?;
+        let (topic, partition) = place.rsplit_once('-').ok_or_else(invalid)?;
         Ok(Self {
             measure: match measure {
                 "high_watermark" => Measure::HighWatermark,
                 "leader_epoch" => Measure::LeaderEpoch,
                 "isr" => Measure::Isr,
                 "partition_epoch" => Measure::PartitionEpoch,
-                _ => return Err(wrong()),
+                _ => return Err(invalid()),
             },
             topic: topic.into(),
-            partition: PartitionIndex(partition.parse().map_err(|_| wrong())?),
+            partition: PartitionIndex(partition.parse().map_err(|_| invalid())?),
             comparison,
             first: None,
         })
     }
 
     /// The partition that it is about.
-    pub fn place(&self) -> (&str, PartitionIndex) {
+    pub fn partition(&self) -> (&str, PartitionIndex) {
         (&self.topic, self.partition)
     }
 
@@ -128,7 +128,7 @@ impl Condition {
 
 /// The conditions of a partition that are true now and, since these measures only grow, were not before they became so:
 /// what a step that happens now could wait for, the most telling first.
-pub fn just_true(ledger: &Ledger, topic: &str, partition: PartitionIndex) -> Vec<String> {
+pub fn current_conditions(ledger: &Ledger, topic: &str, partition: PartitionIndex) -> Vec<String> {
     let growing = [("leader_epoch", Measure::LeaderEpoch), ("high_watermark", Measure::HighWatermark)];
     let measured =
         growing.into_iter().filter_map(|(name, measure)| Some((name, measure.of(ledger, topic, partition)?)));
@@ -143,14 +143,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn conditions_are_read_or_refused() {
-        let condition = Condition::parse("high_watermark(my-topic-3) >= 400").expect("a condition");
+    fn parse_accepts_valid_and_rejects_malformed_conditions() {
+        let condition = StepCondition::parse("high_watermark(my-topic-3) >= 400").expect("a condition");
         assert_eq!((condition.topic.as_str(), condition.partition), ("my-topic", PartitionIndex(3)));
         assert!(
-            Condition::parse("partition_epoch(orders-0) changes").is_ok_and(|condition| condition.waits_for_change())
+            StepCondition::parse("partition_epoch(orders-0) changes")
+                .is_ok_and(|condition| condition.waits_for_change())
         );
-        for wrong in ["", "high_watermark >= 4", "lag(orders-0) >= 4", "isr(orders) <= 2", "isr(orders-0) = 2"] {
-            assert!(Condition::parse(wrong).is_err(), "{wrong}");
+        for invalid in ["", "high_watermark >= 4", "lag(orders-0) >= 4", "isr(orders) <= 2", "isr(orders-0) = 2"] {
+            assert!(StepCondition::parse(invalid).is_err(), "{invalid}");
         }
     }
 }

@@ -5,20 +5,20 @@
 //! from 1001.
 
 use crate::{
-    event::WorldEvent,
+    event::ClusterEvent,
     recording::{FIRST_CLIENT, Recorder},
-    scenario::{Cluster, GROUP_PROPERTIES, Scenario, Workload, WorkloadKind},
+    scenario::{ClusterSpec, GROUP_PROPERTIES, Scenario, Workload, WorkloadKind},
 };
 use broker::{Broker, BrokerConfig, BrokerFailure, ListenerConfig};
 use controller::{Controller, ControllerConfig};
-use metadata::config::{Origin, Properties};
+use metadata::config::{Properties, PropertyOrigin};
 use protocol::api::ApiKey;
 use protocol::ids::{BrokerId, ClusterUuid, PartitionIndex};
 use runtime::{
     disk::Disk,
-    hold::Held,
+    hold::HoldPoint,
     observe,
-    simulation::{self, Crash, NodeId, disk, net},
+    simulation::{self, CrashKind, NodeId, disk, net},
     sync,
 };
 use std::{
@@ -34,18 +34,18 @@ use std::{
 };
 
 mod clients;
+mod clocks;
+mod corruption;
 mod disks;
-mod gone;
 mod links;
 mod maintenance;
-mod pace;
+mod node_loss;
 mod quorum;
-mod rot;
 mod shared;
 
-pub use disks::Which;
+pub use disks::DiskSelector;
 pub use quorum::{QuorumBackup, VERSION_LIMIT};
-pub use shared::Shared;
+pub use shared::RunObservers;
 
 /// The name of the listener for brokers.
 const INTER_BROKER: &str = "REPLICATION";
@@ -58,18 +58,18 @@ pub const FIRST_CONTROLLER: i32 = 101;
 pub const OFFSETS_PARTITIONS: &str = "2";
 
 /// One machine of the cluster.
-struct Machine {
+struct Host {
     node: NodeId,
     ip: IpAddr,
-    metadata_disk: disk::Disk,
+    metadata_disk: disk::SimDisk,
     /// One for each log directory.
-    log_disks: Vec<disk::Disk>,
+    log_disks: Vec<disk::SimDisk>,
     /// How often any disk was replaced.
-    replaced: u64,
+    replacements: u64,
     /// What the disks that it has no more had refused.
-    refusals: u64,
+    io_errors: u64,
     /// The last backup of those.
-    copies: Vec<disk::Disk>,
+    backups: Vec<disk::SimDisk>,
     is_broker: bool,
     is_controller: bool,
     running: bool,
@@ -80,97 +80,98 @@ struct Machine {
 }
 
 /// See the module.
-pub struct World {
-    cluster: Cluster,
-    machines: BTreeMap<i32, Machine>,
+pub struct SimCluster {
+    cluster: ClusterSpec,
+    hosts: BTreeMap<i32, Host>,
     clients: BTreeMap<i32, NodeId>,
     /// The clients whose processes may be killed and started again.
-    restartable: BTreeMap<i32, crate::workloads::Client>,
-    cuts: BTreeMap<(i32, i32), u32>,
-    slow: BTreeMap<(i32, i32), Vec<u64>>,
-    lossy: BTreeMap<(i32, i32), Vec<u64>>,
-    narrow: BTreeMap<(i32, i32), Vec<u64>>,
+    restartable: BTreeMap<i32, crate::workloads::WorkloadClient>,
+    blocks: BTreeMap<(i32, i32), u32>,
+    link_delays: BTreeMap<(i32, i32), Vec<u64>>,
+    link_losses: BTreeMap<(i32, i32), Vec<u64>>,
+    bandwidths: BTreeMap<(i32, i32), Vec<u64>>,
     clogs: BTreeMap<(i32, i32), u32>,
-    holds: BTreeMap<(i32, Held, ApiKey), Vec<u64>>,
-    skewed: BTreeMap<i32, Vec<(i64, i64)>>,
-    slowed: BTreeMap<i32, Vec<u64>>,
+    holds: BTreeMap<(i32, HoldPoint, ApiKey), Vec<u64>>,
+    clock_skews: BTreeMap<i32, Vec<(i64, i64)>>,
+    slowdowns: BTreeMap<i32, Vec<u64>>,
     paused_clients: BTreeSet<i32>,
-    disks: disks::Disks,
+    disks: disks::DiskFaultState,
     /// The server properties of each node.
     properties: BTreeMap<i32, Arc<Properties>>,
-    shared: Rc<RefCell<Shared>>,
-    broken: Arc<sync::Notify>,
-    ended: Arc<sync::Notify>,
-    changed: Arc<sync::Notify>,
-    faults_begun: u32,
+    shared: Rc<RefCell<RunObservers>>,
+    violated: Arc<sync::Notify>,
+    exited: Arc<sync::Notify>,
+    metadata_changed: Arc<sync::Notify>,
+    faults_started: u32,
     /// The controllers that `controller.quorum.voters` does not name any more.
-    retired: BTreeSet<i32>,
-    gone: BTreeSet<BrokerId>,
+    removed_voters: BTreeSet<i32>,
+    lost: BTreeSet<BrokerId>,
 }
 
-impl World {
+impl SimCluster {
     /// Makes the machines; none of them runs yet. What happens to them is told to the recorder, if there is one.
     pub fn new(scenario: &Scenario, recorder: Option<Recorder>) -> Self {
         let cluster = scenario.cluster.clone();
         let mut world = Self {
             properties: BTreeMap::new(),
-            machines: BTreeMap::new(),
+            hosts: BTreeMap::new(),
             clients: BTreeMap::new(),
             restartable: BTreeMap::new(),
-            cuts: BTreeMap::new(),
-            slow: BTreeMap::new(),
-            lossy: BTreeMap::new(),
-            narrow: BTreeMap::new(),
+            blocks: BTreeMap::new(),
+            link_delays: BTreeMap::new(),
+            link_losses: BTreeMap::new(),
+            bandwidths: BTreeMap::new(),
             clogs: BTreeMap::new(),
             holds: BTreeMap::new(),
-            skewed: BTreeMap::new(),
-            slowed: BTreeMap::new(),
+            clock_skews: BTreeMap::new(),
+            slowdowns: BTreeMap::new(),
             paused_clients: BTreeSet::new(),
-            disks: disks::Disks::default(),
-            shared: Rc::new(RefCell::new(Shared { recorder, ..Shared::default() })),
-            broken: Arc::default(),
-            ended: Arc::default(),
-            changed: Arc::default(),
-            faults_begun: 0,
-            retired: BTreeSet::new(),
-            gone: BTreeSet::new(),
+            disks: disks::DiskFaultState::default(),
+            shared: Rc::new(RefCell::new(RunObservers { recorder, ..RunObservers::default() })),
+            violated: Arc::default(),
+            exited: Arc::default(),
+            metadata_changed: Arc::default(),
+            faults_started: 0,
+            removed_voters: BTreeSet::new(),
+            lost: BTreeSet::new(),
             cluster,
         };
         {
-            let ledger = &mut world.shared.borrow_mut().judge.ledger;
+            let ledger = &mut world.shared.borrow_mut().checker.ledger;
             let writes = |load: &&Workload| matches!(load.kind, WorkloadKind::Raw | WorkloadKind::Recreate);
-            ledger.foreign = Some(scenario.workloads.iter().filter(writes).map(|load| load.topic.clone()).collect());
+            ledger.untagged_topics =
+                Some(scenario.workloads.iter().filter(writes).map(|load| load.topic.clone()).collect());
             ledger.server_properties = scenario.cluster.property_names();
         }
         for id in 1..=world.cluster.brokers {
             let is_controller = world.cluster.combined && id <= world.cluster.controllers;
-            world.add_machine(id, true, is_controller);
+            world.add_host(id, true, is_controller);
         }
         if !world.cluster.combined {
             for id in FIRST_CONTROLLER..FIRST_CONTROLLER + world.cluster.controllers {
-                world.add_machine(id, false, true);
+                world.add_host(id, false, true);
             }
         }
         world.subscribe();
         let (controllers, budget) = (world.cluster.controllers, world.cluster.budget);
         let lags = world.properties.values().map(|properties| properties.unsigned("replica.lag.time.max.ms"));
         let replica_lag_ms = lags.max().expect("there are nodes");
-        observe::emit(|| WorldEvent::Built { controllers, budget, replica_lag_ms });
+        observe::emit(|| ClusterEvent::Built { controllers, budget, replica_lag_ms });
         world
     }
 
-    fn add_machine(&mut self, id: i32, is_broker: bool, is_controller: bool) {
+    fn add_host(&mut self, id: i32, is_broker: bool, is_controller: bool) {
         let ip = IpAddr::from([10, 0, (id / 100) as u8, (id % 100) as u8]);
         let node = simulation::add_node(&format!("n{id}"), ip);
         let directories = 0..self.cluster.log_directories.max(1) as u64;
-        let machine = Machine {
+        let host = Host {
             node,
             ip,
-            metadata_disk: disk::Disk::new(2 * id as u64),
+            metadata_disk: disk::SimDisk::new(2 * id as u64),
             log_disks: directories.map(|number| disks::log_disk(id, number, 0)).collect(),
-            replaced: 0,
-            refusals: 0,
-            copies: Vec::new(),
+            replacements: 0,
+            io_errors: 0,
+            backups: Vec::new(),
             is_broker,
             is_controller,
             running: false,
@@ -178,49 +179,50 @@ impl World {
             stop: None,
             restarts: Arc::default(),
         };
-        self.machines.insert(id, machine);
+        self.hosts.insert(id, host);
         self.properties.insert(id, Arc::new(properties(&self.cluster, id)));
-        self.know(node, id);
+        self.register(node, id);
         self.set_links(id);
     }
 
-    fn know(&self, node: NodeId, id: i32) {
+    fn register(&self, node: NodeId, id: i32) {
         self.shared.borrow_mut().ids.insert(node, id);
         if let Some(recorder) = &self.shared.borrow().recorder {
-            recorder.lock().know(node, id);
+            recorder.lock().register_node(node, id);
         }
     }
 
     /// What the subscribers know.
-    pub fn shared(&self) -> Rc<RefCell<Shared>> {
+    pub fn shared(&self) -> Rc<RefCell<RunObservers>> {
         Rc::clone(&self.shared)
     }
 
     /// Told when the first invariant breaks.
-    pub fn broken(&self) -> Arc<sync::Notify> {
-        Arc::clone(&self.broken)
+    pub fn violated(&self) -> Arc<sync::Notify> {
+        Arc::clone(&self.violated)
     }
 
     /// Told when a process has ended by itself: see [`World::notice_ends`].
-    pub fn ended(&self) -> Arc<sync::Notify> {
-        Arc::clone(&self.ended)
+    pub fn exited(&self) -> Arc<sync::Notify> {
+        Arc::clone(&self.exited)
     }
 
     /// Told when the controllers' metadata changes.
-    pub fn changed(&self) -> Arc<sync::Notify> {
-        Arc::clone(&self.changed)
+    pub fn metadata_changed(&self) -> Arc<sync::Notify> {
+        Arc::clone(&self.metadata_changed)
     }
 
     fn subscribe(&self) {
-        let (shared, broken, changed) = (Rc::clone(&self.shared), Arc::clone(&self.broken), Arc::clone(&self.changed));
+        let (shared, violated, metadata_changed) =
+            (Rc::clone(&self.shared), Arc::clone(&self.violated), Arc::clone(&self.metadata_changed));
         simulation::subscribe(Box::new(move |envelope, event| {
             let mut shared = shared.borrow_mut();
-            let noticed = shared.observe(envelope, event);
-            if noticed.is_broken {
-                broken.notify_one();
+            let outcome = shared.observe(envelope, event);
+            if outcome.is_violation {
+                violated.notify_one();
             }
-            if noticed.is_new_metadata {
-                changed.notify_one();
+            if outcome.is_new_metadata {
+                metadata_changed.notify_one();
             }
         }));
     }
@@ -229,23 +231,23 @@ impl World {
 
     /// Starts the process of a machine that is down and was not taken away.
     pub fn start(&mut self, id: i32) {
-        if self.is_gone(id) || !self.leave_failed_directories(id) {
+        if self.is_lost(id) || !self.replace_failed_directories(id) {
             return;
         }
         let config = self.broker_config(id);
         let controllers = self.controllers();
         let properties = Arc::clone(&self.properties[&id]);
-        let has_work = self.has_work(id);
-        let Some(machine) = self.machines.get_mut(&id).filter(|one| !one.running && has_work) else { return };
+        let has_work = self.has_role(id);
+        let Some(host) = self.hosts.get_mut(&id).filter(|one| !one.running && has_work) else { return };
         let (trigger, shutdown) = sync::shutdown();
-        (machine.running, machine.paused, machine.stop) = (true, false, Some(trigger));
-        observe::emit(|| WorldEvent::Started { broker: id });
-        let metadata_disk = Disk::simulated(machine.metadata_disk.clone());
-        let log_disks = machine.log_disks.iter().cloned().map(Disk::simulated).collect();
-        let (is_broker, is_controller, ip) = (machine.is_broker, controllers.contains_key(&BrokerId(id)), machine.ip);
-        machine.restarts = Arc::default();
-        let (ended, restarts) = (Arc::clone(&self.ended), Arc::clone(&machine.restarts));
-        simulation::start(machine.node, async move {
+        (host.running, host.paused, host.stop) = (true, false, Some(trigger));
+        observe::emit(|| ClusterEvent::Started { broker: id });
+        let metadata_disk = Disk::simulated(host.metadata_disk.clone());
+        let log_disks = host.log_disks.iter().cloned().map(Disk::simulated).collect();
+        let (is_broker, is_controller, ip) = (host.is_broker, controllers.contains_key(&BrokerId(id)), host.ip);
+        host.restarts = Arc::default();
+        let (exited, restarts) = (Arc::clone(&self.exited), Arc::clone(&host.restarts));
+        simulation::start(host.node, async move {
             let controller = is_controller.then(|| {
                 let bind = format!("{ip}:{CONTROLLER_PORT}");
                 let config = ControllerConfig {
@@ -257,7 +259,7 @@ impl World {
             let broker = is_broker.then_some((config, log_disks));
             if let Err(why) = serve(controller, broker, shutdown, &restarts).await {
                 tracing::error!(why, "node {id} ended");
-                ended.notify_one();
+                exited.notify_one();
             }
         });
     }
@@ -265,81 +267,81 @@ impl World {
     /// Ends a process without warning. False if it was down already.
     pub fn crash(&mut self, id: i32, power: bool) -> bool {
         // What a failing disk has dropped is gone, however the process ends.
-        let struck = self.struck(id);
-        let Some(machine) = self.machines.get_mut(&id).filter(|machine| machine.running) else { return false };
-        let asked = machine.stop.take().is_none();
-        machine.running = false;
-        let has_stopped = !simulation::is_running(machine.node) && asked && struck.is_none();
-        let power = power || struck == Some(true);
+        let disk_failure = self.disk_failure(id);
+        let Some(host) = self.hosts.get_mut(&id).filter(|host| host.running) else { return false };
+        let stop_requested = host.stop.take().is_none();
+        host.running = false;
+        let has_stopped = !simulation::is_running(host.node) && stop_requested && disk_failure.is_none();
+        let power = power || disk_failure == Some(true);
         if !has_stopped || power {
-            simulation::crash(machine.node, if power { Crash::Power } else { Crash::Process });
+            simulation::crash(host.node, if power { CrashKind::Power } else { CrashKind::Process });
         }
         // After a clean stop everything is on the device: a power loss then changes nothing.
-        if has_stopped && !(power && self.shared.borrow().judge.ledger.has_unsynced(BrokerId(id))) {
-            observe::emit(|| WorldEvent::Stopped { broker: id });
+        if has_stopped && !(power && self.shared.borrow().checker.ledger.has_unsynced(BrokerId(id))) {
+            observe::emit(|| ClusterEvent::Stopped { broker: id });
         } else {
-            observe::emit(|| WorldEvent::Crashed { broker: id, power });
+            observe::emit(|| ClusterEvent::Crashed { broker: id, power });
         }
         if power {
-            machine.metadata_disk.power_loss();
-            machine.log_disks.iter().for_each(disk::Disk::power_loss);
+            host.metadata_disk.power_loss();
+            host.log_disks.iter().for_each(disk::SimDisk::power_loss);
         }
         true
     }
 
     /// Asks a process to stop in good order. False if it was down already.
     pub fn stop(&mut self, id: i32) -> bool {
-        let Some(machine) = self.machines.get_mut(&id).filter(|machine| machine.running) else { return false };
-        machine.stop.take().map(|trigger| trigger.request()).is_some()
+        let Some(host) = self.hosts.get_mut(&id).filter(|host| host.running) else { return false };
+        host.stop.take().map(|trigger| trigger.request()).is_some()
     }
 
     /// Whether a process runs, as far as is known, and nobody has asked it to stop.
     pub fn is_up(&self, id: i32) -> bool {
-        self.machines.get(&id).is_some_and(|machine| machine.running && machine.stop.is_some())
+        self.hosts.get(&id).is_some_and(|host| host.running && host.stop.is_some())
     }
 
     /// Whether a process was asked to stop and has not.
     pub fn is_stopping(&self, id: i32) -> bool {
-        let machine = self.machines.get(&id).filter(|machine| machine.running && machine.stop.is_none());
-        machine.is_some_and(|machine| simulation::is_running(machine.node))
+        let host = self.hosts.get(&id).filter(|host| host.running && host.stop.is_none());
+        host.is_some_and(|host| simulation::is_running(host.node))
     }
 
     /// Freezes a process. False if it does not run.
     pub fn pause(&mut self, id: i32) -> bool {
-        let Some(machine) = self.machines.get_mut(&id).filter(|machine| machine.running && !machine.paused) else {
+        let Some(host) = self.hosts.get_mut(&id).filter(|host| host.running && !host.paused) else {
             return false;
         };
-        machine.paused = true;
-        simulation::pause(machine.node);
+        host.paused = true;
+        simulation::pause(host.node);
         true
     }
 
     /// Lets a frozen process go on.
     pub fn resume(&mut self, id: i32) {
-        if let Some(machine) = self.machines.get_mut(&id).filter(|machine| machine.running && machine.paused) {
-            machine.paused = false;
-            simulation::resume(machine.node);
+        if let Some(host) = self.hosts.get_mut(&id).filter(|host| host.running && host.paused) {
+            host.paused = false;
+            simulation::resume(host.node);
         }
     }
 
     /// Whether this node may crash so within the fault budget: see [`crate::ledger::Ledger::may_crash`].
     pub fn may_crash(&self, id: i32, power: bool) -> bool {
-        self.shared.borrow().judge.ledger.may_crash(BrokerId(id), power, &self.disks.at_risk())
+        self.shared.borrow().checker.ledger.may_crash(BrokerId(id), power, &self.disks.at_risk())
     }
 
     // ------------------------------------------------------------------------------------------------ who is who
 
     /// The runtime's node of a machine or a client.
     fn node(&self, id: i32) -> NodeId {
-        match self.machines.get(&id) {
-            Some(machine) => machine.node,
+        match self.hosts.get(&id) {
+            Some(host) => host.node,
             None => self.clients[&id],
         }
     }
 
     /// All machines and clients.
-    pub fn everybody(&self) -> Vec<i32> {
-        self.machines.keys().chain(self.clients.keys()).copied().collect()
+    pub fn all_ids(&self) -> Vec<i32> {
+        self.hosts.keys().chain(self.clients.keys()).copied().collect()
     }
 
     /// The clients.
@@ -349,17 +351,17 @@ impl World {
 
     /// The nodes that hold partitions.
     pub fn brokers(&self) -> Vec<i32> {
-        self.machines.iter().filter(|(_, machine)| machine.is_broker).map(|(id, _)| *id).collect()
+        self.hosts.iter().filter(|(_, host)| host.is_broker).map(|(id, _)| *id).collect()
     }
 
     /// The controllers, where they have machines of their own; else none.
-    pub fn controllers_apart(&self) -> Vec<i32> {
-        self.machines.iter().filter(|(_, machine)| !machine.is_broker).map(|(id, _)| *id).collect()
+    pub fn dedicated_controllers(&self) -> Vec<i32> {
+        self.hosts.iter().filter(|(_, host)| !host.is_broker).map(|(id, _)| *id).collect()
     }
 
     /// The nodes that hold partitions or metadata.
     pub fn nodes(&self) -> Vec<i32> {
-        self.machines.keys().copied().collect()
+        self.hosts.keys().copied().collect()
     }
 
     /// Whether the id is a client's.
@@ -368,12 +370,12 @@ impl World {
     }
 
     /// The second node of a fault between two: as asked, or the next one.
-    pub fn other(&self, target: crate::faults::Target) -> i32 {
+    pub fn peer(&self, target: crate::faults::FaultTarget) -> i32 {
         let next = || {
             let nodes = self.nodes();
             nodes.iter().copied().find(|id| *id > target.node).unwrap_or(nodes[0])
         };
-        target.other.filter(|other| *other != target.node).unwrap_or_else(next)
+        target.other.filter(|peer| *peer != target.node).unwrap_or_else(next)
     }
 
     /// The nodes that a scenario's words name: an id, `all`, `leader of TOPIC-PARTITION`, `active controller`,
@@ -382,67 +384,67 @@ impl World {
     ///
     /// # Errors
     /// The words that name nothing.
-    pub fn resolve(&self, words: &str) -> Result<Vec<i32>, String> {
-        if let Ok(id) = words.parse() {
-            return if self.machines.contains_key(&id) { Ok(vec![id]) } else { Err(format!("there is no node {id}")) };
+    pub fn resolve(&self, selector: &str) -> Result<Vec<i32>, String> {
+        if let Ok(id) = selector.parse() {
+            return if self.hosts.contains_key(&id) { Ok(vec![id]) } else { Err(format!("there is no node {id}")) };
         }
-        if let Some(number) = words.strip_prefix("client ") {
+        if let Some(number) = selector.strip_prefix("client ") {
             let id = number.parse().ok().and_then(|number: i32| FIRST_CLIENT.checked_add(number));
             let known = id.filter(|id| self.clients.contains_key(id));
-            return known.map(|id| vec![id]).ok_or_else(|| format!("there is no {words}"));
+            return known.map(|id| vec![id]).ok_or_else(|| format!("there is no {selector}"));
         }
         let shared = self.shared.borrow();
-        match words {
+        match selector {
             "all" => Ok(self.nodes()),
             "active controller" => {
                 let active = shared.timeline.active_controller();
                 active.map(|id| vec![id]).ok_or_else(|| "no controller is active".into())
             }
             "majority of controllers" => {
-                let all = self.machines.iter().filter(|(_, machine)| machine.is_controller);
+                let all = self.hosts.iter().filter(|(_, host)| host.is_controller);
                 let all: Vec<i32> = all.map(|(id, _)| *id).collect();
                 Ok(all[..all.len() / 2 + 1].to_vec())
             }
             _ => {
-                let named = words.split_once(" of ").and_then(|(which, place)| {
+                let named = selector.split_once(" of ").and_then(|(which, place)| {
                     let (topic, partition) = place.rsplit_once('-')?;
-                    let topic = shared.judge.ledger.image.topic_by_name(topic)?;
+                    let topic = shared.checker.ledger.image.topic_by_name(topic)?;
                     let state = topic.partition(PartitionIndex(partition.parse().ok()?))?;
                     match which.strip_prefix("replica ") {
                         Some(number) => state.replicas.get(number.parse::<usize>().ok()?.checked_sub(1)?).copied(),
                         None => state.leader.filter(|_| which == "leader"),
                     }
                 });
-                named.map(|id| vec![id.0]).ok_or_else(|| format!("'{words}' names no node now"))
+                named.map(|id| vec![id.0]).ok_or_else(|| format!("'{selector}' names no node now"))
             }
         }
     }
 
     /// The next fault's number.
-    pub fn next_fault(&mut self) -> u32 {
-        self.faults_begun += 1;
-        self.faults_begun
+    pub fn next_fault_id(&mut self) -> u32 {
+        self.faults_started += 1;
+        self.faults_started
     }
 
     /// The brokers that run, each with its address for clients.
     pub fn serving(&self) -> Vec<(i32, String)> {
-        let brokers = self.machines.iter().filter(|(id, machine)| machine.is_broker && self.is_up(**id));
-        brokers.map(|(id, machine)| (*id, format!("{}:{CLIENT_PORT}", machine.ip))).collect()
+        let brokers = self.hosts.iter().filter(|(id, host)| host.is_broker && self.is_up(**id));
+        brokers.map(|(id, host)| (*id, format!("{}:{CLIENT_PORT}", host.ip))).collect()
     }
 
     /// Which machines are down.
     pub fn down(&self) -> BTreeSet<i32> {
-        self.machines.iter().filter(|(_, machine)| !machine.running).map(|(id, _)| *id).collect()
+        self.hosts.iter().filter(|(_, host)| !host.running).map(|(id, _)| *id).collect()
     }
 
     fn controllers(&self) -> BTreeMap<BrokerId, String> {
-        let votes = |(id, machine): &(&i32, &Machine)| machine.is_controller && !self.retired.contains(id);
-        let controllers = self.machines.iter().filter(votes);
-        controllers.map(|(id, machine)| (BrokerId(*id), format!("{}:{CONTROLLER_PORT}", machine.ip))).collect()
+        let votes = |(id, host): &(&i32, &Host)| host.is_controller && !self.removed_voters.contains(id);
+        let controllers = self.hosts.iter().filter(votes);
+        controllers.map(|(id, host)| (BrokerId(*id), format!("{}:{CONTROLLER_PORT}", host.ip))).collect()
     }
 
     fn broker_config(&self, id: i32) -> BrokerConfig {
-        let ip = self.machines[&id].ip;
+        let ip = self.hosts[&id].ip;
         let listener = |name: &str, port: u16| ListenerConfig {
             name: name.into(),
             bind: format!("{ip}:{port}"),
@@ -477,7 +479,7 @@ async fn serve(
         Some((config, disks)) => Some(Broker::start(config, disks).await.map_err(|error| error.to_string())?),
         None => None,
     };
-    let ended = runtime::select! {
+    let result = runtime::select! {
         () = shutdown.requested() => Ok(()),
         failure = broker_failed(broker.as_ref()) => match failure {
             BrokerFailure::MetadataDiverged(_) => Err(failure.to_string()),
@@ -491,8 +493,8 @@ async fn serve(
     if let Some(controller) = controller {
         controller.stop().await;
     }
-    restarts.store(ended.is_err(), Ordering::Relaxed);
-    ended
+    restarts.store(result.is_err(), Ordering::Relaxed);
+    result
 }
 
 async fn broker_failed(broker: Option<&Broker>) -> BrokerFailure {
@@ -521,12 +523,12 @@ fn cluster_id() -> String {
 }
 
 /// The server properties of a node: the world's own, over them the scenario's, and over those the node's.
-fn properties(cluster: &Cluster, id: i32) -> Properties {
-    let own_brokers = cluster.brokers.min(3).to_string();
-    let own = [
+fn properties(cluster: &ClusterSpec, id: i32) -> Properties {
+    let replicas = cluster.brokers.min(3).to_string();
+    let defaults = [
         // Groups live on as many brokers as topics do.
         ("offsets.topic.num.partitions", OFFSETS_PARTITIONS),
-        ("offsets.topic.replication.factor", own_brokers.as_str()),
+        ("offsets.topic.replication.factor", replicas.as_str()),
         // What may be cleaned is there soon, in small segments.
         ("offsets.topic.segment.bytes", "4096"),
         ("log.cleaner.backoff.ms", "700"),
@@ -539,8 +541,8 @@ fn properties(cluster: &Cluster, id: i32) -> Properties {
     let mut properties = Properties::new();
     let of_node = cluster.node_properties.get(&id.to_string()).into_iter().flatten();
     let given = cluster.properties.iter().chain(of_node).map(|(name, value)| (name.as_str(), value.as_str()));
-    for (name, value) in own.into_iter().chain(GROUP_PROPERTIES).chain(given) {
-        properties.set(name, value, Origin::File).expect("the scenario was checked");
+    for (name, value) in defaults.into_iter().chain(GROUP_PROPERTIES).chain(given) {
+        properties.set(name, value, PropertyOrigin::File).expect("the scenario was checked");
     }
     properties
 }

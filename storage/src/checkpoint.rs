@@ -81,7 +81,7 @@ impl Checkpoint {
     pub fn read(disk: &Disk, name: &str) -> Result<Self, LogError> {
         match disk.read(name) {
             Ok(bytes) => Self::parse(&String::from_utf8_lossy(&bytes))
-                .map_err(|what| LogError::Malformed { path: name.to_owned(), what }),
+                .map_err(|reason| LogError::Malformed { path: name.to_owned(), reason }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
             Err(error) => Err(LogError::io("read", name, error)),
         }
@@ -103,7 +103,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn the_file_is_kafkas() {
+    fn checkpoint_format_matches_kafka() {
         let mut checkpoint = Checkpoint::default();
         checkpoint.set("t1", PartitionIndex(1), Offset(2));
         checkpoint.set("__consumer_offsets", PartitionIndex(0), Offset(5));
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_torn_file_is_refused() {
+    fn parse_rejects_torn_or_malformed_file() {
         for text in ["1\n0\n", "0\n2\nt1 1 2\n", "0\n1\nt1 1\n", "0\n1\nt1 1 2 3\n", "0\nx\n"] {
             assert!(Checkpoint::parse(text).is_err(), "{text:?}");
         }
@@ -122,7 +122,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read_back(entries in proptest::collection::btree_map(("[a-z._-]{1,9}", 0..20i32), any::<i64>(), 0..20)) {
+        fn checkpoint_round_trips(entries in proptest::collection::btree_map(("[a-z._-]{1,9}", 0..20i32), any::<i64>(), 0..20)) {
             let mut checkpoint = Checkpoint::default();
             for ((topic, partition), offset) in &entries {
                 checkpoint.set(topic, PartitionIndex(*partition), Offset(*offset));

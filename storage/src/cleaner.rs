@@ -22,7 +22,7 @@ pub(crate) mod transactions;
 use crate::{
     batch_reader::BatchReader,
     config::LogConfig,
-    durability::{Durability, Plan},
+    durability::{Durability, SyncPlan},
     error::LogError,
     event::CleanedBatch,
     gap_index::{GAP_INDEX, GapEntries, GapIndex},
@@ -30,14 +30,14 @@ use crate::{
     log::read,
     producer_state::EndTransactionMarker,
     recovery,
-    segment::{Headers, Segment, corrupt, stem},
+    segment::{HeaderIterator, Segment, corrupt, stem},
 };
-use filter::{Fate, Lying, Rules};
+use filter::{FilterResult, RecordFilter, StoredBatch};
 use offset_map::OffsetMap;
-use policy::{Cleanable, Stretch};
+use policy::{CleanableRange, CleanerSegmentInfo};
 use protocol::{
     ids::{Offset, WallMillis},
-    record_batch::{BatchHeader, Unpacked, check_crc},
+    record_batch::{BatchHeader, DecompressedBatch, check_crc},
 };
 use runtime::disk::{Disk, File};
 use std::{
@@ -85,7 +85,7 @@ pub enum CleanError {
 }
 
 /// A segment that is read; its file may have another name by now, or none.
-pub(crate) struct Source {
+pub(crate) struct SourceSegment {
     pub base_offset: Offset,
     /// Where the next segment begins.
     pub end_offset: Offset,
@@ -97,34 +97,34 @@ pub(crate) struct Source {
 }
 
 /// The cleaning of one log, from its beginning up to a bound.
-pub struct Cleaning {
+pub struct LogCompaction {
     pub(crate) disk: Disk,
     pub(crate) directory: String,
     pub(crate) config: LogConfig,
     pub(crate) cleaner: CleanerConfig,
-    pub(crate) cleanable: Cleanable,
+    pub(crate) cleanable: CleanableRange,
     pub(crate) high_watermark: Offset,
     pub(crate) epochs: LeaderEpochs,
-    pub(crate) rules: Rules,
+    pub(crate) filter: RecordFilter,
     /// All segments, the active one up to where it was written.
-    pub(crate) sources: Vec<Source>,
-    pub(crate) stretches: Vec<Stretch>,
-    pub(crate) log: Identity,
+    pub(crate) sources: Vec<SourceSegment>,
+    pub(crate) segment_infos: Vec<CleanerSegmentInfo>,
+    pub(crate) log: LogIdentity,
     /// Whether the cleaning is to say which records went.
     pub(crate) is_observed: bool,
-    pub(crate) prepared: Option<Prepared>,
+    pub(crate) prepared: Option<CompactionPlan>,
 }
 
 /// Which log it was, and whether it is as it was.
 #[derive(Clone)]
-pub(crate) struct Identity {
+pub(crate) struct LogIdentity {
     pub durability: Arc<Durability>,
-    pub cuts: Arc<AtomicU64>,
-    pub cuts_seen: u64,
+    pub truncations: Arc<AtomicU64>,
+    pub truncations_seen: u64,
 }
 
 /// What is known of a log once it was gone through.
-pub(crate) struct Prepared {
+pub(crate) struct CompactionPlan {
     map: OffsetMap,
     transactions: CleanedTransactions,
     /// How many of the sources are left of each new segment.
@@ -144,30 +144,30 @@ pub struct CleanedSegment {
     pub(crate) indexes: Vec<File>,
     pub(crate) directory: String,
     pub(crate) disk: Disk,
-    pub(crate) log: Identity,
+    pub(crate) log: LogIdentity,
     /// Up to where its records were looked at: what lies above is as it was.
     pub(crate) cleaned_to: Offset,
     pub(crate) batches: Vec<CleanedBatch>,
 }
 
-impl std::fmt::Debug for Identity {
+impl std::fmt::Debug for LogIdentity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Identity").field("cuts_seen", &self.cuts_seen).finish_non_exhaustive()
+        f.debug_struct("Identity").field("cuts_seen", &self.truncations_seen).finish_non_exhaustive()
     }
 }
 
-impl Identity {
+impl LogIdentity {
     /// # Errors
     /// `Changed` once the log was cut, closed, or went offline.
     pub fn check(&self) -> Result<(), CleanError> {
-        let same = self.cuts.load(Ordering::Acquire) == self.cuts_seen && !self.durability.is_offline();
+        let same = self.truncations.load(Ordering::Acquire) == self.truncations_seen && !self.durability.is_offline();
         if same { Ok(()) } else { Err(CleanError::Changed) }
     }
 }
 
-impl Cleaning {
+impl LogCompaction {
     /// What is cleaned.
-    pub fn cleanable(&self) -> &Cleanable {
+    pub fn cleanable(&self) -> &CleanableRange {
         &self.cleanable
     }
 
@@ -176,28 +176,28 @@ impl Cleaning {
     /// # Errors
     /// `Changed`; `Log` where the log cannot be read, or is not what was written.
     pub fn prepare(&mut self) -> Result<(), CleanError> {
-        let prepared = self.go_through().map_err(|error| self.excused(error))?;
+        let prepared = self.build_plan().map_err(|error| self.unless_changed(error))?;
         self.prepared = Some(prepared);
         Ok(())
     }
 
     /// What goes wrong with a log that is cut, renamed or closed meanwhile is nobody's fault.
-    fn excused(&self, error: CleanError) -> CleanError {
+    fn unless_changed(&self, error: CleanError) -> CleanError {
         self.log.check().err().unwrap_or(error)
     }
 
-    fn go_through(&mut self) -> Result<Prepared, CleanError> {
-        let aborted = self.find_aborted()?;
-        if let Some(undecided) = aborted.undecided() {
+    fn build_plan(&mut self) -> Result<CompactionPlan, CleanError> {
+        let aborted = self.find_aborted_txns()?;
+        if let Some(undecided) = aborted.first_undecided_offset() {
             let bound = self.cleanable.first_uncleanable.min(undecided).max(self.cleanable.first_dirty);
-            (self.cleanable.first_uncleanable, self.rules.first_uncleanable) = (bound, bound);
+            (self.cleanable.first_uncleanable, self.filter.first_uncleanable) = (bound, bound);
         }
-        let map = self.map_keys(&aborted)?;
+        let map = self.build_offset_map(&aborted)?;
         let end = map.latest().plus(1);
-        let closed = &self.stretches[..self.stretches.len() - 1];
+        let closed = &self.segment_infos[..self.segment_infos.len() - 1];
         let count = closed.partition_point(|segment| segment.base_offset < end);
         let groups = policy::groups(&closed[..count], self.cleanable.first_uncleanable, &self.config).into();
-        Ok(Prepared { map, transactions: aborted.cleaned_from(Offset::ZERO), groups, next: 0 })
+        Ok(CompactionPlan { map, transactions: aborted.tracker_from(Offset::ZERO), groups, next: 0 })
     }
 
     /// Up to where the log will be clean once every segment has taken its place; below the bound where the keys of the rest
@@ -210,7 +210,7 @@ impl Cleaning {
     }
 
     /// Which transactions were aborted, up to the high watermark: the marker of one below the bound may lie above.
-    fn find_aborted(&self) -> Result<AbortedTransactions, CleanError> {
+    fn find_aborted_txns(&self) -> Result<AbortedTransactions, CleanError> {
         let mut aborted = AbortedTransactions::default();
         for source in &self.sources {
             let mut headers = source.headers();
@@ -220,21 +220,21 @@ impl Cleaning {
                 }
                 self.log.check()?;
                 let marker = if header.is_control() { source.marker_at(position)? } else { None };
-                aborted.note(&header, marker);
+                aborted.on_batch(&header, marker);
             }
         }
         Ok(aborted)
     }
 
     /// The newest offset of each key from the first dirty offset up to the bound, or as far as there is room.
-    fn map_keys(&self, aborted: &AbortedTransactions) -> Result<OffsetMap, CleanError> {
-        let Cleanable { first_dirty, first_uncleanable, .. } = self.cleanable;
+    fn build_offset_map(&self, aborted: &AbortedTransactions) -> Result<OffsetMap, CleanError> {
+        let CleanableRange { first_dirty, first_uncleanable, .. } = self.cleanable;
         let CleanerConfig { dedupe_buffer_bytes, load_factor, .. } = self.cleaner;
         let offsets = first_uncleanable.0.saturating_sub(first_dirty.0).max(0) as u64;
         let mut map = OffsetMap::new(dedupe_buffer_bytes, load_factor, offsets);
-        map.reached(first_dirty.plus(-1));
+        map.advance_to(first_dirty.plus(-1));
         let from = self.sources.iter().rfind(|source| source.base_offset <= first_dirty);
-        let mut transactions = aborted.cleaned_from(from.map_or(Offset::ZERO, |source| source.base_offset));
+        let mut transactions = aborted.tracker_from(from.map_or(Offset::ZERO, |source| source.base_offset));
         for source in &self.sources[..self.sources.len() - 1] {
             if source.end_offset <= first_dirty {
                 continue;
@@ -242,7 +242,7 @@ impl Cleaning {
             if !self.map_segment(source, &mut map, &mut transactions)? {
                 break;
             }
-            map.reached(source.end_offset.plus(-1));
+            map.advance_to(source.end_offset.plus(-1));
         }
         Ok(map)
     }
@@ -250,11 +250,11 @@ impl Cleaning {
     /// Answers no where it came to the bound, or to keys for which there was no room.
     fn map_segment(
         &self,
-        source: &Source,
+        source: &SourceSegment,
         map: &mut OffsetMap,
         transactions: &mut CleanedTransactions,
     ) -> Result<bool, CleanError> {
-        let Cleanable { first_dirty, first_uncleanable, .. } = self.cleanable;
+        let CleanableRange { first_dirty, first_uncleanable, .. } = self.cleanable;
         let mut batches = self.batches(source)?;
         while let Some(Batch { header, bytes, .. }) = batches.next()? {
             if header.next_offset() > first_uncleanable {
@@ -265,11 +265,12 @@ impl Cleaning {
                 transactions.on_control(&header, recovery::end_transaction_marker(bytes));
             } else if !transactions.on_data(&header) && header.last_offset() >= first_dirty {
                 // A record that consumers cannot read must not replace one that they can.
-                let unpacked = Unpacked::checked(bytes, DECOMPRESSED_BYTES_MAX).inspect_err(|error| {
-                    let (segment, offset) = (&*source.stem, header.base_offset);
-                    tracing::warn!(segment, %offset, %error, "log compaction keeps an undecodable batch");
-                });
-                for record in unpacked.iter().flat_map(Unpacked::records).flatten() {
+                let unpacked =
+                    DecompressedBatch::decompress_and_validate(bytes, DECOMPRESSED_BYTES_MAX).inspect_err(|error| {
+                        let (segment, offset) = (&*source.stem, header.base_offset);
+                        tracing::warn!(segment, %offset, %error, "log compaction keeps an undecodable batch");
+                    });
+                for record in unpacked.iter().flat_map(DecompressedBatch::records).flatten() {
                     let offset = header.base_offset.plus(i64::from(record.offset_delta));
                     if let Some(key) = record.key.filter(|_| first_dirty <= offset)
                         && !map.put(key, offset)
@@ -278,7 +279,7 @@ impl Cleaning {
                     }
                 }
             }
-            map.reached(header.last_offset());
+            map.advance_to(header.last_offset());
         }
         Ok(true)
     }
@@ -306,49 +307,49 @@ impl Cleaning {
             }
         };
         self.prepared = Some(prepared);
-        cleaned.map_err(|error| self.excused(error))
+        cleaned.map_err(|error| self.unless_changed(error))
     }
 
     /// Nothing where one segment would become what it is.
     fn clean_group(
         &self,
-        group: &[Source],
+        group: &[SourceSegment],
         map: &OffsetMap,
         transactions: &mut CleanedTransactions,
     ) -> Result<Option<CleanedSegment>, CleanError> {
         let (first, last) = (&group[0], &group[group.len() - 1]);
         let place = (&*self.directory, first.base_offset, CLEANED_SUFFIX);
-        let segment = Segment::create_beside(&self.disk, place, last.created)?;
+        let segment = Segment::create_with_suffix(&self.disk, place, last.created)?;
         let mut output =
-            Output { segment, pending: Vec::new(), config: &self.config, limit: self.cleaner.io_buffer_bytes };
+            SegmentWriter { segment, pending: Vec::new(), config: &self.config, limit: self.cleaner.io_buffer_bytes };
         let (mut observed, mut changed) = (Vec::new(), group.len() > 1);
         // Its last batch stays, if without records: its end says after a crash whose place it takes, and that nothing is missing
         // before the next segment. What does lack there was never on the device.
-        let ends_in = group.iter().rposition(|source| source.size > 0);
+        let last_non_empty = group.iter().rposition(|source| source.size > 0);
         for (at, source) in group.iter().enumerate() {
             let mut batches = self.batches(source)?;
             while let Some(Batch { header, bytes, is_last }) = batches.next()? {
                 self.log.check()?;
                 let marker = if header.is_control() { recovery::end_transaction_marker(bytes) } else { None };
-                let is_last = is_last && ends_in == Some(at);
-                let starts_epoch = self.epochs.changes_at(header.base_offset);
-                let lying = Lying { header: &header, bytes, marker, is_last, starts_epoch };
-                let mut gone = Vec::new();
-                let fate = self.rules.judge(&lying, map, transactions, &mut |offset| {
+                let is_last = is_last && last_non_empty == Some(at);
+                let starts_epoch = self.epochs.starts_epoch(header.base_offset);
+                let stored = StoredBatch { header: &header, bytes, marker, is_last, starts_epoch };
+                let mut removed = Vec::new();
+                let result = self.filter.apply(&stored, map, transactions, &mut |offset| {
                     if self.is_observed {
-                        gone.push(offset);
+                        removed.push(offset);
                     }
                 });
-                let fate = fate.unwrap_or(Fate::Stays);
-                changed |= fate != Fate::Stays;
-                let kept = match &fate {
-                    Fate::Stays => bytes,
-                    Fate::Becomes(kept) => &kept[..],
-                    Fate::Goes => &[],
+                let result = result.unwrap_or(FilterResult::Retain);
+                changed |= result != FilterResult::Retain;
+                let kept = match &result {
+                    FilterResult::Retain => bytes,
+                    FilterResult::Rewrite(kept) => &kept[..],
+                    FilterResult::Delete => &[],
                 };
                 output.append(kept)?;
-                if self.is_observed && fate != Fate::Stays {
-                    observed.push(CleanedBatch::of(&header, kept, gone));
+                if self.is_observed && result != FilterResult::Retain {
+                    observed.push(CleanedBatch::of(&header, kept, removed));
                 }
             }
         }
@@ -364,7 +365,7 @@ impl Cleaning {
         if segment.end_offset < last.end_offset {
             segment.gap_index.index_last();
         }
-        let indexes = segment.close_beside(&self.disk, CLEANED_SUFFIX)?;
+        let indexes = segment.close_with_suffix(&self.disk, CLEANED_SUFFIX)?;
         segment.end_offset = last.end_offset;
         Ok(Some(CleanedSegment {
             segment,
@@ -374,15 +375,22 @@ impl Cleaning {
             directory: self.directory.clone(),
             disk: self.disk.clone(),
             log: self.log.clone(),
-            cleaned_to: last.end_offset.min(self.rules.first_uncleanable),
+            cleaned_to: last.end_offset.min(self.filter.first_uncleanable),
             batches: observed,
         }))
     }
 
-    fn batches<'a>(&'a self, source: &'a Source) -> Result<Batches<'a>, LogError> {
+    fn batches<'a>(&'a self, source: &'a SourceSegment) -> Result<CheckedBatches<'a>, LogError> {
         let reader = BatchReader::new(source.file.clone(), source.size, self.cleaner.io_buffer_bytes);
         let gap_entries = source.gap_index.entries(&source.stem, 0..source.size)?;
-        Ok(Batches { reader, source, gap_entries, epochs: &self.epochs, position: 0, offset: source.base_offset })
+        Ok(CheckedBatches {
+            reader,
+            source,
+            gap_entries,
+            epochs: &self.epochs,
+            position: 0,
+            offset: source.base_offset,
+        })
     }
 }
 
@@ -396,7 +404,10 @@ impl CleanedSegment {
     pub async fn sync(&self) -> Result<(), LogError> {
         let io = |error| LogError::io("sync", &self.directory, error);
         if self.log.check().is_ok() {
-            self.log.durability.task(Plan { epochs: true, may_lack_space: true, ..Plan::default() }).await?;
+            self.log
+                .durability
+                .task(SyncPlan { epochs: true, tolerates_full_disk: true, ..SyncPlan::default() })
+                .await?;
         }
         let marked = recovery::mark_gaps(&self.disk, &self.directory)?;
         for file in [&self.segment.file, &marked].into_iter().chain(&self.indexes) {
@@ -422,23 +433,23 @@ impl CleanedSegment {
     }
 }
 
-impl Source {
-    fn headers(&self) -> Headers {
-        Headers::new(self.file.clone(), self.stem.clone(), 0, self.size)
+impl SourceSegment {
+    fn headers(&self) -> HeaderIterator {
+        HeaderIterator::new(self.file.clone(), self.stem.clone(), 0, self.size)
     }
 
     fn marker_at(&self, position: u64) -> Result<Option<EndTransactionMarker>, LogError> {
         let mut reader = BatchReader::new(self.file.clone(), self.size, 0);
         let batch = read(reader.batch(position), &self.stem, position)?;
-        let (_, bytes) = batch.map_err(|what| corrupt(&self.stem, position, what))?;
+        let (_, bytes) = batch.map_err(|reason| corrupt(&self.stem, position, reason))?;
         Ok(recovery::end_transaction_marker(bytes))
     }
 }
 
 /// The batches of one segment, each checked: what is written anew gets another CRC, which must not cover up damage.
-struct Batches<'a> {
+struct CheckedBatches<'a> {
     reader: BatchReader,
-    source: &'a Source,
+    source: &'a SourceSegment,
     gap_entries: GapEntries,
     epochs: &'a LeaderEpochs,
     position: u64,
@@ -453,7 +464,7 @@ struct Batch<'a> {
     is_last: bool,
 }
 
-impl Batches<'_> {
+impl CheckedBatches<'_> {
     fn next(&mut self) -> Result<Option<Batch<'_>>, LogError> {
         let Self { source, position, offset, .. } = self;
         let (at, stem) = (*position, &source.stem);
@@ -461,9 +472,9 @@ impl Batches<'_> {
             return Ok(None);
         }
         let batch = read(self.reader.batch(at), stem, at)?;
-        let (header, bytes) = batch.map_err(|what| corrupt(stem, at, what))?;
+        let (header, bytes) = batch.map_err(|reason| corrupt(stem, at, reason))?;
         check_crc(&header, bytes).map_err(|error| corrupt(stem, at, error))?;
-        self.gap_entries.check(&header, at).map_err(|what| corrupt(stem, at, what))?;
+        self.gap_entries.check(&header, at).map_err(|reason| corrupt(stem, at, reason))?;
         let fits = header.base_offset >= *offset && header.next_offset() <= source.end_offset;
         if !fits || header.last_offset_delta < 0 {
             return Err(corrupt(stem, at, format!("offset {} where {offset} was expected", header.base_offset)));
@@ -478,14 +489,14 @@ impl Batches<'_> {
 }
 
 /// The new segment, written in large pieces.
-struct Output<'a> {
+struct SegmentWriter<'a> {
     segment: Segment,
     pending: Vec<u8>,
     config: &'a LogConfig,
     limit: usize,
 }
 
-impl Output<'_> {
+impl SegmentWriter<'_> {
     /// Appends one batch, or nothing.
     fn append(&mut self, batch: &[u8]) -> Result<(), LogError> {
         if batch.is_empty() {
@@ -493,7 +504,7 @@ impl Output<'_> {
         }
         let header =
             BatchHeader::parse(batch).map_err(|error| corrupt(self.segment.stem(), self.segment.size, error))?;
-        self.segment.note(&header, self.config.index_interval_bytes);
+        self.segment.index_batch(&header, self.config.index_interval_bytes);
         self.pending.extend_from_slice(batch);
         if self.pending.len() >= self.limit { self.write() } else { Ok(()) }
     }

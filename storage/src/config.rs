@@ -46,7 +46,7 @@ pub struct LogConfig {
 impl LogConfig {
     /// How old a segment may grow: what waits to be compacted for `max.compaction.lag.ms` cannot be while it is active
     /// (`LogConfig.maxSegmentMs`).
-    pub fn segment_ms_max(&self) -> i64 {
+    pub fn max_segment_ms(&self) -> i64 {
         if self.compacts { self.segment_ms.min(self.max_compaction_lag_ms) } else { self.segment_ms }
     }
 }

@@ -5,7 +5,7 @@
 
 use crate::error::LogError;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, PartitionIndex, TopicId, WallMillis};
-use runtime::disk::{DirectoryLock, Disk, Open};
+use runtime::disk::{DirectoryLock, Disk, OpenMode};
 use std::io;
 use uuid::Uuid;
 
@@ -13,9 +13,9 @@ use uuid::Uuid;
 const RESERVE: &str = "reserved-space";
 const RESERVE_BYTES: u64 = 20 << 20;
 /// A reserve is made where so many times its size is free.
-const RESERVE_WHERE_FREE: u64 = 100;
+const RESERVE_MIN_FREE_FACTOR: u64 = 100;
 /// A disk is nearly full when less than one part in so many is free, within these bounds.
-const NEARLY_FULL_PART: u64 = 20;
+const NEARLY_FULL_DIVISOR: u64 = 20;
 const NEARLY_FULL_BYTES: (u64, u64) = (64 << 20, 1 << 30);
 
 const META_PROPERTIES: &str = "meta.properties";
@@ -82,7 +82,7 @@ impl MetaProperties {
         match disk.read(META_PROPERTIES) {
             Ok(bytes) => Self::parse(&String::from_utf8_lossy(&bytes))
                 .map(Some)
-                .map_err(|what| LogError::Malformed { path: META_PROPERTIES.to_owned(), what }),
+                .map_err(|reason| LogError::Malformed { path: META_PROPERTIES.to_owned(), reason }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(LogError::io("read", META_PROPERTIES, error)),
         }
@@ -179,13 +179,13 @@ pub(crate) fn has_room(disk: &Disk, bytes: u64) -> bool {
     let (least, most) = NEARLY_FULL_BYTES;
     disk.space().map_or(true, |space| {
         let left = space.usable_bytes.saturating_sub(bytes);
-        left >= (space.total_bytes / NEARLY_FULL_PART).clamp(least, most)
+        left >= (space.total_bytes / NEARLY_FULL_DIVISOR).clamp(least, most)
     })
 }
 
 /// Keeps some space back for a start on a full disk, where there is plenty and none is kept yet.
-pub fn keep_reserve(disk: &Disk) {
-    let has_plenty = disk.space().is_ok_and(|space| space.usable_bytes / RESERVE_WHERE_FREE > RESERVE_BYTES);
+pub fn create_reserve(disk: &Disk) {
+    let has_plenty = disk.space().is_ok_and(|space| space.usable_bytes / RESERVE_MIN_FREE_FACTOR > RESERVE_BYTES);
     if has_plenty && !disk.exists(RESERVE) {
         // Some file systems cannot: then there is no reserve.
         let _ = disk.reserve(RESERVE, RESERVE_BYTES);
@@ -207,7 +207,7 @@ pub fn release_reserve(disk: &Disk) -> Result<bool, LogError> {
 
 /// What a directory at the root is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum SubdirectoryKind {
     /// A partition's log.
     Log {
         /// The topic's name.
@@ -242,19 +242,19 @@ pub fn parse_name(name: &str) -> Option<(&str, PartitionIndex)> {
 ///
 /// # Errors
 /// When the disk refuses.
-pub fn list(disk: &Disk) -> Result<Vec<(String, Kind)>, LogError> {
+pub fn list(disk: &Disk) -> Result<Vec<(String, SubdirectoryKind)>, LogError> {
     let entries = disk.list("").map_err(|error| LogError::io("list", disk.root(), error))?;
     let kind = |name: &str| {
         if name.ends_with(DELETED_SUFFIX) {
-            Kind::Deleted
+            SubdirectoryKind::Deleted
         } else if name.ends_with(STRAY_SUFFIX) {
-            Kind::Stray
+            SubdirectoryKind::Stray
         } else if let Some((topic, partition)) = parse_future_name(name) {
-            Kind::Future { topic: topic.to_owned(), partition }
+            SubdirectoryKind::Future { topic: topic.to_owned(), partition }
         } else if let Some((topic, partition)) = parse_name(name) {
-            Kind::Log { topic: topic.to_owned(), partition }
+            SubdirectoryKind::Log { topic: topic.to_owned(), partition }
         } else {
-            Kind::Other
+            SubdirectoryKind::Other
         }
     };
     let directories = entries.into_iter().filter(|entry| entry.is_directory);
@@ -288,7 +288,7 @@ pub fn stray_name(directory: &str) -> String {
 }
 
 /// When a stray log was set aside, if its name says so: Kafka's do not.
-fn set_aside_at(name: &str) -> Option<WallMillis> {
+fn quarantined_at(name: &str) -> Option<WallMillis> {
     let (_, unique) = name.strip_suffix(STRAY_SUFFIX)?.rsplit_once('.')?;
     let (seconds, nanos) = Uuid::try_parse(unique).ok()?.get_timestamp()?.to_unix();
     let millis = seconds.checked_mul(1_000)?.checked_add(u64::from(nanos / 1_000_000))?;
@@ -301,11 +301,11 @@ fn set_aside_at(name: &str) -> Option<WallMillis> {
 /// When the disk refuses.
 pub fn remove_old_strays(disk: &Disk, before: WallMillis) -> Result<usize, LogError> {
     let mut left = 0;
-    for (name, _) in list(disk)?.into_iter().filter(|(_, kind)| *kind == Kind::Stray) {
+    for (name, _) in list(disk)?.into_iter().filter(|(_, kind)| *kind == SubdirectoryKind::Stray) {
         if crate::stray::is_unfinished(disk, &name) {
             continue;
         }
-        if set_aside_at(&name).is_some_and(|at| at < before) {
+        if quarantined_at(&name).is_some_and(|at| at < before) {
             tracing::info!(directory = name, "a stray log is removed");
             remove(disk, &name)?;
         } else {
@@ -326,7 +326,7 @@ fn renamed(directory: &str, unique: Uuid, suffix: &str) -> String {
 ///
 /// # Errors
 /// When the disk refuses.
-pub async fn set_aside(disk: &Disk, directory: &str) -> Result<String, LogError> {
+pub async fn quarantine(disk: &Disk, directory: &str) -> Result<String, LogError> {
     let to = stray_name(directory);
     disk.rename(directory, &to).map_err(|error| LogError::io("rename", directory, error))?;
     disk.sync_directory("").await.map_err(|error| LogError::io("sync", disk.root(), error))?;
@@ -337,8 +337,8 @@ pub async fn set_aside(disk: &Disk, directory: &str) -> Result<String, LogError>
 ///
 /// # Errors
 /// When the disk refuses.
-pub fn mark_damaged(disk: &Disk, directory: &str) -> Result<(), LogError> {
-    crate::recovery::mark_damaged(disk, directory)
+pub fn mark_corrupt(disk: &Disk, directory: &str) -> Result<(), LogError> {
+    crate::recovery::mark_corrupt(disk, directory)
 }
 
 /// Notes that a log was not recovered after a crash: a clean shutdown says nothing of it before it is.
@@ -355,8 +355,8 @@ pub fn is_unrecovered(disk: &Disk, directory: &str) -> bool {
 }
 
 /// Of which topic a directory holds a log, if that can be read.
-pub fn topic_of(disk: &Disk, directory: &str) -> Option<TopicId> {
-    crate::recovery::read_partition(disk, directory).ok().map(|of| of.topic_id)
+pub fn read_topic_id(disk: &Disk, directory: &str) -> Option<TopicId> {
+    crate::recovery::read_partition_metadata(disk, directory).ok().map(|tp| tp.topic_id)
 }
 
 /// Whether a directory holds a log, be it a good one or not.
@@ -369,7 +369,7 @@ pub fn is_without_log(disk: &Disk, directory: &str) -> bool {
     let is_record = |name: &str| {
         let path = format!("{directory}/{name}");
         name.ends_with(".log")
-            && disk.open(&path, Open::Existing).and_then(|file| file.is_empty()).is_ok_and(|empty| !empty)
+            && disk.open(&path, OpenMode::Existing).and_then(|file| file.is_empty()).is_ok_and(|empty| !empty)
     };
     !has_log(disk, directory)
         && disk.list(directory).is_ok_and(|entries| !entries.iter().any(|entry| is_record(&entry.name)))
@@ -404,7 +404,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kafkas_own_meta_properties_are_read() {
+    fn meta_properties_parses_file_written_by_kafka() {
         let text = "#\n#Sat Nov 21 09:05:57 UTC 2026\nnode.id=1\ndirectory.id=fZRmnnrR51vqY1EW4Ta7nA\nversion=1\n\
                     cluster.id=HLdS4WhQSxKJZoeqei4mHQ\n";
         let read = MetaProperties::parse(text).expect("it is Kafka's");
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn meta_properties_of_nobody_are_refused() {
+    fn meta_properties_rejects_missing_or_invalid_fields() {
         for text in [
             "",
             "version=0\ncluster.id=a\nnode.id=1\n",
@@ -426,14 +426,14 @@ mod tests {
     }
 
     #[test]
-    fn the_broker_epoch_of_a_clean_stop_is_read() {
+    fn clean_shutdown_file_yields_broker_epoch() {
         assert_eq!(broker_epoch(r#"{"version":0,"brokerEpoch":9}"#), Some(BrokerEpoch(9)));
         assert_eq!(broker_epoch(r#"{ "brokerEpoch" : 17 , "version":0}"#), Some(BrokerEpoch(17)));
         assert_eq!(broker_epoch(""), None);
     }
 
     #[test]
-    fn a_directory_is_named_for_its_partition() {
+    fn parse_name_accepts_only_topic_dash_partition() {
         assert_eq!(parse_name("my-topic-12"), Some(("my-topic", PartitionIndex(12))));
         assert_eq!(parse_name("t1-"), None);
         assert_eq!(parse_name("-1"), None);
@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_directory_keeps_its_partition_and_fits_the_file_system() {
+    fn deleted_name_keeps_partition_and_fits_file_name_limit() {
         let unique = Uuid::from_u128(0xabc);
         assert_eq!(deleted_name("t1-0", unique), "t1-0.00000000000000000000000000000abc-delete");
         let long = format!("{}-17", "x".repeat(249));

@@ -55,7 +55,7 @@ impl SyncTask {
     }
 
     /// Begins, unless it has begun.
-    fn begin(&mut self) -> Option<&mut JoinHandle<Result<(), LogError>>> {
+    fn start(&mut self) -> Option<&mut JoinHandle<Result<(), LogError>>> {
         if let (Work::Waiting(_), Some(shared)) = (&self.work, &self.shared)
             && let Work::Waiting(work) = std::mem::replace(&mut self.work, Work::Done)
         {
@@ -85,7 +85,7 @@ impl Future for SyncTask {
         {
             return work.as_mut().poll(context);
         }
-        let Some(running) = self.begin() else { return Poll::Ready(Ok(())) };
+        let Some(running) = self.start() else { return Poll::Ready(Ok(())) };
         let ended = std::task::ready!(Pin::new(running).poll(context));
         Poll::Ready(ended.unwrap_or_else(|error| Err(LogError::io("sync", "a log", std::io::Error::other(error)))))
     }
@@ -99,21 +99,21 @@ impl fmt::Debug for SyncTask {
 
 /// What one task has to bring to the device.
 #[derive(Default)]
-pub(crate) struct Plan {
+pub(crate) struct SyncPlan {
     /// These files' bytes.
     pub files: Vec<File>,
     /// And those of the files that [`Durability::to_sync`] was told of.
-    pub others: bool,
+    pub aux_files: bool,
     /// The leader epochs, if they have changed.
     pub epochs: bool,
     /// The directory's names, if they have changed.
-    pub names: bool,
+    pub dir: bool,
     /// Then everything below this offset is durable.
     pub target: Option<Offset>,
     /// Whether nothing is written afterwards: then it ends after all others, and fails if one of them did.
     pub is_last: bool,
     /// Whether the log stays online if there is no space for the leader epochs: their old file is intact, and they stay pending.
-    pub may_lack_space: bool,
+    pub tolerates_full_disk: bool,
 }
 
 /// Shared by a log and its tasks.
@@ -125,14 +125,14 @@ pub(crate) struct Durability {
     /// Whether it is so because a write or a sync failed.
     failed: AtomicBool,
     /// Whether a removal of files, or a cut that waits for it, is not durable.
-    unsettled: AtomicBool,
-    state: Lock<State>,
+    sync_pending: AtomicBool,
+    state: Lock<FlushState>,
     /// Held while the epochs' file is replaced: two at once would share one temporary file.
     writing_epochs: AsyncMutex<()>,
     task_ended: Notify,
 }
 
-struct State {
+struct FlushState {
     /// How many tasks are being carried out.
     running_tasks: usize,
     recovery_point: Offset,
@@ -140,29 +140,29 @@ struct State {
     recovery_point_max: Offset,
     /// The targets of tasks that are under way, lowered by truncations.
     running: BTreeMap<u64, Offset>,
-    begun: u64,
+    last_task_id: u64,
     epochs: String,
     epochs_changed: u64,
     epochs_durable: u64,
-    names_changed: u64,
-    names_durable: u64,
+    dir_changed: u64,
+    dir_durable: u64,
     /// The change of names that must be durable before anything is appended.
     barrier: u64,
     /// Files to be cut, each when a change of names is durable.
-    cuts: Vec<(u64, File, u64)>,
+    truncations: Vec<(u64, File, u64)>,
     /// Files other than the segments' that are to be synced, until they are.
-    others: Vec<Other>,
-    others_noted: u64,
+    aux_files: Vec<AuxFile>,
+    aux_registered: u64,
     /// When a task with a target was last begun.
     flushed_at: WallMillis,
 }
 
 /// A file beside the segments that was written once: an index of a closed segment, a snapshot of the producers.
-struct Other {
+struct AuxFile {
     /// Which of those that were ever noted, counted from one.
     number: u64,
     /// The offset below which the log must reach for it to be of use.
-    useful_from: Offset,
+    min_end_offset: Offset,
     file: File,
 }
 
@@ -177,21 +177,21 @@ impl Durability {
         log_end_offset: Offset,
         epochs: &LeaderEpochs,
     ) -> Arc<Self> {
-        let state = State {
+        let state = FlushState {
             running_tasks: 0,
             recovery_point: recovery_point.min(log_end_offset),
             recovery_point_max: recovery_point,
             running: BTreeMap::new(),
-            begun: 0,
+            last_task_id: 0,
             epochs: epochs.encode(),
             epochs_changed: 0,
             epochs_durable: 0,
-            names_changed: 0,
-            names_durable: 0,
+            dir_changed: 0,
+            dir_durable: 0,
             barrier: 0,
-            cuts: Vec::new(),
-            others: Vec::new(),
-            others_noted: 0,
+            truncations: Vec::new(),
+            aux_files: Vec::new(),
+            aux_registered: 0,
             flushed_at: WallMillis(runtime::time::wall_now()),
         };
         Arc::new(Self {
@@ -200,7 +200,7 @@ impl Durability {
             partition,
             offline: AtomicBool::new(false),
             failed: AtomicBool::new(false),
-            unsettled: AtomicBool::new(false),
+            sync_pending: AtomicBool::new(false),
             state: Lock::new(RANK, state),
             writing_epochs: AsyncMutex::new(()),
             task_ended: Notify::new(),
@@ -241,9 +241,9 @@ impl Durability {
     }
 
     /// Fails while a removal of segments is not durable.
-    pub fn check_settled(&self) -> Result<(), LogError> {
-        if self.unsettled.load(Ordering::Acquire) {
-            Err(LogError::Unsettled { directory: self.directory.clone() })
+    pub fn check_no_sync_pending(&self) -> Result<(), LogError> {
+        if self.sync_pending.load(Ordering::Acquire) {
+            Err(LogError::SyncPending { directory: self.directory.clone() })
         } else {
             Ok(())
         }
@@ -278,11 +278,11 @@ impl Durability {
     }
 
     /// The log was emptied, and begins anew at an offset that need not be lower.
-    pub fn restarted(&self, at: Offset) {
+    pub fn truncated_fully(&self, at: Offset) {
         let state = &mut *self.state.lock();
         state.running.clear();
-        state.cuts.clear();
-        state.others.clear();
+        state.truncations.clear();
+        state.aux_files.clear();
         state.recovery_point = at;
         state.recovery_point_max = state.recovery_point_max.max(at);
     }
@@ -296,77 +296,77 @@ impl Durability {
 
     /// A file beside the segments was written and is not touched any more: the next flush syncs it, and once one has, none
     /// does again. It is of no use to a log that ends below `useful_from`.
-    pub fn to_sync(&self, useful_from: Offset, file: File) {
+    pub fn register_aux_file(&self, min_end_offset: Offset, file: File) {
         let state = &mut *self.state.lock();
-        state.others_noted += 1;
-        state.others.push(Other { number: state.others_noted, useful_from, file });
+        state.aux_registered += 1;
+        state.aux_files.push(AuxFile { number: state.aux_registered, min_end_offset, file });
     }
 
     /// The log ends at `end`: files that are of use only above need no sync.
-    pub fn forget_others_above(&self, end: Offset) {
-        self.state.lock().others.retain(|other| other.useful_from <= end);
+    pub fn drop_aux_files_above(&self, end: Offset) {
+        self.state.lock().aux_files.retain(|aux| aux.min_end_offset <= end);
     }
 
     /// How many files beside the segments the next flush will sync.
     #[cfg(test)]
-    pub fn others(&self) -> usize {
-        self.state.lock().others.len()
+    pub fn aux_files(&self) -> usize {
+        self.state.lock().aux_files.len()
     }
 
     /// Files were created or removed.
-    pub fn names_changed(&self) {
-        self.state.lock().names_changed += 1;
+    pub fn dir_changed(&self) {
+        self.state.lock().dir_changed += 1;
     }
 
     /// Files were removed that must not come back: nothing may be appended until that is durable, and then `cut`, a file
     /// and its new length, is to be carried out. A cut before would be seen, after a crash, beside what was removed.
-    pub fn names_must_last(&self, cut: Option<(File, u64)>) {
+    pub fn block_until_dir_synced(&self, truncation: Option<(File, u64)>) {
         let state = &mut *self.state.lock();
-        state.names_changed += 1;
-        state.barrier = state.names_changed;
-        self.unsettled.store(true, Ordering::Release);
+        state.dir_changed += 1;
+        state.barrier = state.dir_changed;
+        self.sync_pending.store(true, Ordering::Release);
         let barrier = state.barrier;
-        state.cuts.extend(cut.map(|(file, length)| (barrier, file, length)));
+        state.truncations.extend(truncation.map(|(file, length)| (barrier, file, length)));
     }
 
     /// Begins a task. The syncs of its files cover what was written until now.
-    pub fn task(self: &Arc<Self>, plan: Plan) -> SyncTask {
-        let Plan { mut files, others, epochs, names, target, is_last, may_lack_space } = plan;
-        let (epochs, names, running, others) = {
+    pub fn task(self: &Arc<Self>, plan: SyncPlan) -> SyncTask {
+        let SyncPlan { mut files, aux_files, epochs, dir, target, is_last, tolerates_full_disk } = plan;
+        let (epochs, dir, running, aux_files) = {
             let state = &mut *self.state.lock();
-            if others {
-                files.extend(state.others.iter().map(|other| other.file.clone()));
+            if aux_files {
+                files.extend(state.aux_files.iter().map(|aux| aux.file.clone()));
             }
-            let others = if others { state.others_noted } else { 0 };
+            let aux_files = if aux_files { state.aux_registered } else { 0 };
             if target.is_some() {
                 state.flushed_at = WallMillis(runtime::time::wall_now());
             }
             let target = target.filter(|target| *target > state.recovery_point);
             let running = target.map(|target| {
-                state.begun += 1;
-                state.running.insert(state.begun, target);
-                state.begun
+                state.last_task_id += 1;
+                state.running.insert(state.last_task_id, target);
+                state.last_task_id
             });
-            let names = (names && state.names_durable < state.names_changed).then_some(state.names_changed);
-            (epochs && state.epochs_durable < state.epochs_changed, names, running, others)
+            let dir = (dir && state.dir_durable < state.dir_changed).then_some(state.dir_changed);
+            (epochs && state.epochs_durable < state.epochs_changed, dir, running, aux_files)
         };
-        if files.is_empty() && !epochs && names.is_none() && running.is_none() && !is_last {
+        if files.is_empty() && !epochs && dir.is_none() && running.is_none() && !is_last {
             return SyncTask::done();
         }
         let syncs: Vec<_> = files.iter().map(File::sync).collect();
-        let begun = Begun { shared: self.clone(), running };
+        let guard = TaskGuard { shared: self.clone(), running };
         let work = async move {
-            let done = begun.shared.carry_out(syncs, epochs, names).await;
+            let done = guard.shared.execute(syncs, epochs, dir).await;
             if let Err(error @ LogError::Io { action: "write", .. }) = &done
-                && may_lack_space
-                && error.is_for_lack_of_space()
+                && tolerates_full_disk
+                && error.is_disk_full()
             {
                 return done;
             }
             if is_last {
-                begun.shared.tasks_end(1).await;
+                guard.shared.wait_for_tasks(1).await;
             }
-            begun.shared.end(begun.running, others, done)
+            guard.shared.end(guard.running, aux_files, done)
         };
         SyncTask { shared: Some(self.clone()), work: Work::Waiting(Box::pin(work)) }
     }
@@ -377,21 +377,21 @@ impl Durability {
     }
 
     /// Waits until no more than so many tasks are being carried out.
-    pub async fn tasks_end(&self, but: usize) {
+    pub async fn wait_for_tasks(&self, max_running: usize) {
         loop {
             let ended = self.task_ended.notified();
-            if self.state.lock().running_tasks <= but {
+            if self.state.lock().running_tasks <= max_running {
                 return;
             }
             ended.await;
         }
     }
 
-    async fn carry_out(
+    async fn execute(
         &self,
         syncs: Vec<impl Future<Output = std::io::Result<()>>>,
         epochs: bool,
-        names: Option<u64>,
+        dir_version: Option<u64>,
     ) -> Result<(), LogError> {
         self.check_online()?;
         // The epochs come first: below a recovery point they are not found again by reading the log.
@@ -401,17 +401,17 @@ impl Durability {
         for sync in syncs {
             sync.await.map_err(|error| LogError::io("sync", &self.directory, error))?;
         }
-        if let Some(names) = names {
-            self.sync_names(names).await?;
+        if let Some(dir_version) = dir_version {
+            self.sync_dir(dir_version).await?;
         }
         Ok(())
     }
 
     async fn write_epochs(&self) -> Result<(), LogError> {
         let _writing = self.writing_epochs.lock().await;
-        let (contents, changed, durable, names) = {
+        let (contents, changed, durable, dir_version) = {
             let state = self.state.lock();
-            (state.epochs.clone(), state.epochs_changed, state.epochs_durable, state.names_changed)
+            (state.epochs.clone(), state.epochs_changed, state.epochs_durable, state.dir_changed)
         };
         if durable >= changed {
             return Ok(()); // another task wrote these meanwhile
@@ -424,47 +424,47 @@ impl Durability {
             state.epochs_durable = state.epochs_durable.max(changed);
         }
         // The directory was synced along with it.
-        self.names_are_durable(names).await
+        self.on_dir_synced(dir_version).await
     }
 
-    async fn sync_names(&self, names: u64) -> Result<(), LogError> {
-        if self.state.lock().names_durable >= names {
+    async fn sync_dir(&self, dir_version: u64) -> Result<(), LogError> {
+        if self.state.lock().dir_durable >= dir_version {
             return Ok(());
         }
         let synced = self.disk.sync_directory(&self.directory).await;
         synced.map_err(|error| LogError::io("sync", &self.directory, error))?;
-        self.names_are_durable(names).await
+        self.on_dir_synced(dir_version).await
     }
 
     /// The changes of names up to this one are durable: carries out the cuts that waited for it, and brings them to the device.
-    async fn names_are_durable(&self, names: u64) -> Result<(), LogError> {
-        for file in self.carry_out_cuts(names)? {
+    async fn on_dir_synced(&self, dir_version: u64) -> Result<(), LogError> {
+        for file in self.apply_truncations(dir_version)? {
             file.sync().await.map_err(|error| LogError::io("sync", &self.directory, error))?;
         }
         Ok(())
     }
 
     /// Answers which files were cut.
-    fn carry_out_cuts(&self, names: u64) -> Result<Vec<File>, LogError> {
+    fn apply_truncations(&self, dir_version: u64) -> Result<Vec<File>, LogError> {
         let state = &mut *self.state.lock();
-        let mut cut = Vec::new();
-        state.names_durable = state.names_durable.max(names);
-        for (barrier, file, length) in &state.cuts {
-            if *barrier <= names && file.len().is_ok_and(|current| current > *length) {
+        let mut truncated = Vec::new();
+        state.dir_durable = state.dir_durable.max(dir_version);
+        for (barrier, file, length) in &state.truncations {
+            if *barrier <= dir_version && file.len().is_ok_and(|current| current > *length) {
                 file.truncate(*length).map_err(|error| LogError::io("truncate", &self.directory, error))?;
-                cut.push(file.clone());
+                truncated.push(file.clone());
             }
         }
-        state.cuts.retain(|(barrier, ..)| *barrier > names);
-        if state.barrier <= state.names_durable && state.cuts.is_empty() {
-            self.unsettled.store(false, Ordering::Release);
+        state.truncations.retain(|(barrier, ..)| *barrier > dir_version);
+        if state.barrier <= state.dir_durable && state.truncations.is_empty() {
+            self.sync_pending.store(false, Ordering::Release);
         }
-        Ok(cut)
+        Ok(truncated)
     }
 
     /// A task is over, which synced the first `others` of the files beside the segments too. One that succeeded beside one
     /// that failed has not: the system tells of an error once, to whoever asks first, and what it dropped may be this one's.
-    fn end(&self, running: Option<u64>, others: u64, done: Result<(), LogError>) -> Result<(), LogError> {
+    fn end(&self, running: Option<u64>, aux_count: u64, done: Result<(), LogError>) -> Result<(), LogError> {
         let has_failed = self.failed.load(Ordering::Acquire);
         // Whatever becomes of a log that is not wanted any more is no failure: its directory may have another name by now.
         let done = if self.is_offline() && !has_failed { Ok(()) } else { done };
@@ -475,7 +475,7 @@ impl Durability {
         let target = {
             let state = &mut *self.state.lock();
             if done.is_ok() {
-                state.others.retain(|other| other.number > others);
+                state.aux_files.retain(|aux| aux.number > aux_count);
             }
             let target = running.and_then(|running| state.running.remove(&running));
             if let (Ok(()), Some(target)) = (&done, target) {
@@ -506,12 +506,12 @@ fn ignored_if_mutant(done: Result<(), LogError>) -> Result<(), LogError> {
 }
 
 /// A task's entry among those that are under way; gone with the task.
-struct Begun {
+struct TaskGuard {
     shared: Arc<Durability>,
     running: Option<u64>,
 }
 
-impl Drop for Begun {
+impl Drop for TaskGuard {
     fn drop(&mut self) {
         if let Some(running) = self.running {
             self.shared.state.lock().running.remove(&running);
@@ -531,58 +531,58 @@ mod tests {
     use super::*;
     use protocol::ids::{PartitionIndex, TopicId};
     use runtime::{
-        disk::Open,
-        simulation::{self, Options, disk::Faults},
+        disk::OpenMode,
+        simulation::{self, SimOptions, disk::DiskFaults},
     };
 
     #[test]
-    fn a_file_is_synced_by_the_first_flush_that_succeeds_and_by_none_after() {
-        let run = simulation::run(1, Options::default(), || async {
-            let platter = simulation::disk::Disk::new(1);
-            let disk = Disk::simulated(platter.clone());
+    fn aux_file_stays_pending_until_later_flush_succeeds() {
+        let run = simulation::run(1, SimOptions::default(), || async {
+            let device = simulation::disk::SimDisk::new(1);
+            let disk = Disk::simulated(device.clone());
             let partition =
                 TopicPartition { topic_id: TopicId(uuid::Uuid::from_u128(1)), partition: PartitionIndex(0) };
             let epochs = LeaderEpochs::default();
             let shared = Durability::new(&disk, "", partition, Offset::ZERO, Offset::ZERO, &epochs);
             let write = |name: &str| {
-                let file = disk.open(name, Open::CreateNew).expect("a healthy disk");
+                let file = disk.open(name, OpenMode::CreateNew).expect("a healthy disk");
                 file.append(b"index").expect("a healthy disk");
                 file
             };
-            let flush = || shared.task(Plan { others: true, target: Some(Offset(9)), ..Plan::default() });
-            shared.to_sync(Offset(3), write("first"));
-            let under_way = flush();
-            shared.to_sync(Offset(5), write("second"));
-            assert_eq!(shared.others(), 2, "nothing is synced yet");
-            under_way.await.expect("a healthy disk");
-            assert_eq!(shared.others(), 1, "the second file was written after the flush began");
-            platter.set_faults(Faults { sync_error: 1000, ..Faults::default() });
-            let failed = shared.task(Plan { others: true, target: Some(Offset(12)), ..Plan::default() });
+            let flush = || shared.task(SyncPlan { aux_files: true, target: Some(Offset(9)), ..SyncPlan::default() });
+            shared.register_aux_file(Offset(3), write("first"));
+            let in_flight = flush();
+            shared.register_aux_file(Offset(5), write("second"));
+            assert_eq!(shared.aux_files(), 2, "nothing is synced yet");
+            in_flight.await.expect("a healthy disk");
+            assert_eq!(shared.aux_files(), 1, "the second file was written after the flush began");
+            device.set_faults(DiskFaults { sync_error: 1000, ..DiskFaults::default() });
+            let failed = shared.task(SyncPlan { aux_files: true, target: Some(Offset(12)), ..SyncPlan::default() });
             assert!(failed.await.is_err());
-            assert_eq!(shared.others(), 1, "a flush that failed syncs nothing");
+            assert_eq!(shared.aux_files(), 1, "a flush that failed syncs nothing");
             assert!(shared.is_offline());
         });
         run.result.expect("the scenario holds");
     }
 
     #[test]
-    fn a_flush_that_succeeds_beside_one_that_failed_proves_nothing() {
-        let run = simulation::run(1, Options::default(), || async {
-            let platter = simulation::disk::Disk::new(1);
-            let disk = Disk::simulated(platter.clone());
+    fn flush_fails_when_concurrent_flush_failed() {
+        let run = simulation::run(1, SimOptions::default(), || async {
+            let device = simulation::disk::SimDisk::new(1);
+            let disk = Disk::simulated(device.clone());
             let partition =
                 TopicPartition { topic_id: TopicId(uuid::Uuid::from_u128(1)), partition: PartitionIndex(0) };
             let epochs = LeaderEpochs::default();
             let shared = Durability::new(&disk, "", partition, Offset::ZERO, Offset::ZERO, &epochs);
-            let beside = shared.task(Plan { target: Some(Offset(9)), ..Plan::default() });
-            let file = disk.open("first", Open::CreateNew).expect("a healthy disk");
+            let concurrent = shared.task(SyncPlan { target: Some(Offset(9)), ..SyncPlan::default() });
+            let file = disk.open("first", OpenMode::CreateNew).expect("a healthy disk");
             file.append(b"index").expect("a healthy disk");
-            shared.to_sync(Offset(3), file);
-            platter.set_faults(Faults { sync_error: 1000, ..Faults::default() });
-            let failed = shared.task(Plan { others: true, target: Some(Offset(12)), ..Plan::default() });
+            shared.register_aux_file(Offset(3), file);
+            device.set_faults(DiskFaults { sync_error: 1000, ..DiskFaults::default() });
+            let failed = shared.task(SyncPlan { aux_files: true, target: Some(Offset(12)), ..SyncPlan::default() });
             assert!(failed.await.is_err());
-            platter.set_faults(Faults::default());
-            assert!(beside.await.is_err());
+            device.set_faults(DiskFaults::default());
+            assert!(concurrent.await.is_err());
             assert_eq!(shared.recovery_point(), Offset::ZERO);
         });
         run.result.expect("the scenario holds");

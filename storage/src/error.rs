@@ -29,27 +29,27 @@ pub enum LogError {
     },
     /// Segments were removed, and their removal is not durable yet: await the task that the truncation returned.
     #[error("the log in {directory} waits for its truncation to be durable")]
-    Unsettled {
+    SyncPending {
         /// The partition's directory.
         directory: String,
     },
     /// Stored bytes are not what was written, at a place that recovery must not cut away.
-    #[error("{path} is corrupt at byte {position}: {what}")]
+    #[error("{path} is corrupt at byte {position}: {reason}")]
     Corrupt {
         /// Which file.
         path: String,
         /// Where in it.
         position: u64,
         /// What is wrong there.
-        what: String,
+        reason: String,
     },
     /// A small file of the directory (metadata, checkpoint) cannot be read as what it should be.
-    #[error("{path} is malformed: {what}")]
+    #[error("{path} is malformed: {reason}")]
     Malformed {
         /// Which file.
         path: String,
         /// What is wrong with it.
-        what: String,
+        reason: String,
     },
     /// Stored bytes are not what was written, and the disk is too full to repair the log: it can be opened once there is space.
     #[error("{path} is damaged, and there is no space to repair it")]
@@ -75,18 +75,18 @@ impl LogError {
     /// is then out of order (`LogManager.loadLogs`: an `IOException` takes the directory offline).
     pub fn is_disk_failure(&self) -> bool {
         use io::ErrorKind::{AlreadyExists, IsADirectory, NotADirectory, NotFound, UnexpectedEof, WouldBlock};
-        let of_a_file =
+        let is_file_error =
             |kind| matches!(kind, AlreadyExists | IsADirectory | NotADirectory | NotFound | UnexpectedEof | WouldBlock);
-        matches!(self, Self::Io { source, .. } if !of_a_file(source.kind()))
+        matches!(self, Self::Io { source, .. } if !is_file_error(source.kind()))
     }
 
     /// Whether a file could not be read because this process has removed it.
-    pub fn is_of_removed_file(&self) -> bool {
+    pub fn is_removed_file(&self) -> bool {
         matches!(self, Self::Io { source, .. } if runtime::descriptors::is_removed_file(source))
     }
 
     /// Whether the disk is full.
-    pub fn is_for_lack_of_space(&self) -> bool {
+    pub fn is_disk_full(&self) -> bool {
         match self {
             Self::Io { source, .. } => {
                 matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
@@ -98,7 +98,7 @@ impl LogError {
 
     /// Whether what is stored is not what was written, and it is not the disk that refuses: the log is of no use any more,
     /// and the others in its directory are.
-    pub fn is_damage(&self) -> bool {
+    pub fn is_corruption(&self) -> bool {
         matches!(self, Self::Corrupt { .. } | Self::Malformed { .. })
     }
 
@@ -127,7 +127,7 @@ pub enum AppendError {
     Invalid(#[from] BatchError),
     /// A batch from the leader is stamped with an older epoch than the batch before it.
     #[error("a batch of leader epoch {got} follows one of {last}")]
-    LeaderEpochWentBack {
+    LeaderEpochDecreased {
         /// Of the last batch in the log.
         last: LeaderEpoch,
         /// Of the refused batch.
@@ -145,7 +145,7 @@ impl AppendError {
             Self::Producer(error) => error.error_code(),
             Self::TooLarge { .. } => ErrorCode::RecordListTooLarge,
             Self::Invalid(error) => error.error_code(),
-            Self::LeaderEpochWentBack { .. } => ErrorCode::CorruptMessage,
+            Self::LeaderEpochDecreased { .. } => ErrorCode::CorruptMessage,
             Self::Log(error) => error.error_code(),
         }
     }

@@ -9,7 +9,7 @@ use runtime::observe::{Digest, Event};
 
 /// Who caused an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub enum AppendOrigin {
     /// A producer, through the partition's leader.
     Leader,
     /// The leader, through this follower's fetch.
@@ -49,7 +49,7 @@ pub enum LogEvent {
         /// One past the last record.
         log_end_offset: Offset,
         /// Bytes cut off because they were torn or broken.
-        cut_bytes: u64,
+        truncated_bytes: u64,
     },
     /// Records are missing that were in the log which is about to be opened.
     Missing {
@@ -98,7 +98,7 @@ pub enum LogEvent {
         /// Sequence of the first record.
         base_sequence: Sequence,
         /// Leader or follower append.
-        origin: Origin,
+        origin: AppendOrigin,
     },
     /// Everything from `to` on was removed.
     Truncated {
@@ -198,41 +198,41 @@ impl Event for LogEvent {
             into.i64(i64::from(partition.partition.0));
         };
         match self {
-            Self::Opened { partition: of, log_start_offset, log_end_offset, cut_bytes } => {
-                partition(into, of);
+            Self::Opened { partition: tp, log_start_offset, log_end_offset, truncated_bytes } => {
+                partition(into, tp);
                 into.i64(log_start_offset.0);
                 into.i64(log_end_offset.0);
-                into.u64(*cut_bytes);
+                into.u64(*truncated_bytes);
             }
-            Self::Recovered { partition: of, base_offset, last_offset, leader_epoch, crc, .. } => {
-                partition(into, of);
+            Self::Recovered { partition: tp, base_offset, last_offset, leader_epoch, crc, .. } => {
+                partition(into, tp);
                 into.i64(base_offset.0);
                 into.i64(last_offset.0);
                 into.i64(i64::from(leader_epoch.0));
                 into.u64(u64::from(*crc));
             }
-            Self::Appended { partition: of, base_offset, last_offset, leader_epoch, crc, origin, .. } => {
-                partition(into, of);
+            Self::Appended { partition: tp, base_offset, last_offset, leader_epoch, crc, origin, .. } => {
+                partition(into, tp);
                 into.i64(base_offset.0);
                 into.i64(last_offset.0);
                 into.i64(i64::from(leader_epoch.0));
-                into.u64(u64::from(*crc) << 1 | u64::from(*origin == Origin::Leader));
+                into.u64(u64::from(*crc) << 1 | u64::from(*origin == AppendOrigin::Leader));
             }
-            Self::Truncated { partition: of, to, from } => {
-                partition(into, of);
+            Self::Truncated { partition: tp, to, from } => {
+                partition(into, tp);
                 into.i64(to.0);
                 into.i64(from.0);
             }
-            Self::Restarted { partition: of, at: offset }
-            | Self::Emptying { partition: of, at: offset }
-            | Self::Failed { partition: of, writing: offset }
-            | Self::Synced { partition: of, up_to: offset }
-            | Self::StartAdvanced { partition: of, to: offset, .. } => {
-                partition(into, of);
+            Self::Restarted { partition: tp, at: offset }
+            | Self::Emptying { partition: tp, at: offset }
+            | Self::Failed { partition: tp, writing: offset }
+            | Self::Synced { partition: tp, up_to: offset }
+            | Self::StartAdvanced { partition: tp, to: offset, .. } => {
+                partition(into, tp);
                 into.i64(offset.0);
             }
-            Self::Cleaned { partition: of, from, to, batches } => {
-                partition(into, of);
+            Self::Cleaned { partition: tp, from, to, batches } => {
+                partition(into, tp);
                 into.i64(from.0);
                 into.i64(to.0);
                 for batch in batches {
@@ -241,14 +241,14 @@ impl Event for LogEvent {
                     batch.removed.iter().for_each(|offset| into.i64(offset.0));
                 }
             }
-            Self::Missing { partition: of, from, to } => {
-                partition(into, of);
+            Self::Missing { partition: tp, from, to } => {
+                partition(into, tp);
                 into.i64(from.0);
                 into.i64(to.0);
             }
-            Self::Deleted { partition: of } => partition(into, of),
-            Self::Epochs { partition: of, entries } => {
-                partition(into, of);
+            Self::Deleted { partition: tp } => partition(into, tp),
+            Self::Epochs { partition: tp, entries } => {
+                partition(into, tp);
                 for entry in entries {
                     into.i64(i64::from(entry.leader_epoch.0));
                     into.i64(entry.start_offset.0);

@@ -13,7 +13,7 @@ use protocol::{
     ids::{LeaderEpoch, Offset},
     record_batch::{BatchHeader, crc32c},
 };
-use runtime::disk::{Disk, File, Open};
+use runtime::disk::{Disk, File, OpenMode};
 use std::{io, ops::Range, sync::Arc};
 
 /// The suffix of the file's name.
@@ -112,7 +112,7 @@ impl GapIndex {
     /// The index in the file of the segment with this stem; an empty one if there is no file.
     pub fn open(disk: &Disk, stem: &str) -> Result<Self, LogError> {
         let path = format!("{stem}.{GAP_INDEX}");
-        let file = match disk.open(&path, Open::Existing) {
+        let file = match disk.open(&path, OpenMode::Existing) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
             Err(error) => return Err(LogError::io("open", path, error)),
@@ -141,7 +141,7 @@ impl GapIndex {
     }
 
     /// A copy for reading these positions. It shares no entries, so an append need not copy them all.
-    pub fn part(&self, positions: Range<u64>) -> Self {
+    pub fn slice(&self, positions: Range<u64>) -> Self {
         Self { entries: Arc::new(self.in_memory(positions)), stored: self.stored.clone(), last: None }
     }
 
@@ -161,7 +161,7 @@ impl GapIndex {
     }
 
     /// Notes the batch that is appended; after a gap, it and the one before get entries.
-    pub fn note(&mut self, header: &BatchHeader, position: u64, follows_gap: bool) {
+    pub fn on_append(&mut self, header: &BatchHeader, position: u64, follows_gap: bool) {
         if follows_gap {
             self.index_last();
         }
@@ -214,7 +214,7 @@ impl GapIndex {
         let mut bytes = Vec::with_capacity(self.entries.len() * ENTRY_BYTES);
         self.entries.iter().for_each(|entry| entry.encode(&mut bytes));
         let failed = |error: io::Error| LogError::io("write", path, error);
-        let file = disk.open(path, Open::Create).map_err(failed)?;
+        let file = disk.open(path, OpenMode::Create).map_err(failed)?;
         // In place, so that a power loss keeps the entries that were durable before.
         file.write_at(&bytes, 0).map_err(failed)?;
         if file.len().map_err(failed)? > bytes.len() as u64 {

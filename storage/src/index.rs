@@ -3,11 +3,11 @@
 //! A closed segment's index is searched where it lies, a few small reads a search, so that old segments cost no memory.
 //! Nothing here is trusted: whoever looks something up checks it against the log, and can do without.
 
-use runtime::disk::{Disk, File, Open};
+use runtime::disk::{Disk, File, OpenMode};
 use std::{io, sync::OnceLock};
 
 /// One entry of an index file.
-pub(crate) trait Entry: Copy {
+pub(crate) trait IndexEntry: Copy {
     /// Its bytes in the file.
     const BYTES: usize;
     /// Reads it from exactly that many bytes.
@@ -25,14 +25,14 @@ pub(crate) enum Index<E> {
     Stored { disk: Disk, path: String, count: usize, file: OnceLock<File> },
 }
 
-impl<E: Entry> Index<E> {
+impl<E: IndexEntry> Index<E> {
     pub fn new() -> Self {
         Self::Memory(Vec::new())
     }
 
     /// The file's entries, to be searched where they lie; nothing if its length is not a whole number of entries.
     pub fn stored(disk: &Disk, path: String) -> io::Result<Option<Self>> {
-        let length = disk.open(&path, Open::Existing)?.len()?;
+        let length = disk.open(&path, OpenMode::Existing)?.len()?;
         let count = length / E::BYTES as u64;
         let whole = length.is_multiple_of(E::BYTES as u64);
         let stored = Self::Stored { disk: disk.clone(), path, count: count as usize, file: OnceLock::new() };
@@ -53,7 +53,7 @@ impl<E: Entry> Index<E> {
             Self::Stored { disk, path, file, .. } => Reader::Stored(match file.get() {
                 Some(file) => file,
                 None => {
-                    let opened = disk.open(path, Open::Existing)?;
+                    let opened = disk.open(path, OpenMode::Existing)?;
                     file.get_or_init(|| opened)
                 }
             }),
@@ -68,7 +68,7 @@ impl<E: Entry> Index<E> {
     }
 
     /// The last entry for which `holds` is true, in an index where it is true for a first part and false for the rest.
-    pub fn last_where(&self, holds: impl Fn(&E) -> bool) -> io::Result<Option<E>> {
+    pub fn last_where(&self, predicate: impl Fn(&E) -> bool) -> io::Result<Option<E>> {
         let (mut low, mut high) = (0, self.len());
         if high == 0 {
             return Ok(None);
@@ -78,7 +78,7 @@ impl<E: Entry> Index<E> {
         while low < high {
             let middle = low + (high - low) / 2;
             let entry = reader.get(middle)?;
-            if holds(&entry) {
+            if predicate(&entry) {
                 (found, low) = (Some(entry), middle + 1);
             } else {
                 high = middle;
@@ -96,13 +96,13 @@ impl<E: Entry> Index<E> {
     }
 
     /// Every entry of a stored index, if each follows the one before as `rises` says.
-    pub fn load(disk: &Disk, path: &str, rises: impl Fn(&E, &E) -> bool) -> io::Result<Option<Vec<E>>> {
+    pub fn load(disk: &Disk, path: &str, is_ordered: impl Fn(&E, &E) -> bool) -> io::Result<Option<Vec<E>>> {
         let bytes = disk.read(path)?;
         if !bytes.len().is_multiple_of(E::BYTES) {
             return Ok(None);
         }
         let entries: Vec<E> = bytes.chunks_exact(E::BYTES).map(E::decode).collect();
-        Ok(entries.is_sorted_by(rises).then_some(entries))
+        Ok(entries.is_sorted_by(is_ordered).then_some(entries))
     }
 
     /// Writes an index that is in memory to its file, and goes on searching it there. Returns the file, to be synced.
@@ -113,7 +113,7 @@ impl<E: Entry> Index<E> {
     }
 
     /// The file of a stored index has another name now.
-    pub fn moved_to(&mut self, to: String) {
+    pub fn set_path(&mut self, to: String) {
         if let Self::Stored { path, .. } = self {
             *path = to;
         }
@@ -124,7 +124,7 @@ impl<E: Entry> Index<E> {
         let entries = self.entries_mut();
         let mut bytes = Vec::with_capacity(entries.len() * E::BYTES);
         entries.iter().for_each(|entry| entry.encode(&mut bytes));
-        let file = disk.open(path, Open::Create)?;
+        let file = disk.open(path, OpenMode::Create)?;
         file.truncate(0)?;
         file.append(&bytes)?;
         Ok(file)
@@ -136,7 +136,7 @@ enum Reader<'a, E> {
     Stored(&'a File),
 }
 
-impl<E: Entry> Reader<'_, E> {
+impl<E: IndexEntry> Reader<'_, E> {
     fn get(&mut self, at: usize) -> io::Result<E> {
         match self {
             Self::Memory(entries) => Ok(entries[at]),

@@ -58,8 +58,8 @@ impl LeaderEpochs {
         if self.latest().is_some_and(|last| last.leader_epoch == leader_epoch && last.start_offset <= start_offset) {
             return false;
         }
-        let contradicts = |entry: &EpochEntry| entry.leader_epoch >= leader_epoch || entry.start_offset >= start_offset;
-        while self.entries.last().is_some_and(contradicts) {
+        let conflicts = |entry: &EpochEntry| entry.leader_epoch >= leader_epoch || entry.start_offset >= start_offset;
+        while self.entries.last().is_some_and(conflicts) {
             self.entries.pop();
         }
         self.entries.push(EpochEntry { leader_epoch, start_offset });
@@ -93,7 +93,7 @@ impl LeaderEpochs {
     }
 
     /// Whether an epoch other than 0 starts at `offset`: another replica can have records of an older one from there on.
-    pub fn changes_at(&self, offset: Offset) -> bool {
+    pub fn starts_epoch(&self, offset: Offset) -> bool {
         let found = self.entries.binary_search_by_key(&offset, |entry| entry.start_offset);
         found.is_ok_and(|at| self.entries[at].leader_epoch.0 > 0)
     }
@@ -109,8 +109,8 @@ impl LeaderEpochs {
     /// Removes what lies wholly before `start_offset`: of the entries that begin at or before it only the newest is kept,
     /// and begins there. Answers whether something changed.
     pub fn truncate_from_start(&mut self, start_offset: Offset) -> bool {
-        let begun = self.entries.partition_point(|entry| entry.start_offset <= start_offset);
-        let Some(newest) = begun.checked_sub(1) else { return false };
+        let started = self.entries.partition_point(|entry| entry.start_offset <= start_offset);
+        let Some(newest) = started.checked_sub(1) else { return false };
         let changed = newest > 0 || self.entries[newest].start_offset != start_offset;
         self.entries.drain(..newest);
         self.entries[0].start_offset = start_offset;
@@ -173,8 +173,8 @@ mod tests {
         epochs
     }
 
-    fn end_for(entries: &[(i32, i64)], asked: i32) -> Option<(i32, i64)> {
-        let found = epochs(entries).end_offset_for(LeaderEpoch(asked), Offset(100));
+    fn end_for(entries: &[(i32, i64)], requested: i32) -> Option<(i32, i64)> {
+        let found = epochs(entries).end_offset_for(LeaderEpoch(requested), Offset(100));
         found.map(|end| (end.leader_epoch.0, end.end_offset.0))
     }
 
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_an_epoch_follows_kafkas_four_cases() {
+    fn end_offset_for_matches_kafka_in_all_four_cases() {
         let known = [(2, 10), (4, 20), (7, 50)];
         assert_eq!(end_for(&known, 7), Some((7, 100)), "the newest ends at the log's end");
         assert_eq!(end_for(&known, 8), None, "a later one is not known");
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_entry_removes_what_it_contradicts() {
+    fn assign_removes_conflicting_entries() {
         let mut known = epochs(&[(2, 10), (4, 20), (7, 50)]);
         assert!(known.assign(LeaderEpoch(8), Offset(20)));
         assert_eq!(list(&known), [(2, 10), (8, 20)]);
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn truncation_from_the_end_takes_the_entry_that_begins_there() {
+    fn truncate_from_end_removes_entry_starting_at_end_offset() {
         let mut known = epochs(&[(2, 10), (4, 20), (7, 50)]);
         assert!(!known.truncate_from_end(Offset(51)));
         assert!(known.truncate_from_end(Offset(50)));
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn truncation_from_the_start_rebases_the_first_entry() {
+    fn truncate_from_start_rebases_first_entry() {
         let mut known = epochs(&[(2, 10), (4, 20), (7, 50)]);
         assert!(!known.truncate_from_start(Offset(5)));
         assert!(known.truncate_from_start(Offset(30)));
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_is_kafkas() {
+    fn epoch_checkpoint_format_matches_kafka() {
         assert_eq!(epochs(&[(0, 0), (3, 28)]).encode(), "0\n2\n0 0\n3 28\n");
         assert_eq!(LeaderEpochs::parse("0\n1\n0 0\n"), Ok(epochs(&[(0, 0)])));
         assert_eq!(LeaderEpochs::parse(""), Ok(LeaderEpochs::default()));
@@ -239,33 +239,33 @@ mod tests {
     }
 
     /// What a log of batches says by itself: epoch for each offset.
-    fn model_end(history: &BTreeMap<i64, i32>, asked: i32, end: i64) -> Option<(i32, i64)> {
+    fn model_end(history: &BTreeMap<i64, i32>, requested: i32, end: i64) -> Option<(i32, i64)> {
         let newest = history.values().max()?;
-        if asked == *newest {
-            return Some((asked, end));
+        if requested == *newest {
+            return Some((requested, end));
         }
-        let next = history.iter().find(|(_, epoch)| **epoch > asked).map(|(offset, _)| *offset)?;
-        let floor = history.values().filter(|epoch| **epoch <= asked).max().copied().unwrap_or(asked);
+        let next = history.iter().find(|(_, epoch)| **epoch > requested).map(|(offset, _)| *offset)?;
+        let floor = history.values().filter(|epoch| **epoch <= requested).max().copied().unwrap_or(requested);
         Some((floor, next))
     }
 
     proptest! {
         #[test]
-        fn entries_are_those_of_the_log(steps in proptest::collection::vec((0..4i32, 1..5i64, 0..8u8), 1..40), asked in 0..60i32) {
+        fn epoch_cache_matches_log_after_appends_and_truncations(steps in proptest::collection::vec((0..4i32, 1..5i64, 0..8u8), 1..40), requested in 0..60i32) {
             let (mut epochs, mut history, mut epoch, mut end) = (LeaderEpochs::default(), BTreeMap::new(), 0, 0i64);
-            for (rise, count, cut) in steps {
-                if cut == 0 {
+            for (epoch_step, count, truncate) in steps {
+                if truncate == 0 {
                     end -= end.min(count);
                     history.split_off(&end);
                     epochs.truncate_from_end(Offset(end));
                 }
-                epoch += rise;
+                epoch += epoch_step;
                 epochs.assign(LeaderEpoch(epoch), Offset(end));
                 history.extend((end..end + count).map(|offset| (offset, epoch)));
                 end += count;
             }
-            let found = epochs.end_offset_for(LeaderEpoch(asked), Offset(end)).map(|e| (e.leader_epoch.0, e.end_offset.0));
-            prop_assert_eq!(found, model_end(&history, asked, end));
+            let found = epochs.end_offset_for(LeaderEpoch(requested), Offset(end)).map(|e| (e.leader_epoch.0, e.end_offset.0));
+            prop_assert_eq!(found, model_end(&history, requested, end));
             for (offset, epoch) in &history {
                 prop_assert_eq!(epochs.epoch_for(Offset(*offset)), Some(LeaderEpoch(*epoch)));
             }

@@ -27,11 +27,11 @@ pub mod log;
 pub mod producer_state;
 
 pub use checkpoint::Checkpoint;
-pub use cleaner::{CleanError, CleanedSegment, CleanerConfig, Cleaning, policy::Cleanable};
+pub use cleaner::{CleanError, CleanedSegment, CleanerConfig, LogCompaction, policy::CleanableRange};
 pub use config::LogConfig;
 pub use durability::SyncTask;
 pub use error::{AppendError, LogError, ReadError};
 pub use leader_epochs::{EpochEndOffset, EpochEntry, LeaderEpochs};
-pub use log::{Appended, DeletedFiles, Gap, Log, LogSlice, Recovery};
+pub use log::{DeletedFiles, Gap, Log, LogAppendInfo, LogSlice, RecoveryMode};
 pub use producer_state::ProducerState;
 pub use stray::StrayCopy;

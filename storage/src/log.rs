@@ -10,7 +10,7 @@
 //! segment that holds the recovery point, as its checkpoint file had it, and takes what lies below it in a closed segment for
 //! durable; so a segment is closed only once that is true, which matters after a truncation.
 
-mod cleaning;
+mod compaction;
 mod deletion;
 mod flushing;
 mod gaps;
@@ -20,11 +20,11 @@ mod truncation;
 
 use crate::{
     config::LogConfig,
-    durability::{Durability, Plan, SyncTask},
+    durability::{Durability, SyncPlan, SyncTask},
     error::{AppendError, LogError},
-    event::{LogEvent, Origin},
+    event::{AppendOrigin, LogEvent},
     leader_epochs::{EpochEndOffset, EpochEntry, LeaderEpochs},
-    producer_state::{ProducerState, Verdict},
+    producer_state::{AppendDecision, ProducerState},
     recovery,
     segment::{Segment, stem},
 };
@@ -32,7 +32,7 @@ use protocol::{
     ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition, WallMillis},
     record_batch::{BatchHeader, TimestampType, patch, patch_log_append_time},
 };
-use runtime::disk::{Disk, Open};
+use runtime::disk::{Disk, OpenMode};
 use std::{
     collections::BTreeSet,
     sync::{
@@ -44,12 +44,12 @@ use std::{
 pub use deletion::DeletedFiles;
 pub use gaps::Gap;
 pub(crate) use reading::read;
-pub use reading::{LogSlice, UnsoundSlice};
-pub use timestamps::{FoundOffset, TimestampLookup};
+pub use reading::{InvalidSlice, LogSlice};
+pub use timestamps::{TimestampAndOffset, TimestampLookup};
 
 /// How the log was left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Recovery {
+pub enum RecoveryMode {
     /// By a clean stop, with nothing after it: the files are taken as they are.
     Clean,
     /// Perhaps in the middle of something.
@@ -61,7 +61,7 @@ pub enum Recovery {
 
 /// What an append did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Appended {
+pub struct LogAppendInfo {
     /// First offset of the first batch.
     pub base_offset: Offset,
     /// Last offset of the last batch; before `base_offset` when there was no batch.
@@ -100,7 +100,7 @@ pub struct Log {
     /// Below it the log was cleaned, as far as is known.
     pub(crate) first_dirty_offset: Offset,
     /// How often something was cut off its end: whoever cleans it meanwhile begins anew.
-    pub(crate) cuts: Arc<AtomicU64>,
+    pub(crate) truncations: Arc<AtomicU64>,
     /// The highest offset of an undecodable batch that a lookup has logged, or -1.
     pub(crate) undecodable_logged: Arc<AtomicI64>,
 }
@@ -137,7 +137,7 @@ impl Log {
         disk: &Disk,
         directory: &str,
         config: LogConfig,
-        recovery: Recovery,
+        recovery: RecoveryMode,
         now: WallMillis,
     ) -> Result<Self, LogError> {
         recovery::open(disk, directory, config, (recovery, Offset::ZERO), now).await
@@ -153,7 +153,7 @@ impl Log {
         disk: &Disk,
         directory: &str,
         config: LogConfig,
-        (recovery, log_start_offset): (Recovery, Offset),
+        (recovery, log_start_offset): (RecoveryMode, Offset),
         now: WallMillis,
     ) -> Result<Self, LogError> {
         let mut log = recovery::open(disk, directory, config, (recovery, log_start_offset), now).await?;
@@ -270,7 +270,7 @@ impl Log {
     }
 
     /// Takes the log offline when a change failed.
-    pub(crate) fn guarded<T>(&self, result: Result<T, LogError>) -> Result<T, LogError> {
+    pub(crate) fn offline_on_error<T>(&self, result: Result<T, LogError>) -> Result<T, LogError> {
         if let Err(error) = &result {
             self.durability.fail(error, self.log_end_offset());
         }
@@ -294,7 +294,7 @@ impl Log {
         headers: &[BatchHeader],
         leader_epoch: LeaderEpoch,
         now: WallMillis,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<LogAppendInfo, AppendError> {
         self.check_writable()?;
         debug_assert_eq!(
             headers.iter().map(BatchHeader::size).sum::<usize>(),
@@ -302,12 +302,12 @@ impl Log {
             "headers are those of the batches"
         );
         assert!(self.latest_epoch() <= Some(leader_epoch), "{:?} <= {leader_epoch}", self.latest_epoch());
-        if let Verdict::Duplicate(known) = self.producers.check(headers)? {
+        if let AppendDecision::Duplicate(original) = self.producers.check(headers)? {
             runtime::reachable!("a retried batch was recognised");
-            return Ok(Appended {
-                base_offset: known.first_offset(),
-                last_offset: known.last_offset,
-                log_append_time: self.log_append_time(known.timestamp),
+            return Ok(LogAppendInfo {
+                base_offset: original.first_offset(),
+                last_offset: original.last_offset,
+                log_append_time: self.log_append_time(original.timestamp),
                 log_start_offset: self.log_start_offset,
                 duplicate: true,
             });
@@ -333,13 +333,13 @@ impl Log {
         let mut at = 0;
         for header in headers {
             let patched = BatchHeader::parse(&batches[at..]).expect("patching keeps a header sound");
-            self.note(&patched, &batches[at..], Origin::Leader);
+            self.on_batch_written(&patched, &batches[at..], AppendOrigin::Leader);
             at += header.size();
         }
         if adopted {
             self.emit_epochs();
         }
-        Ok(Appended {
+        Ok(LogAppendInfo {
             base_offset,
             last_offset,
             log_append_time,
@@ -354,15 +354,15 @@ impl Log {
     /// # Errors
     /// `Invalid` when a batch is not sound or does not begin where the log ends, `LeaderEpochWentBack`, `TooLarge`: then
     /// nothing is appended. `Log` when the disk refuses, after which the log is offline.
-    pub fn append_as_follower(&mut self, batches: &[u8]) -> Result<Appended, AppendError> {
+    pub fn append_as_follower(&mut self, batches: &[u8]) -> Result<LogAppendInfo, AppendError> {
         self.check_writable()?;
         let now = WallMillis(runtime::time::wall_now());
         let base_offset = self.log_end_offset();
-        let headers = self.validate_sent(batches)?;
+        let headers = self.validate_fetched(batches)?;
         let mut last_epoch = self.epochs.epoch_for(base_offset.plus(-1));
         for header in &headers {
             if let Some(last) = last_epoch.filter(|last| header.leader_epoch < *last) {
-                return Err(AppendError::LeaderEpochWentBack { last, got: header.leader_epoch });
+                return Err(AppendError::LeaderEpochDecreased { last, got: header.leader_epoch });
             }
             last_epoch = Some(header.leader_epoch);
         }
@@ -372,11 +372,11 @@ impl Log {
         while let Some(first) = rest.first() {
             match self.roll_if_full(first.size(), first.last_offset(), first.max_timestamp, now) {
                 // The rest comes with the next fetch.
-                Err(LogError::Unsettled { .. }) if at > 0 => break,
+                Err(LogError::SyncPending { .. }) if at > 0 => break,
                 rolled => rolled?,
             }
             let room = self.config.segment_bytes.saturating_sub(self.active().size);
-            let (count, size) = fitting(rest, room);
+            let (count, size) = batches_that_fit(rest, room);
             let written = &batches[at..at + size];
             for header in &rest[..count] {
                 // Where the leader has lost records, nobody knows in which epoch they were written: whoever follows this log is not
@@ -388,7 +388,7 @@ impl Log {
             self.write(written, rest[count - 1].last_offset().plus(1))?;
             let mut within = 0;
             for header in &rest[..count] {
-                self.note(header, &written[within..], Origin::Follower);
+                self.on_batch_written(header, &written[within..], AppendOrigin::Follower);
                 within += header.size();
             }
             rest = &rest[count..];
@@ -397,7 +397,7 @@ impl Log {
         if adopted {
             self.emit_epochs();
         }
-        Ok(Appended {
+        Ok(LogAppendInfo {
             base_offset,
             last_offset: self.log_end_offset().plus(-1),
             log_append_time: None,
@@ -408,7 +408,7 @@ impl Log {
 
     fn check_writable(&self) -> Result<(), LogError> {
         self.check_online()?;
-        self.durability.check_settled()
+        self.durability.check_no_sync_pending()
     }
 
     fn check_fits(&self, size: usize) -> Result<(), AppendError> {
@@ -447,9 +447,9 @@ impl Log {
     }
 
     /// Notes a batch that was written: indexes it, and lets the producers' table know.
-    fn note(&mut self, header: &BatchHeader, batch: &[u8], origin: Origin) {
+    fn on_batch_written(&mut self, header: &BatchHeader, batch: &[u8], origin: AppendOrigin) {
         let interval_bytes = self.config.index_interval_bytes;
-        self.active_mut().note(header, interval_bytes);
+        self.active_mut().index_batch(header, interval_bytes);
         let marker = if header.is_control() { recovery::end_transaction_marker(batch) } else { None };
         self.producers.apply(header, marker);
         let partition = self.partition;
@@ -473,12 +473,12 @@ impl Log {
         largest: WallMillis,
         now: WallMillis,
     ) -> Result<(), LogError> {
-        let full = self.active().is_full(&self.config, size as u64, last_offset, largest, now);
+        let full = self.active().should_roll(&self.config, size as u64, last_offset, largest, now);
         if (full || runtime::buggify!("roll before an append"))
             && !self.roll(now)?
-            && self.active().is_overfull(&self.config, size as u64, last_offset)
+            && self.active().exceeds_hard_limit(&self.config, size as u64, last_offset)
         {
-            return Err(LogError::Unsettled { directory: self.directory.clone() });
+            return Err(LogError::SyncPending { directory: self.directory.clone() });
         }
         Ok(())
     }
@@ -495,27 +495,27 @@ impl Log {
     /// When the disk refuses; the log is then offline.
     pub fn roll(&mut self, now: WallMillis) -> Result<bool, LogError> {
         self.check_online()?;
-        if self.active().size == 0 || self.is_overstated() || self.has_unsynced_truncation() {
+        if self.active().size == 0 || self.is_checkpoint_ahead() || self.has_unsynced_truncation() {
             return Ok(false);
         }
-        let rolled = self.begin_segment(now);
-        self.guarded(rolled).map(|()| true)
+        let rolled = self.open_next_segment(now);
+        self.offline_on_error(rolled).map(|()| true)
     }
 
     /// Whether the checkpoint file may say of something that it is on the device, and it is not.
-    fn is_overstated(&self) -> bool {
+    fn is_checkpoint_ahead(&self) -> bool {
         self.durability.recovery_point() < self.durability.recovery_point_max().min(self.log_end_offset())
     }
 
-    fn begin_segment(&mut self, now: WallMillis) -> Result<(), LogError> {
+    fn open_next_segment(&mut self, now: WallMillis) -> Result<(), LogError> {
         let base_offset = self.log_end_offset();
         let disk = self.disk.clone();
         let indexes = self.active_mut().close(&disk)?;
-        indexes.into_iter().for_each(|file| self.durability.to_sync(base_offset, file));
+        indexes.into_iter().for_each(|file| self.durability.register_aux_file(base_offset, file));
         self.write_snapshot()?;
-        let segment = Segment::open(&disk, &self.directory, base_offset, Open::CreateNew, now)?;
+        let segment = Segment::open(&disk, &self.directory, base_offset, OpenMode::CreateNew, now)?;
         self.segments.push(segment);
-        self.durability.names_changed();
+        self.durability.dir_changed();
         Ok(())
     }
 
@@ -528,14 +528,14 @@ impl Log {
         }
         let path = format!("{}.snapshot", stem(&self.directory, end_offset));
         let write = || {
-            let file = self.disk.open(&path, Open::Create)?;
+            let file = self.disk.open(&path, OpenMode::Create)?;
             file.truncate(0)?;
             file.append(&self.producers.encode_snapshot())?;
             Ok(file)
         };
         let file = write().map_err(|error| LogError::io("write", &path, error))?;
-        self.durability.to_sync(end_offset, file);
-        self.durability.names_changed();
+        self.durability.register_aux_file(end_offset, file);
+        self.durability.dir_changed();
         Ok(())
     }
 
@@ -553,7 +553,7 @@ impl Log {
         if runtime::mutant!("Z13") {
             self.forget_replayed_producers();
         }
-        self.durability.task(Plan { epochs: true, ..Plan::default() })
+        self.durability.task(SyncPlan { epochs: true, ..SyncPlan::default() })
     }
 
     /// The last act of a clean stop: keeps the indexes and the producers in their files, and brings everything to the
@@ -563,15 +563,15 @@ impl Log {
     /// When the disk refuses, or the log is offline: then it was not left cleanly.
     pub fn close(&mut self) -> Result<SyncTask, LogError> {
         // Aborts a running compaction, whose thread would delay the exit of the process.
-        self.cuts.fetch_add(1, Ordering::AcqRel);
+        self.truncations.fetch_add(1, Ordering::AcqRel);
         self.check_online()?;
-        self.durability.check_settled()?;
+        self.durability.check_no_sync_pending()?;
         let disk = self.disk.clone();
         let written = self.active_mut().write_indexes(&disk);
-        let indexes = self.guarded(written)?;
+        let indexes = self.offline_on_error(written)?;
         let snapshot = self.write_snapshot();
-        self.guarded(snapshot)?;
-        self.durability.names_changed();
+        self.offline_on_error(snapshot)?;
+        self.durability.dir_changed();
         let from = self.durability.recovery_point();
         let segments = self
             .segments
@@ -579,13 +579,14 @@ impl Log {
             .filter(|segment| segment.end_offset > from || segment.end_offset == self.log_end_offset());
         let files = segments.map(|segment| &segment.file).chain(&indexes).cloned().collect();
         let target = Some(self.log_end_offset());
-        let plan = Plan { files, others: true, epochs: true, names: true, target, is_last: true, ..Plan::default() };
+        let plan =
+            SyncPlan { files, aux_files: true, epochs: true, dir: true, target, is_last: true, ..SyncPlan::default() };
         Ok(self.durability.task(plan))
     }
 }
 
 /// How many of the batches fit, at least one, and their bytes.
-fn fitting(headers: &[BatchHeader], room: u64) -> (usize, usize) {
+fn batches_that_fit(headers: &[BatchHeader], room: u64) -> (usize, usize) {
     let (mut count, mut size) = (0, 0);
     for header in headers {
         if count > 0 && (size + header.size()) as u64 > room {

@@ -3,7 +3,7 @@
 //! An entry of 8 bytes names a batch: its last offset less the segment's base offset, and its position, both `u32`. There
 //! is one for about every `index.interval.bytes` of batches (`OffsetIndex.java`).
 
-use crate::index::{Entry, Index};
+use crate::index::{Index, IndexEntry};
 use protocol::ids::Offset;
 use runtime::disk::{Disk, File};
 use std::io;
@@ -14,7 +14,7 @@ struct OffsetEntry {
     position: u32,
 }
 
-impl Entry for OffsetEntry {
+impl IndexEntry for OffsetEntry {
     const BYTES: usize = 8;
 
     fn decode(bytes: &[u8]) -> Self {
@@ -29,7 +29,7 @@ impl Entry for OffsetEntry {
     }
 }
 
-fn rises(before: &OffsetEntry, after: &OffsetEntry) -> bool {
+fn is_ordered(before: &OffsetEntry, after: &OffsetEntry) -> bool {
     before.relative_offset < after.relative_offset && before.position < after.position
 }
 
@@ -62,7 +62,7 @@ impl OffsetIndex {
 
     /// The index in the file, in memory. Nothing if the file is not a rising list within a segment of so many bytes.
     pub fn load(disk: &Disk, path: &str, base_offset: Offset, segment_size: u64) -> io::Result<Option<Self>> {
-        let Some(entries) = Index::load(disk, path, rises)? else { return Ok(None) };
+        let Some(entries) = Index::load(disk, path, is_ordered)? else { return Ok(None) };
         let plausible = entries.last().is_none_or(|last| u64::from(last.position) < segment_size);
         Ok(plausible.then_some(Self { base_offset, entries: Index::Memory(entries) }))
     }
@@ -87,7 +87,7 @@ impl OffsetIndex {
         let entry =
             OffsetEntry { relative_offset, position: u32::try_from(position).expect("a segment is rolled before") };
         let entries = self.entries.entries_mut();
-        assert!(entries.last().is_none_or(|last| rises(last, &entry)), "{:?} rises to {entry:?}", entries.last());
+        assert!(entries.last().is_none_or(|last| is_ordered(last, &entry)), "{:?} rises to {entry:?}", entries.last());
         entries.push(entry);
     }
 
@@ -117,8 +117,8 @@ impl OffsetIndex {
     }
 
     /// The file that is searched has another name now.
-    pub fn moved_to(&mut self, path: String) {
-        self.entries.moved_to(path);
+    pub fn set_path(&mut self, path: String) {
+        self.entries.set_path(path);
     }
 
     /// Writes the file, and stays in memory.
@@ -144,16 +144,16 @@ mod tests {
     fn entries() -> impl Strategy<Value = Vec<(u32, u32)>> {
         proptest::collection::vec((1..50u32, 1..5000u32), 0..60).prop_map(|steps| {
             let mut at = (0, 0);
-            let rise = |(offset, position): (u32, u32)| {
+            let advance = |(offset, position): (u32, u32)| {
                 at = (at.0 + offset, at.1 + position);
                 at
             };
-            steps.into_iter().map(rise).collect()
+            steps.into_iter().map(advance).collect()
         })
     }
 
     #[test]
-    fn entries_are_kafkas_eight_bytes() {
+    fn entry_format_matches_kafka() {
         // t1-0/00000000000000000024.index of a Kafka 4.1.0 data directory.
         let bytes = [0, 0, 0, 1, 0, 1, 0x86, 0xeb, 0, 0, 0, 3, 0, 3, 0x0e, 0x24];
         let decoded: Vec<OffsetEntry> = bytes.chunks(8).map(OffsetEntry::decode).collect();
@@ -165,19 +165,19 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_lookup_finds_the_last_entry_not_above(entries in entries(), asked in 0..4000u32, position in 0..300_000u64) {
+        fn lookup_returns_last_entry_not_above_target(entries in entries(), target in 0..4000u32, position in 0..300_000u64) {
             let index = index_of(&entries);
-            let by_offset = entries.iter().rev().find(|entry| entry.0 <= asked).map_or(0, |entry| entry.1);
-            prop_assert_eq!(index.lookup(Offset(100 + i64::from(asked))).expect("in memory"), u64::from(by_offset));
+            let by_offset = entries.iter().rev().find(|entry| entry.0 <= target).map_or(0, |entry| entry.1);
+            prop_assert_eq!(index.lookup(Offset(100 + i64::from(target))).expect("in memory"), u64::from(by_offset));
             let by_position = entries.iter().rev().find(|entry| u64::from(entry.1) <= position).map_or(0, |entry| entry.1);
             prop_assert_eq!(index.floor_position(position).expect("in memory"), u64::from(by_position));
         }
 
         #[test]
-        fn truncation_keeps_what_begins_before(entries in entries(), cut in 0..300_000u64) {
+        fn truncate_keeps_entries_below_position(entries in entries(), position in 0..300_000u64) {
             let mut index = index_of(&entries);
-            index.truncate(cut);
-            prop_assert_eq!(index.len(), entries.iter().filter(|entry| u64::from(entry.1) < cut).count());
+            index.truncate(position);
+            prop_assert_eq!(index.len(), entries.iter().filter(|entry| u64::from(entry.1) < position).count());
         }
     }
 }

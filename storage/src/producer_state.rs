@@ -74,12 +74,12 @@ impl BatchMetadata {
 
 /// The newest batches of one producer, oldest first; at most [`BATCHES_RETAINED`].
 #[derive(Clone, Copy, Debug)]
-pub struct Window {
+pub struct RecentBatches {
     kept: [BatchMetadata; BATCHES_RETAINED],
     count: u8,
 }
 
-impl Window {
+impl RecentBatches {
     const EMPTY: Self = Self { kept: [BatchMetadata::NONE; BATCHES_RETAINED], count: 0 };
 
     /// The batches, oldest first.
@@ -97,13 +97,13 @@ impl Window {
     }
 }
 
-impl PartialEq for Window {
+impl PartialEq for RecentBatches {
     fn eq(&self, other: &Self) -> bool {
         self.as_slice() == other.as_slice()
     }
 }
 
-impl Eq for Window {}
+impl Eq for RecentBatches {}
 
 /// What is known of one producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,7 +117,7 @@ pub struct ProducerEntry {
     /// Where its open transaction begins.
     pub transaction_first_offset: Option<Offset>,
     /// Its newest batches, in this epoch.
-    pub batches: Window,
+    pub batches: RecentBatches,
 }
 
 impl ProducerEntry {
@@ -126,7 +126,7 @@ impl ProducerEntry {
         coordinator_epoch: CoordinatorEpoch::UNKNOWN,
         last_timestamp: WallMillis(-1),
         transaction_first_offset: None,
-        batches: Window::EMPTY,
+        batches: RecentBatches::EMPTY,
     };
 
     /// Its last batch, if it has one in this epoch.
@@ -147,10 +147,10 @@ impl ProducerEntry {
         self.batches.as_slice().iter().find(same).copied()
     }
 
-    fn enter_epoch(&mut self, producer_epoch: ProducerEpoch) {
+    fn update_epoch(&mut self, producer_epoch: ProducerEpoch) {
         if self.producer_epoch != producer_epoch {
             self.producer_epoch = producer_epoch;
-            self.batches = Window::EMPTY;
+            self.batches = RecentBatches::EMPTY;
         }
     }
 }
@@ -199,7 +199,7 @@ impl ProducerError {
 
 /// What to do with batches that a client sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum AppendDecision {
     /// Append them.
     Append,
     /// This batch was appended before: answer with its offsets, and append nothing.
@@ -220,7 +220,7 @@ pub struct ProducerState {
 
 /// The state of one producer within one append, before anything of it is written.
 #[derive(Clone, Copy)]
-struct Pending {
+struct PendingState {
     producer_epoch: ProducerEpoch,
     last_sequence: Sequence,
     in_transaction: bool,
@@ -260,21 +260,21 @@ impl ProducerState {
     ///
     /// # Errors
     /// Says which rule the first refused batch broke.
-    pub fn check(&self, headers: &[BatchHeader]) -> Result<Verdict, ProducerError> {
+    pub fn check(&self, headers: &[BatchHeader]) -> Result<AppendDecision, ProducerError> {
         if let [header] = headers {
             return if header.has_producer_id() {
                 self.check_one(header, self.pending(header.producer_id))
             } else {
-                Ok(Verdict::Append)
+                Ok(AppendDecision::Append)
             };
         }
-        let mut touched: BTreeMap<ProducerId, Pending> = BTreeMap::new();
+        let mut touched: BTreeMap<ProducerId, PendingState> = BTreeMap::new();
         for header in headers.iter().filter(|header| header.has_producer_id()) {
             let producer_id = header.producer_id;
             let pending = touched.get(&producer_id).copied().unwrap_or_else(|| self.pending(producer_id));
             match self.check_one(header, pending)? {
-                Verdict::Append => {
-                    let after = Pending {
+                AppendDecision::Append => {
+                    let after = PendingState {
                         producer_epoch: header.producer_epoch,
                         last_sequence: header.last_sequence(),
                         in_transaction: header.is_transactional(),
@@ -282,15 +282,15 @@ impl ProducerState {
                     };
                     touched.insert(producer_id, after);
                 }
-                duplicate @ Verdict::Duplicate(_) => return Ok(duplicate),
+                duplicate @ AppendDecision::Duplicate(_) => return Ok(duplicate),
             }
         }
-        Ok(Verdict::Append)
+        Ok(AppendDecision::Append)
     }
 
-    fn pending(&self, producer_id: ProducerId) -> Pending {
+    fn pending(&self, producer_id: ProducerId) -> PendingState {
         let entry = self.producers.get(&producer_id).unwrap_or(&ProducerEntry::NEW);
-        Pending {
+        PendingState {
             producer_epoch: entry.producer_epoch,
             last_sequence: entry.last_sequence(),
             in_transaction: entry.transaction_first_offset.is_some(),
@@ -298,10 +298,10 @@ impl ProducerState {
         }
     }
 
-    fn check_one(&self, header: &BatchHeader, pending: Pending) -> Result<Verdict, ProducerError> {
+    fn check_one(&self, header: &BatchHeader, pending: PendingState) -> Result<AppendDecision, ProducerError> {
         let (producer_id, producer_epoch, got) = (header.producer_id, header.producer_epoch, header.base_sequence);
         if let Some(duplicate) = self.producers.get(&producer_id).and_then(|entry| entry.find_duplicate(header)) {
-            return Ok(Verdict::Duplicate(duplicate));
+            return Ok(AppendDecision::Duplicate(duplicate));
         }
         if producer_epoch < pending.producer_epoch {
             let current = pending.producer_epoch;
@@ -322,7 +322,7 @@ impl ProducerState {
         if pending.in_transaction && !header.is_transactional() {
             return Err(ProducerError::InvalidTransactionState { producer_id });
         }
-        Ok(Verdict::Append)
+        Ok(AppendDecision::Append)
     }
 
     /// Notes a batch that is in the log, with its final offsets. `marker` is what a control batch says; nothing for an
@@ -340,7 +340,7 @@ impl ProducerState {
 
     fn apply_data(&mut self, header: &BatchHeader) {
         let entry = self.producers.entry(header.producer_id).or_insert(ProducerEntry::NEW);
-        entry.enter_epoch(header.producer_epoch);
+        entry.update_epoch(header.producer_epoch);
         entry.batches.push(BatchMetadata {
             last_sequence: header.last_sequence(),
             last_offset: header.last_offset(),
@@ -356,7 +356,7 @@ impl ProducerState {
 
     fn apply_marker(&mut self, header: &BatchHeader, marker: EndTransactionMarker) {
         let entry = self.producers.entry(header.producer_id).or_insert(ProducerEntry::NEW);
-        entry.enter_epoch(header.producer_epoch);
+        entry.update_epoch(header.producer_epoch);
         entry.coordinator_epoch = marker.coordinator_epoch;
         entry.last_timestamp = header.max_timestamp;
         if let Some(first_offset) = entry.transaction_first_offset.take() {
@@ -371,7 +371,7 @@ impl ProducerState {
     pub fn below(&self, offset: Offset) -> Self {
         let mut state = Self::new(offset);
         for (producer_id, entry) in &self.producers {
-            let mut batches = Window::EMPTY;
+            let mut batches = RecentBatches::EMPTY;
             let earlier = entry.batches.as_slice().iter().filter(|batch| batch.last_offset < offset);
             earlier.for_each(|batch| batches.push(*batch));
             let Some(last_timestamp) = batches.as_slice().last().map(|batch| batch.timestamp) else { continue };
@@ -397,7 +397,7 @@ impl ProducerState {
     }
 
     /// Forgets transactions that ended below an offset which cannot be lost any more.
-    pub fn forget_transactions_below(&mut self, offset: Offset) {
+    pub fn remove_transactions_below(&mut self, offset: Offset) {
         self.unreplicated.retain(|_, last| *last >= offset);
     }
 

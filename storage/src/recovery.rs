@@ -5,18 +5,18 @@
 //! crash tore, and is cut off, if nothing sound follows and it was not on the device. Otherwise the log is damaged: see [`damage`].
 //! Indexes, leader epochs and producers are derived from what remains. Nothing here depends on how far an earlier attempt came.
 
-mod damage;
+mod corruption;
 mod epochs;
 mod leftovers;
 mod producers;
 mod scan;
-mod soundness;
 mod survey;
+mod validation;
 
 pub(crate) use leftovers::{
-    forget_truncated, is_unrecovered, mark_damaged, mark_gaps, mark_truncated, mark_unrecovered,
+    is_unrecovered, mark_corrupt, mark_gaps, mark_truncated, mark_unrecovered, unmark_truncated,
 };
-pub(crate) use producers::{end_transaction_marker, load_producers, newest_snapshot};
+pub(crate) use producers::{end_transaction_marker, latest_snapshot, load_producers};
 
 use crate::{
     config::LogConfig,
@@ -25,17 +25,17 @@ use crate::{
     error::LogError,
     event::LogEvent,
     leader_epochs::LeaderEpochs,
-    log::{Gap, Log, Recovery},
+    log::{Gap, Log, RecoveryMode},
     producer_state::ProducerState,
     segment::{Segment, stem},
 };
-use damage::{Damage, Failure, repair};
-use epochs::adopt;
+use corruption::{LoadError, LogDefect, repair};
+use epochs::assign_epoch;
 use protocol::{
     ids::{Offset, PartitionIndex, TopicId, TopicPartition, WallMillis},
     record_batch::BatchHeader,
 };
-use runtime::disk::{Disk, DiskWork, File, Open};
+use runtime::disk::{Disk, DiskWork, File, OpenMode};
 use std::{
     collections::BTreeSet,
     io,
@@ -51,7 +51,7 @@ pub(crate) fn exists(disk: &Disk, directory: &str) -> std::io::Result<bool> {
     let has_records = |name: &str| {
         let path = format!("{directory}/{name}");
         name.ends_with(".log")
-            && disk.open(&path, Open::Existing).and_then(|file| file.len()).is_ok_and(|size| size > 0)
+            && disk.open(&path, OpenMode::Existing).and_then(|file| file.len()).is_ok_and(|size| size > 0)
     };
     Ok(disk.list(directory)?.iter().any(|entry| entry.name == PARTITION_METADATA || has_records(&entry.name)))
 }
@@ -64,7 +64,7 @@ fn create_first_segment(disk: &Disk, directory: &str, now: WallMillis) -> Result
     if exists(disk, directory).map_err(io("list"))? {
         return Ok(None);
     }
-    Segment::open(disk, directory, Offset::ZERO, Open::Create, now).map(Some)
+    Segment::open(disk, directory, Offset::ZERO, OpenMode::Create, now).map(Some)
 }
 
 /// See [`Log::create`].
@@ -75,25 +75,25 @@ pub(crate) async fn create(
     config: LogConfig,
     now: WallMillis,
 ) -> Result<Log, LogError> {
-    let (on, name) = (disk.clone(), directory.to_owned());
-    let created = disk.blocking(DiskWork::Sync, move || create_first_segment(&on, &name, now)).await;
+    let (task_disk, name) = (disk.clone(), directory.to_owned());
+    let created = disk.blocking(DiskWork::Sync, move || create_first_segment(&task_disk, &name, now)).await;
     let Some(segment) = created.map_err(|error| LogError::io("create", directory, error))?? else {
         // Z12 of the bug zoo is the rule before KAFKA-14616.
         if !runtime::mutant!("Z12") {
             return Err(LogError::AlreadyExists { directory: directory.to_owned() });
         }
         runtime::mutant_diverged!("Z12");
-        write_partition(disk, directory, partition).await?;
-        let unclean = Recovery::Unclean { recovery_point: Offset::ZERO };
+        write_partition_metadata(disk, directory, partition).await?;
+        let unclean = RecoveryMode::Unclean { recovery_point: Offset::ZERO };
         return open(disk, directory, config, (unclean, Offset::ZERO), now).await;
     };
     if segment.size > 0 {
         return Err(LogError::Malformed {
             path: directory.to_owned(),
-            what: "records without partition.metadata".to_owned(),
+            reason: "records without partition.metadata".to_owned(),
         });
     }
-    write_partition(disk, directory, partition).await?;
+    write_partition_metadata(disk, directory, partition).await?;
     disk.sync_directory("").await.map_err(|error| LogError::io("sync", disk.root(), error))?;
     let epochs = LeaderEpochs::default();
     let durability = Durability::new(disk, directory, partition, Offset::ZERO, Offset::ZERO, &epochs);
@@ -113,7 +113,7 @@ pub(crate) async fn create(
         is_truncated: false,
         truncated_segment: None,
         first_dirty_offset: Offset::ZERO,
-        cuts: Arc::new(AtomicU64::new(0)),
+        truncations: Arc::new(AtomicU64::new(0)),
         undecodable_logged: Arc::new((-1).into()),
     };
     emit_opened(&log, 0);
@@ -125,43 +125,43 @@ pub(crate) async fn open(
     disk: &Disk,
     directory: &str,
     config: LogConfig,
-    (recovery, log_start_offset): (Recovery, Offset),
+    (recovery, log_start_offset): (RecoveryMode, Offset),
     now: WallMillis,
 ) -> Result<Log, LogError> {
-    let partition = read_partition(disk, directory)?;
-    let mut to_check = ToCheck::default();
+    let partition = read_partition_metadata(disk, directory)?;
+    let mut scope = ScanScope::default();
     let loaded = loop {
-        match load(disk, directory, partition, &config, (recovery, log_start_offset), (now, to_check)).await {
+        match load(disk, directory, partition, &config, (recovery, log_start_offset), (now, scope)).await {
             Ok(Ok(loaded)) => break loaded,
             // Each repair leaves less that is damaged.
-            Ok(Err(damage)) => {
-                to_check.from = damage.begins_at();
-                repair(disk, directory, partition, damage).await?;
+            Ok(Err(corruption)) => {
+                scope.from = corruption.start_offset();
+                repair(disk, directory, partition, corruption).await?;
             }
-            Err(LogError::Corrupt { path, position, what }) if !to_check.all => {
-                tracing::warn!(path, position, what, "the whole log is checked");
-                to_check = ToCheck { all: true, from: Offset::ZERO };
+            Err(LogError::Corrupt { path, position, reason }) if !scope.all => {
+                tracing::warn!(path, position, reason, "the whole log is checked");
+                scope = ScanScope { all: true, from: Offset::ZERO };
             }
             Err(error) => return Err(error),
         }
     };
-    let Loaded { log, names_changed, cut, cut_bytes } = loaded;
+    let LoadedLog { log, dir_changed, truncation, truncated_bytes } = loaded;
     // The file is cut when what followed it is durably gone: a crash between leaves what recovery has seen already.
-    if names_changed {
+    if dir_changed {
         disk.sync_directory(directory).await.map_err(|error| LogError::io("sync", directory, error))?;
     }
-    if let Some((file, length)) = cut {
+    if let Some((file, length)) = truncation {
         file.truncate(length).map_err(|error| LogError::io("truncate", directory, error))?;
         file.sync().await.map_err(|error| LogError::io("sync", directory, error))?;
     }
-    runtime::sometimes!(cut_bytes > 0, "recovery cut a torn tail");
-    emit_opened(&log, cut_bytes);
+    runtime::sometimes!(truncated_bytes > 0, "recovery cut a torn tail");
+    emit_opened(&log, truncated_bytes);
     Ok(log)
 }
 
 /// What a scan has to look at beyond what the recovery asks for.
 #[derive(Clone, Copy, Default)]
-struct ToCheck {
+struct ScanScope {
     /// All segments,
     all: bool,
     /// less those that end at or below this offset, which earlier scans of this start have found sound.
@@ -174,20 +174,20 @@ async fn load(
     directory: &str,
     partition: TopicPartition,
     config: &LogConfig,
-    (recovery, log_start_offset): (Recovery, Offset),
-    (now, to_check): (WallMillis, ToCheck),
-) -> Result<Result<Loaded, Damage>, LogError> {
-    let loading = Loading {
+    (recovery, log_start_offset): (RecoveryMode, Offset),
+    (now, scope): (WallMillis, ScanScope),
+) -> Result<Result<LoadedLog, LogDefect>, LogError> {
+    let loader = LogLoader {
         partition,
         disk: disk.clone(),
         directory: directory.to_owned(),
         gaps: config.compacts,
         gaps_are_marked: false,
-        is_kafkas: false,
+        compacted_by_kafka: false,
         config: config.clone(),
         now,
-        is_clean: recovery == Recovery::Clean,
-        is_damaged: to_check.all,
+        is_clean: recovery == RecoveryMode::Clean,
+        is_corrupt: scope.all,
         is_unrecovered: false,
         is_truncated: false,
         missing: Vec::new(),
@@ -196,22 +196,22 @@ async fn load(
         epochs: LeaderEpochs::default(),
         snapshots: BTreeSet::new(),
         unsynced: Vec::new(),
-        names_changed: false,
-        cut: None,
-        cut_bytes: 0,
+        dir_changed: false,
+        truncation: None,
+        truncated_bytes: 0,
         recovery_point: match recovery {
-            Recovery::Clean => Offset::ZERO,
-            Recovery::Unclean { recovery_point } => recovery_point,
+            RecoveryMode::Clean => Offset::ZERO,
+            RecoveryMode::Unclean { recovery_point } => recovery_point,
         },
     };
     // It reads a lot: not on the threads that serve.
-    let loaded = runtime::task::blocking(move || loading.load(recovery, log_start_offset, to_check.from)).await;
+    let loaded = runtime::task::blocking(move || loader.load(recovery, log_start_offset, scope.from)).await;
     // Whoever panics over one log says nothing of the others on its disk.
-    let failed = |error: io::Error| LogError::Malformed { path: directory.to_owned(), what: error.to_string() };
+    let failed = |error: io::Error| LogError::Malformed { path: directory.to_owned(), reason: error.to_string() };
     match loaded.map_err(failed)? {
         Ok(loaded) => Ok(Ok(loaded)),
-        Err(Failure::Damaged(damage)) => Ok(Err(damage)),
-        Err(Failure::Log(error)) => Err(error),
+        Err(LoadError::NeedsRepair(corruption)) => Ok(Err(corruption)),
+        Err(LoadError::Log(error)) => Err(error),
     }
 }
 
@@ -228,7 +228,7 @@ fn emit_recovered(partition: TopicPartition, header: &BatchHeader) {
     });
 }
 
-fn emit_opened(log: &Log, cut_bytes: u64) {
+fn emit_opened(log: &Log, truncated_bytes: u64) {
     let partition = log.partition;
     for gap in &log.missing {
         runtime::observe::emit(|| LogEvent::Missing { partition, from: gap.from, to: gap.to });
@@ -237,13 +237,13 @@ fn emit_opened(log: &Log, cut_bytes: u64) {
         partition: log.partition,
         log_start_offset: log.log_start_offset,
         log_end_offset: log.log_end_offset(),
-        cut_bytes,
+        truncated_bytes,
     });
     log.emit_epochs();
 }
 
 /// A log on its way.
-struct Loading {
+struct LogLoader {
     partition: TopicPartition,
     disk: Disk,
     directory: String,
@@ -252,22 +252,22 @@ struct Loading {
     /// Whether the directory says so.
     gaps_are_marked: bool,
     /// Whether it says that Kafka compacted the log, which leaves gaps between segments too.
-    is_kafkas: bool,
+    compacted_by_kafka: bool,
     config: LogConfig,
     now: WallMillis,
     segments: Vec<Segment>,
     epochs: LeaderEpochs,
     snapshots: BTreeSet<Offset>,
     unsynced: Vec<(Offset, File)>,
-    names_changed: bool,
+    dir_changed: bool,
     /// The file that is to be cut, and its new length.
-    cut: Option<(File, u64)>,
-    cut_bytes: u64,
+    truncation: Option<(File, u64)>,
+    truncated_bytes: u64,
     /// What the checkpoint file says; zero after a clean stop.
     recovery_point: Offset,
     is_clean: bool,
     /// Whether something in it was found not to be what was written, so that all of it is to be checked.
-    is_damaged: bool,
+    is_corrupt: bool,
     /// Whether its directory says that it was not recovered after a crash.
     is_unrecovered: bool,
     /// Whether the recovery point may lie above what was on the device of the last segment.
@@ -279,26 +279,31 @@ struct Loading {
 }
 
 /// A log, but for what must become durable.
-struct Loaded {
+struct LoadedLog {
     log: Log,
-    names_changed: bool,
-    cut: Option<(File, u64)>,
-    cut_bytes: u64,
+    dir_changed: bool,
+    truncation: Option<(File, u64)>,
+    truncated_bytes: u64,
 }
 
-impl Loading {
-    fn load(mut self, recovery: Recovery, log_start_offset: Offset, checked_below: Offset) -> Result<Loaded, Failure> {
-        let mut bases = self.take_stock()?;
+impl LogLoader {
+    fn load(
+        mut self,
+        recovery: RecoveryMode,
+        log_start_offset: Offset,
+        checked_below: Offset,
+    ) -> Result<LoadedLog, LoadError> {
+        let mut bases = self.find_segments()?;
         self.drop_deleted(&mut bases, log_start_offset)?;
         let stored_epochs = self.read_epochs()?;
-        self.check_beginning(&bases, stored_epochs.as_ref(), log_start_offset)?;
+        self.check_log_start(&bases, stored_epochs.as_ref(), log_start_offset)?;
         let scan_from = match recovery {
-            Recovery::Clean => bases.len().saturating_sub(1),
-            Recovery::Unclean { recovery_point } => {
+            RecoveryMode::Clean => bases.len().saturating_sub(1),
+            RecoveryMode::Unclean { recovery_point } => {
                 bases.partition_point(|base| *base <= recovery_point).saturating_sub(1)
             }
         };
-        let scan_from = match self.is_damaged {
+        let scan_from = match self.is_corrupt {
             true => scan_from.min(bases.partition_point(|base| *base < checked_below)),
             false => scan_from,
         };
@@ -307,14 +312,23 @@ impl Loading {
             Some(stored) => self.epochs = stored.clone(),
             None => self.epochs_from_headers()?,
         }
-        if recovery != Recovery::Clean || self.is_damaged || !self.open_last_cleanly(bases.get(scan_from).copied())? {
+        if recovery != RecoveryMode::Clean
+            || self.is_corrupt
+            || !self.open_last_cleanly(bases.get(scan_from).copied())?
+        {
             self.scan(&bases[scan_from..], stored_epochs.as_ref())?;
         } else if stored_epochs.is_none() {
             self.epochs_from_headers()?;
         }
         if self.segments.is_empty() {
-            self.segments.push(Segment::open(&self.disk, &self.directory, Offset::ZERO, Open::CreateNew, self.now)?);
-            self.names_changed = true;
+            self.segments.push(Segment::open(
+                &self.disk,
+                &self.directory,
+                Offset::ZERO,
+                OpenMode::CreateNew,
+                self.now,
+            )?);
+            self.dir_changed = true;
         }
         let log_end_offset = self.segments.last().map_or(Offset::ZERO, |active| active.end_offset);
         if let Some(first) = self.segments.first() {
@@ -322,29 +336,29 @@ impl Loading {
         }
         self.epochs.truncate_from_end(log_end_offset);
         let recovery_point = match recovery {
-            Recovery::Clean => log_end_offset,
-            Recovery::Unclean { recovery_point } => recovery_point,
+            RecoveryMode::Clean => log_end_offset,
+            RecoveryMode::Unclean { recovery_point } => recovery_point,
         };
         self.remove_orphans()?;
         if self.gaps && !self.gaps_are_marked {
             // What tells of its policy now may be gone at the next start.
             self.unsynced.push((Offset::ZERO, mark_gaps(&self.disk, &self.directory)?));
-            self.names_changed = true;
+            self.dir_changed = true;
         }
-        if self.is_damaged {
-            leftovers::forget_damaged(&self.disk, &self.directory)?;
-            self.names_changed = true;
+        if self.is_corrupt {
+            leftovers::unmark_corrupt(&self.disk, &self.directory)?;
+            self.dir_changed = true;
         }
         if self.is_unrecovered {
-            leftovers::forget_unrecovered(&self.disk, &self.directory)?;
-            self.names_changed = true;
+            leftovers::unmark_unrecovered(&self.disk, &self.directory)?;
+            self.dir_changed = true;
         }
         Ok(self.into_log(recovery_point, stored_epochs)?)
     }
 
-    fn into_log(self, recovery_point: Offset, stored_epochs: Option<LeaderEpochs>) -> Result<Loaded, LogError> {
+    fn into_log(self, recovery_point: Offset, stored_epochs: Option<LeaderEpochs>) -> Result<LoadedLog, LogError> {
         let Self { partition, disk, directory, config, now, segments, epochs, snapshots, .. } = self;
-        let Self { unsynced, cut, gaps, missing, .. } = self;
+        let Self { unsynced, truncation, gaps, missing, .. } = self;
         let (log_start_offset, log_end_offset) = (segments[0].base_offset, segments[segments.len() - 1].end_offset);
         let stored = stored_epochs.unwrap_or_default();
         let durability = Durability::new(&disk, &directory, partition, recovery_point, log_end_offset, &stored);
@@ -373,18 +387,18 @@ impl Loading {
             is_truncated: self.is_truncated,
             truncated_segment,
             first_dirty_offset: log_start_offset,
-            cuts: Arc::new(AtomicU64::new(0)),
+            truncations: Arc::new(AtomicU64::new(0)),
             undecodable_logged: Arc::new((-1).into()),
         };
-        unsynced.into_iter().for_each(|(useful_from, file)| log.durability.to_sync(useful_from, file));
-        log.note_truncation()?;
+        unsynced.into_iter().for_each(|(min_end_offset, file)| log.durability.register_aux_file(min_end_offset, file));
+        log.mark_if_below_checkpoint()?;
         // A crashed process may have created or removed files without a sync of the directory. A power loss would then take a
         // new segment with all that is flushed into it, or bring truncated segments back behind new records.
-        let names_changed = log.restore_producers(now)? || self.names_changed || !self.is_clean;
+        let dir_changed = log.restore_producers(now)? || self.dir_changed || !self.is_clean;
         if !self.is_clean {
             log.include_last_snapshots_in_next_flush(recovery_point)?;
         }
-        Ok(Loaded { log, names_changed, cut, cut_bytes: self.cut_bytes })
+        Ok(LoadedLog { log, dir_changed, truncation, truncated_bytes: self.truncated_bytes })
     }
 
     /// Removes the segments that lie wholly below the log's first offset.
@@ -398,21 +412,21 @@ impl Loading {
 
     /// The log began no later than where its start was written down, nor than where its first leader epoch begins: what lies between
     /// that and the first segment is missing.
-    fn check_beginning(
+    fn check_log_start(
         &self,
         bases: &[Offset],
         epochs: Option<&LeaderEpochs>,
         log_start_offset: Offset,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), LoadError> {
         let Some(epoch) = epochs.and_then(|epochs| epochs.entries().first()) else { return Ok(()) };
         let (from, to) = (log_start_offset.max(epoch.start_offset), bases.first().copied());
         // One that ends with the log says nothing of what was written since.
-        let is_noted = |to: Offset| {
-            let mut noted = self.missing.iter().filter(|gap| gap.to != Offset(i64::MAX));
-            noted.any(|gap| gap.from <= from && to <= gap.to)
+        let is_recorded = |to: Offset| {
+            let mut recorded = self.missing.iter().filter(|gap| gap.to != Offset(i64::MAX));
+            recorded.any(|gap| gap.from <= from && to <= gap.to)
         };
-        match to.is_none_or(|to| from < to && !is_noted(to)) {
-            true => Err(Damage::Missing { from, to }.into()),
+        match to.is_none_or(|to| from < to && !is_recorded(to)) {
+            true => Err(LogDefect::Missing { from, to }.into()),
             false => Ok(()),
         }
     }
@@ -428,31 +442,31 @@ impl Loading {
             // A file that lost its contents says as much as none: a log without epochs shows none either.
             Ok(epochs) if epochs.entries().is_empty() => Ok(None),
             Ok(epochs) => Ok(Some(epochs)),
-            Err(what) => {
-                tracing::warn!(path, what, "the leader epochs are read from the log");
+            Err(reason) => {
+                tracing::warn!(path, reason, "the leader epochs are read from the log");
                 Ok(None)
             }
         }
     }
 
     /// Opens the segments that need no scan.
-    fn open_closed(&mut self, bases: &[Offset], count: usize) -> Result<(), Failure> {
+    fn open_closed(&mut self, bases: &[Offset], count: usize) -> Result<(), LoadError> {
         for (at, base) in bases[..count].iter().enumerate() {
             let end_offset = bases[at + 1];
-            let mut segment = Segment::open(&self.disk, &self.directory, *base, Open::Existing, self.now)?;
+            let mut segment = Segment::open(&self.disk, &self.directory, *base, OpenMode::Existing, self.now)?;
             if segment.size == 0 {
-                self.check_emptied(*base, end_offset)?;
+                self.check_empty_segment(*base, end_offset)?;
             }
             let is_open = segment.open_indexes(&self.disk, end_offset, self.gaps)?;
-            if !is_open || !self.follows(segment.end_offset, end_offset) {
+            if !is_open || !self.is_contiguous(segment.end_offset, end_offset) {
                 runtime::reachable!("an index of a closed segment was built again");
                 tracing::warn!(path = segment.path("index"), "an index is missing or wrong, and built again");
                 let size = segment.file.len().map_err(|error| LogError::io("measure", segment.path("log"), error))?;
                 segment.size = size;
-                match segment.index_by_headers(self.config.index_interval_bytes) {
-                    Ok(()) if self.follows(segment.end_offset, end_offset) => {}
+                match segment.rebuild_indexes(self.config.index_interval_bytes) {
+                    Ok(()) if self.is_contiguous(segment.end_offset, end_offset) => {}
                     Ok(()) | Err(LogError::Corrupt { .. }) => {
-                        return Err(self.damage_of(&segment, size, &bases[at + 1..])?);
+                        return Err(self.classify_corruption(&segment, size, &bases[at + 1..])?);
                     }
                     Err(error) => return Err(error.into()),
                 }
@@ -465,19 +479,19 @@ impl Loading {
     }
 
     /// What is wrong with a closed segment that does not end where the next one begins.
-    fn damage_of(&self, segment: &Segment, size: u64, after: &[Offset]) -> Result<Failure, LogError> {
+    fn classify_corruption(&self, segment: &Segment, size: u64, after: &[Offset]) -> Result<LoadError, LogError> {
         let (base, next) = (segment.base_offset, after[0]);
-        let known = self.unknown(base, Some(next));
+        let known = self.initial_context(base, Some(next));
         if !self.gaps && self.is_compacted(segment, size, &known)? {
-            return Ok(Damage::Compacted.into());
+            return Ok(LogDefect::Compacted.into());
         }
-        let found = self.survey(segment, size, &known)?;
-        self.check_format(segment, &found)?;
-        if found.is_whole() {
-            return Ok(Damage::Missing { from: found.first.next_offset, to: Some(next) }.into());
+        let survey = self.survey(segment, size, &known)?;
+        self.check_format(segment, &survey)?;
+        if survey.is_intact() {
+            return Ok(LogDefect::Missing { from: survey.first.next_offset, to: Some(next) }.into());
         }
-        let overlap = self.overlap(segment, size, &found.first, (next, &after[1..]))?;
-        Ok(overlap.unwrap_or(Damage::Unsound { base, found, next: Some(next), was_durable: true }).into())
+        let overlap = self.resolve_overlap(segment, size, &survey.first, (next, &after[1..]))?;
+        Ok(overlap.unwrap_or(LogDefect::Corrupt { base, survey, next: Some(next), was_durable: true }).into())
     }
 
     /// The next segment begins at `end_offset`: this one's indexes go to their files.
@@ -487,7 +501,7 @@ impl Loading {
         }
         let files = segment.close(&self.disk)?;
         self.unsynced.extend(files.into_iter().map(|file| (end_offset, file)));
-        self.names_changed = true;
+        self.dir_changed = true;
         segment.end_offset = end_offset;
         Ok(())
     }
@@ -495,7 +509,7 @@ impl Loading {
     /// Opens the active segment as a clean stop left it. Answers no where it was not left so.
     fn open_last_cleanly(&mut self, base: Option<Offset>) -> Result<bool, LogError> {
         let Some(base) = base else { return Ok(true) };
-        let mut segment = Segment::open(&self.disk, &self.directory, base, Open::Existing, self.now)?;
+        let mut segment = Segment::open(&self.disk, &self.directory, base, OpenMode::Existing, self.now)?;
         let opened = segment.load_indexes(&self.disk, self.gaps)?;
         if opened {
             self.segments.push(segment);
@@ -513,7 +527,7 @@ impl Loading {
         for segment in &self.segments {
             let mut headers = segment.headers(0, segment.size);
             while let Some((header, _)) = headers.next()? {
-                adopt(&mut self.epochs, &header);
+                assign_epoch(&mut self.epochs, &header);
             }
         }
         Ok(())
@@ -521,18 +535,22 @@ impl Loading {
 }
 
 /// Writes the directory's `partition.metadata`, durably.
-pub(crate) async fn write_partition(disk: &Disk, directory: &str, partition: TopicPartition) -> Result<(), LogError> {
+pub(crate) async fn write_partition_metadata(
+    disk: &Disk,
+    directory: &str,
+    partition: TopicPartition,
+) -> Result<(), LogError> {
     let contents = format!("version: 0\ntopic_id: {}", partition.topic_id);
     let path = format!("{directory}/{PARTITION_METADATA}");
     disk.write_atomically(&path, contents.as_bytes()).await.map_err(|error| LogError::io("write", path, error))
 }
 
 /// What the directory's `partition.metadata` and name say.
-pub(crate) fn read_partition(disk: &Disk, directory: &str) -> Result<TopicPartition, LogError> {
+pub(crate) fn read_partition_metadata(disk: &Disk, directory: &str) -> Result<TopicPartition, LogError> {
     let path = format!("{directory}/{PARTITION_METADATA}");
     let bytes = disk.read(&path).map_err(|error| LogError::io("read", &path, error))?;
     let text = String::from_utf8_lossy(&bytes);
-    let malformed = |what: &str| LogError::Malformed { path: path.clone(), what: what.to_owned() };
+    let malformed = |reason: &str| LogError::Malformed { path: path.clone(), reason: reason.to_owned() };
     let mut lines = text.lines().map(|line| line.split_once(": "));
     if lines.next() != Some(Some(("version", "0"))) {
         return Err(malformed("it does not begin with version: 0"));

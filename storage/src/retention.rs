@@ -8,13 +8,13 @@ use protocol::ids::{Offset, WallMillis};
 
 /// What counts of one segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Stretch {
+pub(crate) struct RetentionCandidate {
     /// One past its last record.
     pub end_offset: Offset,
     /// In bytes.
     pub size: u64,
     /// When its newest record was written, by the record's own word if it has one.
-    pub newest: WallMillis,
+    pub largest_timestamp: WallMillis,
 }
 
 /// How many of the oldest segments may go. The last of `segments` is the active one: an empty one never goes, and one that
@@ -22,13 +22,18 @@ pub(crate) struct Stretch {
 ///
 /// A segment goes for its age when its newest record is older than `retention.ms`, and for its size only if the log is not
 /// smaller than `retention.bytes` without it. Without `delete` in `cleanup.policy` nothing goes.
-pub(crate) fn expired(segments: &[Stretch], config: &LogConfig, high_watermark: Offset, now: WallMillis) -> usize {
-    let committed = |segment: &&Stretch| segment.end_offset <= high_watermark;
+pub(crate) fn deletable_count(
+    segments: &[RetentionCandidate],
+    config: &LogConfig,
+    high_watermark: Offset,
+    now: WallMillis,
+) -> usize {
+    let committed = |segment: &&RetentionCandidate| segment.end_offset <= high_watermark;
     beyond_retention(segments, config, now).min(segments.iter().take_while(committed).count())
 }
 
 /// As [`expired`], whatever the high watermark.
-pub(crate) fn beyond_retention(segments: &[Stretch], config: &LogConfig, now: WallMillis) -> usize {
+pub(crate) fn beyond_retention(segments: &[RetentionCandidate], config: &LogConfig, now: WallMillis) -> usize {
     if !config.deletes {
         return 0;
     }
@@ -37,9 +42,10 @@ pub(crate) fn beyond_retention(segments: &[Stretch], config: &LogConfig, now: Wa
     let mut count = 0;
     for segment in segments {
         let is_empty_and_active = segment.size == 0 && count + 1 == segments.len();
-        let too_old = config.retention_ms >= 0 && now.0.saturating_sub(segment.newest.0) > config.retention_ms;
-        let too_much = excess > 0 && excess >= segment.size;
-        if is_empty_and_active || !(too_old || too_much) {
+        let too_old =
+            config.retention_ms >= 0 && now.0.saturating_sub(segment.largest_timestamp.0) > config.retention_ms;
+        let too_large = excess > 0 && excess >= segment.size;
+        if is_empty_and_active || !(too_old || too_large) {
             break;
         }
         excess = excess.saturating_sub(segment.size);
@@ -53,14 +59,14 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn log() -> impl Strategy<Value = Vec<Stretch>> {
+    fn log() -> impl Strategy<Value = Vec<RetentionCandidate>> {
         prop::collection::vec((1..20i64, 0..1000u64, 0..5000i64), 1..12).prop_map(|segments| {
             let mut end = 0;
-            let stretch = |(records, size, newest)| {
+            let candidate = |(records, size, largest_timestamp)| {
                 end += records;
-                Stretch { end_offset: Offset(end), size, newest: WallMillis(newest) }
+                RetentionCandidate { end_offset: Offset(end), size, largest_timestamp: WallMillis(largest_timestamp) }
             };
-            segments.into_iter().map(stretch).collect()
+            segments.into_iter().map(candidate).collect()
         })
     }
 
@@ -69,54 +75,62 @@ mod tests {
     }
 
     #[test]
-    fn age_counts_from_the_newest_record_and_only_beyond_the_limit() {
-        let stretch = |end, newest| Stretch { end_offset: Offset(end), size: 10, newest: WallMillis(newest) };
-        let segments = [stretch(5, 1000), stretch(9, 2000), stretch(12, 1000)];
-        let expired_at = |now| expired(&segments, &config(500, -1), Offset(12), WallMillis(now));
+    fn time_retention_deletes_segment_when_largest_timestamp_exceeds_limit() {
+        let candidate = |end, largest_timestamp| RetentionCandidate {
+            end_offset: Offset(end),
+            size: 10,
+            largest_timestamp: WallMillis(largest_timestamp),
+        };
+        let segments = [candidate(5, 1000), candidate(9, 2000), candidate(12, 1000)];
+        let expired_at = |now| deletable_count(&segments, &config(500, -1), Offset(12), WallMillis(now));
         assert_eq!([1500, 1501, 2500, 2501].map(expired_at), [0, 1, 1, 3]);
-        assert_eq!(expired(&segments, &config(-1, -1), Offset(12), WallMillis(i64::MAX)), 0, "for ever");
+        assert_eq!(deletable_count(&segments, &config(-1, -1), Offset(12), WallMillis(i64::MAX)), 0, "for ever");
     }
 
     #[test]
-    fn no_more_goes_for_its_size_than_leaves_what_is_to_be_retained() {
-        let segments = [30, 30, 40].map(|size| Stretch { end_offset: Offset(9), size, newest: WallMillis(0) });
-        let expired_with = |bytes| expired(&segments, &config(-1, bytes), Offset(9), WallMillis(0));
+    fn size_retention_keeps_at_least_retention_bytes() {
+        let segments = [30, 30, 40].map(|size| RetentionCandidate {
+            end_offset: Offset(9),
+            size,
+            largest_timestamp: WallMillis(0),
+        });
+        let expired_with = |bytes| deletable_count(&segments, &config(-1, bytes), Offset(9), WallMillis(0));
         assert_eq!([-1, 100, 71, 70, 40, 39, 0].map(expired_with), [0, 0, 0, 1, 2, 2, 3]);
     }
 
     proptest! {
         #[test]
-        fn what_goes_was_eligible_committed_and_the_oldest(
+        fn retention_deletes_only_oldest_eligible_committed_segments(
             segments in log(), ms in -1..5000i64, bytes in -1..8000i64, high_watermark in 0..200i64, now in 0..10_000i64,
         ) {
-            let (count, now) = (expired(&segments, &config(ms, bytes), Offset(high_watermark), WallMillis(now)), WallMillis(now));
-            let (gone, kept) = segments.split_at(count);
-            let size = |segments: &[Stretch]| segments.iter().map(|segment| segment.size).sum::<u64>();
-            for (at, segment) in gone.iter().enumerate() {
+            let (count, now) = (deletable_count(&segments, &config(ms, bytes), Offset(high_watermark), WallMillis(now)), WallMillis(now));
+            let (deleted, kept) = segments.split_at(count);
+            let size = |segments: &[RetentionCandidate]| segments.iter().map(|segment| segment.size).sum::<u64>();
+            for (at, segment) in deleted.iter().enumerate() {
                 prop_assert!(segment.end_offset.0 <= high_watermark);
-                let too_old = ms >= 0 && now.0 - segment.newest.0 > ms;
-                let too_much = bytes >= 0 && size(&segments[at + 1..]) >= bytes as u64;
-                prop_assert!(too_old || too_much);
+                let too_old = ms >= 0 && now.0 - segment.largest_timestamp.0 > ms;
+                let too_large = bytes >= 0 && size(&segments[at + 1..]) >= bytes as u64;
+                prop_assert!(too_old || too_large);
             }
             // Nothing stays that must go: the first that is kept is not old, not committed, or needed for its size.
             if let Some(first) = kept.first() {
-                let old = ms >= 0 && now.0 - first.newest.0 > ms;
+                let old = ms >= 0 && now.0 - first.largest_timestamp.0 > ms;
                 let active = kept.len() == 1 && first.size == 0;
                 prop_assert!(!old || active || first.end_offset.0 > high_watermark);
             }
         }
 
         #[test]
-        fn nothing_goes_where_the_policy_does_not_say_delete(segments in log(), now in 0..10_000i64) {
+        fn retention_deletes_nothing_without_delete_policy(segments in log(), now in 0..10_000i64) {
             let config = LogConfig { deletes: false, ..config(0, 0) };
-            prop_assert_eq!(expired(&segments, &config, Offset(i64::MAX), WallMillis(now)), 0);
+            prop_assert_eq!(deletable_count(&segments, &config, Offset(i64::MAX), WallMillis(now)), 0);
         }
 
         #[test]
-        fn time_and_the_high_watermark_only_let_more_go(
+        fn retention_is_monotonic_in_time_and_high_watermark(
             segments in log(), ms in 0..5000i64, high_watermark in 0..200i64, now in 0..10_000i64, later in 0..5000i64,
         ) {
-            let at = |high_watermark, now| expired(&segments, &config(ms, -1), Offset(high_watermark), WallMillis(now));
+            let at = |high_watermark, now| deletable_count(&segments, &config(ms, -1), Offset(high_watermark), WallMillis(now));
             prop_assert!(at(high_watermark, now) <= at(high_watermark, now + later));
             prop_assert!(at(high_watermark, now) <= at(high_watermark + later, now));
         }

@@ -14,19 +14,19 @@ use protocol::{
     ids::{Offset, WallMillis},
     record_batch::{BatchHeader, HEADER_BYTES},
 };
-use runtime::disk::{Disk, File, Open};
+use runtime::disk::{Disk, File, OpenMode};
 use std::{collections::VecDeque, io, sync::Arc};
 
 /// How many of the newest batches' positions are remembered: readers at the tail need no index and no walk.
 const RECENT_MAX: usize = 128;
 /// A segment that waits for a flush before it can be closed may always grow to this size.
-const OVERFULL_BYTES_MIN: u64 = 32 << 20;
+const HARD_LIMIT_BYTES_MIN: u64 = 32 << 20;
 /// How much a walk over headers reads at once.
-const WALK_BYTES: usize = 4096;
+const HEADER_BUFFER_BYTES: usize = 4096;
 
 /// Where a batch lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Span {
+pub(crate) struct BatchSpan {
     pub base_offset: Offset,
     pub next_offset: Offset,
     pub position: u64,
@@ -35,16 +35,16 @@ pub(crate) struct Span {
 
 /// What a walk over batches came to.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Walked {
+pub(crate) struct BatchLookup {
     /// The batch that was looked for.
-    pub span: Option<Span>,
+    pub span: Option<BatchSpan>,
     /// The last one that the walk passed.
-    pub before: Option<Span>,
+    pub previous: Option<BatchSpan>,
 }
 
 /// A boundary between two batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Boundary {
+pub(crate) struct BatchBoundary {
     pub position: u64,
     /// Of the batch that begins here, or would.
     pub offset: Offset,
@@ -67,14 +67,14 @@ pub(crate) struct Segment {
     pub created: WallMillis,
     bytes_since_index: u64,
     /// How large the file was when it was opened: what lies below is of an earlier life.
-    found: u64,
-    recent: VecDeque<Span>,
+    size_at_open: u64,
+    recent: VecDeque<BatchSpan>,
     /// The path of its files, less the suffix.
     stem: Arc<str>,
 }
 
-pub(crate) fn corrupt(stem: &str, position: u64, what: impl ToString) -> LogError {
-    LogError::Corrupt { path: format!("{stem}.log"), position, what: what.to_string() }
+pub(crate) fn corrupt(stem: &str, position: u64, reason: impl ToString) -> LogError {
+    LogError::Corrupt { path: format!("{stem}.log"), position, reason: reason.to_string() }
 }
 
 /// The path of a segment's files, less the suffix.
@@ -88,29 +88,29 @@ impl Segment {
         disk: &Disk,
         directory: &str,
         base_offset: Offset,
-        how: Open,
+        mode: OpenMode,
         now: WallMillis,
     ) -> Result<Self, LogError> {
-        Self::open_as(disk, (directory, base_offset, ""), how, now)
+        Self::open_as(disk, (directory, base_offset, ""), mode, now)
     }
 
     /// An empty segment whose file has this suffix to its name, whatever was left under it.
-    pub fn create_beside(disk: &Disk, place: (&str, Offset, &str), created: WallMillis) -> Result<Self, LogError> {
-        let mut segment = Self::open_as(disk, place, Open::Create, created)?;
+    pub fn create_with_suffix(disk: &Disk, place: (&str, Offset, &str), created: WallMillis) -> Result<Self, LogError> {
+        let mut segment = Self::open_as(disk, place, OpenMode::Create, created)?;
         segment.file.truncate(0).map_err(|error| LogError::io("truncate", segment.path("log"), error))?;
-        (segment.size, segment.found) = (0, 0);
+        (segment.size, segment.size_at_open) = (0, 0);
         Ok(segment)
     }
 
     fn open_as(
         disk: &Disk,
         (directory, base_offset, suffix): (&str, Offset, &str),
-        how: Open,
+        mode: OpenMode,
         now: WallMillis,
     ) -> Result<Self, LogError> {
         let stem = stem(directory, base_offset);
         let path = format!("{stem}.log{suffix}");
-        let file = disk.open(&path, how).map_err(|error| LogError::io("open", &path, error))?;
+        let file = disk.open(&path, mode).map_err(|error| LogError::io("open", &path, error))?;
         let size = file.len().map_err(|error| LogError::io("measure", &path, error))?;
         Ok(Self {
             base_offset,
@@ -124,7 +124,7 @@ impl Segment {
             first_timestamp: None,
             created: now,
             bytes_since_index: 0,
-            found: size,
+            size_at_open: size,
             recent: VecDeque::new(),
             stem: stem.into(),
         })
@@ -132,7 +132,7 @@ impl Segment {
 
     /// When its newest record was written: by the largest timestamp, and where its records have none by the file
     /// (`LogSegment.largestTimestamp`).
-    pub fn newest(&self) -> WallMillis {
+    pub fn largest_timestamp(&self) -> WallMillis {
         match self.largest.timestamp {
             WallMillis(0..) => self.largest.timestamp,
             _ => self.file.modified().map_or(self.created, WallMillis),
@@ -150,16 +150,16 @@ impl Segment {
     }
 
     /// Whether the batch at a position was written by this process a moment ago.
-    pub fn is_fresh(&self, position: u64) -> bool {
-        position >= self.found && self.recent.front().is_some_and(|oldest| position >= oldest.position)
+    pub fn is_recently_written(&self, position: u64) -> bool {
+        position >= self.size_at_open && self.recent.front().is_some_and(|oldest| position >= oldest.position)
     }
 
-    fn corrupt(&self, position: u64, what: impl ToString) -> LogError {
-        corrupt(&self.stem, position, what)
+    fn corrupt(&self, position: u64, reason: impl ToString) -> LogError {
+        corrupt(&self.stem, position, reason)
     }
 
     /// Notes a batch that lies at the end: indexes it, and moves the end behind it.
-    pub fn note(&mut self, header: &BatchHeader, interval_bytes: u64) {
+    pub fn index_batch(&mut self, header: &BatchHeader, interval_bytes: u64) {
         let (position, size) = (self.size, header.size() as u64);
         let last_offset = header.last_offset();
         if self.first_timestamp.is_none() {
@@ -174,17 +174,17 @@ impl Segment {
             self.bytes_since_index = 0;
         }
         self.bytes_since_index += size;
-        self.gap_index.note(header, position, header.base_offset > self.end_offset);
+        self.gap_index.on_append(header, position, header.base_offset > self.end_offset);
         if self.recent.len() == RECENT_MAX {
             self.recent.pop_front();
         }
-        self.recent.push_back(Span::of(header, position));
+        self.recent.push_back(BatchSpan::new(header, position));
         self.end_offset = header.next_offset();
         self.size = position + size;
     }
 
     /// Whether so many bytes more, up to this offset, belong into the next segment (`LogSegment.shouldRoll`).
-    pub fn is_full(
+    pub fn should_roll(
         &self,
         config: &LogConfig,
         size: u64,
@@ -197,7 +197,7 @@ impl Segment {
             Some(_) | None => now.0.saturating_sub(self.created.0),
         };
         self.size + size > config.segment_bytes
-            || age > config.segment_ms_max()
+            || age > config.max_segment_ms()
             || (self.offset_index.len() as u64 + 1) * 8 > config.segment_index_bytes
             || (self.time_index.len() as u64 + 2) * 12 > config.segment_index_bytes
             || self.gap_index.bytes_in_memory() > config.segment_index_bytes
@@ -206,32 +206,32 @@ impl Segment {
 
     /// Whether so many bytes more, up to this offset, must not come into this segment, even if it cannot be closed yet: its indexes
     /// have 32 bits for positions and offsets.
-    pub fn is_overfull(&self, config: &LogConfig, size: u64, last_offset: Offset) -> bool {
-        let bytes_max = config.segment_bytes.saturating_mul(2).clamp(OVERFULL_BYTES_MIN, i32::MAX as u64);
+    pub fn exceeds_hard_limit(&self, config: &LogConfig, size: u64, last_offset: Offset) -> bool {
+        let bytes_max = config.segment_bytes.saturating_mul(2).clamp(HARD_LIMIT_BYTES_MIN, i32::MAX as u64);
         self.size > 0 && (self.size + size > bytes_max || last_offset.0 - self.base_offset.0 > i64::from(i32::MAX))
     }
 
     /// The batch that holds `offset`, or the next one if compaction removed it. Nothing at the segment's end or past it.
-    pub fn find(&self, offset: Offset) -> Result<Option<Span>, LogError> {
+    pub fn find(&self, offset: Offset) -> Result<Option<BatchSpan>, LogError> {
         Ok(self.look_up(offset)?.span)
     }
 
     /// As [`Self::find`], with the batch before: whether offsets are really missing behind that one, its CRC knows.
-    pub fn look_up(&self, offset: Offset) -> Result<Walked, LogError> {
+    pub fn look_up(&self, offset: Offset) -> Result<BatchLookup, LogError> {
         if offset >= self.end_offset {
-            return Ok(Walked { span: None, before: None });
+            return Ok(BatchLookup { span: None, previous: None });
         }
         if let Some(span) = self.find_recent(offset) {
-            return Ok(Walked { span: Some(span), before: None });
+            return Ok(BatchLookup { span: Some(span), previous: None });
         }
         let hint = self.offset_index.lookup(offset).unwrap_or(0);
         let found = self.find_from(hint, offset);
-        let agrees = match &found {
-            Ok(Walked { span: Some(span), before }) => before.is_some() || span.base_offset <= offset,
-            Ok(Walked { span: None, .. }) | Err(LogError::Corrupt { .. }) => false,
+        let is_consistent = match &found {
+            Ok(BatchLookup { span: Some(span), previous }) => previous.is_some() || span.base_offset <= offset,
+            Ok(BatchLookup { span: None, .. }) | Err(LogError::Corrupt { .. }) => false,
             Err(_) => true,
         };
-        if agrees || hint == 0 {
+        if is_consistent || hint == 0 {
             let found = found?;
             let gap = found.span.is_some_and(|span| span.base_offset > offset);
             return if gap && hint > 0 { self.look_up_after_gap(hint, offset) } else { Ok(found) };
@@ -241,70 +241,70 @@ impl Segment {
     }
 
     /// Compaction leaves gaps; so seems to a batch whose offset was damaged, which the batch before it shows.
-    fn look_up_after_gap(&self, hint: u64, offset: Offset) -> Result<Walked, LogError> {
+    fn look_up_after_gap(&self, hint: u64, offset: Offset) -> Result<BatchLookup, LogError> {
         let earlier = self.offset_index.floor_position(hint - 1).unwrap_or(0);
         self.find_from(earlier, offset)
     }
 
     /// Nothing for an offset in a gap: the walk finds the batch before it too, which may have held the offset.
-    fn find_recent(&self, offset: Offset) -> Option<Span> {
+    fn find_recent(&self, offset: Offset) -> Option<BatchSpan> {
         let at = self.recent.partition_point(|batch| batch.base_offset <= offset).checked_sub(1)?;
         Some(self.recent[at]).filter(|batch| batch.next_offset > offset)
     }
 
     /// The first batch from `position` on that ends at `offset` or later.
-    fn find_from(&self, position: u64, offset: Offset) -> Result<Walked, LogError> {
+    fn find_from(&self, position: u64, offset: Offset) -> Result<BatchLookup, LogError> {
         let mut headers = self.headers(position, self.size);
-        let mut before: Option<Span> = None;
+        let mut previous: Option<BatchSpan> = None;
         while let Some((header, position)) = headers.next()? {
-            let expected = before.map_or(self.base_offset, |before| before.next_offset);
+            let expected = previous.map_or(self.base_offset, |previous| previous.next_offset);
             if header.base_offset < expected {
                 return Err(self.corrupt(position, format!("offset {} follows {expected}", header.base_offset)));
             }
-            let span = Span::of(&header, position);
+            let span = BatchSpan::new(&header, position);
             if header.last_offset() >= offset {
-                return Ok(Walked { span: Some(span), before });
+                return Ok(BatchLookup { span: Some(span), previous });
             }
-            before = Some(span);
+            previous = Some(span);
         }
-        Ok(Walked { span: None, before })
+        Ok(BatchLookup { span: None, previous })
     }
 
     /// The last boundary between batches that is neither before `start`'s end nor above `limit`.
-    pub fn boundary_below(&self, start: &Span, limit: u64) -> Result<Boundary, LogError> {
+    pub fn boundary_below(&self, start: &BatchSpan, limit: u64) -> Result<BatchBoundary, LogError> {
         let recent = self.recent.partition_point(|batch| batch.position <= limit).checked_sub(1);
         if let Some(found) = recent.map(|at| self.recent[at]).filter(|found| found.position > start.position) {
-            return Ok(Boundary { position: found.position, offset: found.base_offset });
+            return Ok(BatchBoundary { position: found.position, offset: found.base_offset });
         }
-        let after_start = Boundary { position: start.end, offset: start.next_offset };
+        let after_start = BatchBoundary { position: start.end, offset: start.next_offset };
         let hint = self.offset_index.floor_position(limit).unwrap_or(0);
         if hint > start.end {
-            match self.walk_to(Boundary { position: hint, offset: start.next_offset }, limit) {
+            match self.scan_to(BatchBoundary { position: hint, offset: start.next_offset }, limit) {
                 Ok(found) if found.offset > start.next_offset => return Ok(found),
                 Ok(_) | Err(LogError::Corrupt { .. }) => {}
                 Err(error) => return Err(error),
             }
         }
-        self.walk_to(after_start, limit)
+        self.scan_to(after_start, limit)
     }
 
-    fn walk_to(&self, from: Boundary, limit: u64) -> Result<Boundary, LogError> {
+    fn scan_to(&self, from: BatchBoundary, limit: u64) -> Result<BatchBoundary, LogError> {
         let mut found = from;
         let mut headers = self.headers(from.position, self.size);
         while let Some((header, position)) = headers.next()? {
-            found = Boundary { position, offset: header.base_offset };
+            found = BatchBoundary { position, offset: header.base_offset };
             let end = position + header.size() as u64;
             if end > limit {
                 return Ok(found);
             }
-            found = Boundary { position: end, offset: header.next_offset() };
+            found = BatchBoundary { position: end, offset: header.next_offset() };
         }
         Ok(found)
     }
 
     /// A walk over the batches between two positions, the first of which must be a boundary.
-    pub fn headers(&self, position: u64, end: u64) -> Headers {
-        Headers::new(self.file.clone(), self.stem.clone(), position, end)
+    pub fn headers(&self, position: u64, end: u64) -> HeaderIterator {
+        HeaderIterator::new(self.file.clone(), self.stem.clone(), position, end)
     }
 
     /// A position from which to look for a timestamp.
@@ -314,7 +314,7 @@ impl Segment {
     }
 
     /// The bytes of one batch.
-    pub fn read(&self, span: &Span) -> Result<Vec<u8>, LogError> {
+    pub fn read(&self, span: &BatchSpan) -> Result<Vec<u8>, LogError> {
         let mut bytes = vec![0; (span.end - span.position) as usize];
         let read = self.file.read_exact_at(&mut bytes, span.position);
         read.map_err(|error| LogError::io("read", self.path("log"), error))?;
@@ -326,7 +326,7 @@ impl Segment {
     pub fn truncate(&mut self, offset: Offset) -> Result<Option<u64>, LogError> {
         let Some(span) = self.find(offset)? else { return Ok(None) };
         let end = if span.base_offset > offset { self.end_before(span.position)? } else { span.base_offset };
-        self.forget_from(Boundary { position: span.position, offset: end })?;
+        self.discard_from(BatchBoundary { position: span.position, offset: end })?;
         Ok(Some(span.position))
     }
 
@@ -340,7 +340,7 @@ impl Segment {
     }
 
     /// Forgets everything from a boundary on; the file itself is left to the caller. The indexes must be in memory.
-    pub fn forget_from(&mut self, to: Boundary) -> Result<(), LogError> {
+    pub fn discard_from(&mut self, to: BatchBoundary) -> Result<(), LogError> {
         (self.size, self.end_offset) = (to.position, to.offset);
         self.offset_index.truncate(to.position);
         self.time_index.truncate(to.offset);
@@ -352,17 +352,17 @@ impl Segment {
         if to.position == 0 {
             self.first_timestamp = None;
         }
-        self.find_largest()
+        self.recompute_largest()
     }
 
     /// Finds the largest timestamp and the last batch, from the last entry of the time index on.
-    fn find_largest(&mut self) -> Result<(), LogError> {
+    fn recompute_largest(&mut self) -> Result<(), LogError> {
         let indexed = self.time_index.last().map_err(|error| LogError::io("read", self.path("timeindex"), error))?;
         let mut largest = indexed.unwrap_or(TimestampOffset::NONE);
         let position = indexed.map_or(Ok(0), |last| self.offset_index.lookup(last.offset));
         let mut headers = self.headers(position.unwrap_or(0), self.size);
         while let Some((header, position)) = headers.next()? {
-            self.gap_index.note(&header, position, false);
+            self.gap_index.on_append(&header, position, false);
             if header.max_timestamp > largest.timestamp {
                 largest = TimestampOffset { timestamp: header.max_timestamp, offset: header.last_offset() };
             }
@@ -373,11 +373,11 @@ impl Segment {
 
     /// The segment is not written any more: its indexes go to their files. Returns those, to be synced.
     pub fn close(&mut self, disk: &Disk) -> Result<Vec<File>, LogError> {
-        self.close_beside(disk, "")
+        self.close_with_suffix(disk, "")
     }
 
     /// As [`Self::close`], to files that have this suffix to their names until [`Self::take_place`].
-    pub fn close_beside(&mut self, disk: &Disk, suffix: &str) -> Result<Vec<File>, LogError> {
+    pub fn close_with_suffix(&mut self, disk: &Disk, suffix: &str) -> Result<Vec<File>, LogError> {
         self.time_index.append(self.largest);
         let (index, time_index) = (self.path("index") + suffix, self.path("timeindex") + suffix);
         let stored =
@@ -392,8 +392,8 @@ impl Segment {
     }
 
     /// Its files have the names of a segment now.
-    pub fn take_place(&mut self) {
-        self.offset_index.moved_to(self.path("index"));
+    pub fn update_index_paths(&mut self) {
+        self.offset_index.set_path(self.path("index"));
         self.time_index.moved_to(self.path("timeindex"));
     }
 
@@ -419,12 +419,12 @@ impl Segment {
     }
 
     /// Notes every batch by its header alone. Fails where the batches do not fill the file, or contradict the gap index.
-    pub fn index_by_headers(&mut self, interval_bytes: u64) -> Result<(), LogError> {
+    pub fn rebuild_indexes(&mut self, interval_bytes: u64) -> Result<(), LogError> {
         let mut headers = self.headers(0, self.size);
         let gap_entries = self.gap_index.entries(&self.stem, 0..self.size)?;
         self.reset();
         while let Some((header, position)) = headers.next()? {
-            gap_entries.check(&header, position).map_err(|what| self.corrupt(position, what))?;
+            gap_entries.check(&header, position).map_err(|reason| self.corrupt(position, reason))?;
             if header.base_offset < self.end_offset {
                 return Err(
                     self.corrupt(position, format!("offset {} follows {}", header.base_offset, self.end_offset))
@@ -433,7 +433,7 @@ impl Segment {
             if header.last_offset().0 - self.base_offset.0 > i64::from(i32::MAX) {
                 return Err(self.corrupt(position, format!("offset {} is too far on", header.last_offset())));
             }
-            self.note(&header, interval_bytes);
+            self.index_batch(&header, interval_bytes);
         }
         Ok(())
     }
@@ -449,8 +449,8 @@ impl Segment {
         let times = times.map_err(|error| LogError::io("read", self.path("timeindex"), error))?;
         let (Some(offset_index), Some(time_index)) = (offsets, times) else { return Ok(false) };
         (self.offset_index, self.time_index) = (offset_index, time_index);
-        let walked = self.walk_tail(end, gaps);
-        match walked {
+        let scanned = self.scan_tail(end, gaps);
+        match scanned {
             Ok(()) => Ok(true),
             Err(LogError::Corrupt { .. }) => Ok(false),
             Err(error) => Err(error),
@@ -471,9 +471,9 @@ impl Segment {
         let times = times.map_err(|error| LogError::io("read", time_index, error))?;
         let (Some(offset_index), Some(time_index)) = (offsets, times) else { return Ok(false) };
         (self.offset_index, self.time_index) = (offset_index, time_index);
-        let walked = self.walk_tail(end, gaps);
+        let scanned = self.scan_tail(end, gaps);
         self.recent = VecDeque::new();
-        match walked {
+        match scanned {
             Ok(()) => Ok(self.end_offset <= end_offset),
             Err(LogError::Corrupt { .. }) => Ok(false),
             Err(error) => Err(error),
@@ -481,7 +481,7 @@ impl Segment {
     }
 
     /// Finds where the segment ends and its largest timestamp, from the last index entries on.
-    pub fn walk_tail(&mut self, end: u64, gaps: bool) -> Result<(), LogError> {
+    pub fn scan_tail(&mut self, end: u64, gaps: bool) -> Result<(), LogError> {
         let indexed = self.offset_index.last().map_err(|error| LogError::io("read", self.path("index"), error))?;
         let from = indexed.map_or(0, |last| last.position);
         let mut end_offset = self.base_offset;
@@ -496,14 +496,14 @@ impl Segment {
             if tail.len() == RECENT_MAX {
                 tail.pop_front();
             }
-            tail.push_back(Span::of(&header, position));
+            tail.push_back(BatchSpan::new(&header, position));
             end_offset = header.next_offset();
         }
         let first = if end > 0 { self.headers(0, end).next()? } else { None };
         self.first_timestamp = first.map(|(header, _)| header.max_timestamp);
         (self.end_offset, self.size, self.recent) = (end_offset, end, tail);
         self.bytes_since_index = end - from;
-        self.find_largest()
+        self.recompute_largest()
     }
 }
 
@@ -515,28 +515,28 @@ fn if_present<T>(result: io::Result<Option<T>>) -> io::Result<Option<T>> {
     }
 }
 
-impl Span {
-    pub fn of(header: &BatchHeader, position: u64) -> Self {
+impl BatchSpan {
+    pub fn new(header: &BatchHeader, position: u64) -> Self {
         let end = position + header.size() as u64;
         Self { base_offset: header.base_offset, next_offset: header.next_offset(), position, end }
     }
 }
 
 /// See [`Segment::headers`].
-pub(crate) struct Headers {
+pub(crate) struct HeaderIterator {
     file: File,
     stem: Arc<str>,
     position: u64,
     end: u64,
-    buffer: [u8; WALK_BYTES],
+    buffer: [u8; HEADER_BUFFER_BYTES],
     buffered_at: u64,
     buffered: usize,
 }
 
-impl Headers {
+impl HeaderIterator {
     /// Over the batches of a file between two positions.
     pub fn new(file: File, stem: Arc<str>, position: u64, end: u64) -> Self {
-        Self { file, stem, position, end, buffer: [0; WALK_BYTES], buffered_at: 0, buffered: 0 }
+        Self { file, stem, position, end, buffer: [0; HEADER_BUFFER_BYTES], buffered_at: 0, buffered: 0 }
     }
 
     /// The next batch's header and its position; nothing at the end.
@@ -564,7 +564,7 @@ impl Headers {
         let covered =
             position >= self.buffered_at && position + wanted as u64 <= self.buffered_at + self.buffered as u64;
         if !covered {
-            let length = (self.end - position).min(WALK_BYTES as u64) as usize;
+            let length = (self.end - position).min(HEADER_BUFFER_BYTES as u64) as usize;
             let read = self.file.read_at(&mut self.buffer[..length], position);
             let read = read.map_err(|error| LogError::io("read", format!("{}.log", self.stem), error))?;
             (self.buffered_at, self.buffered) = (position, read);

@@ -5,11 +5,11 @@
 
 use crate::{error::LogError, recovery, segment::stem};
 use protocol::ids::{Offset, TopicPartition};
-use runtime::disk::{Disk, File, Open};
+use runtime::disk::{Disk, File, OpenMode};
 use std::{io, ops::Range};
 
 /// How much is copied at once.
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 /// The file that says that a copy is not whole: the next start removes it.
 const UNFINISHED: &str = "unfinished";
 
@@ -77,7 +77,7 @@ impl StrayCopy {
         // Each file begins with a batch.
         let is_whole_file = bytes.end == u64::MAX;
         self.active = self.active.take().filter(|(_, size)| *size < self.segment_bytes && !is_whole_file);
-        pieces(file, bytes.start, bytes.end, |piece| self.append(base_offset, piece))?;
+        for_each_chunk(file, bytes.start, bytes.end, |chunk| self.append(base_offset, chunk))?;
         self.active = self.active.take().filter(|_| !is_whole_file);
         Ok(())
     }
@@ -94,7 +94,7 @@ impl StrayCopy {
     }
 
     fn create(&self, path: &str) -> Result<File, LogError> {
-        self.disk.open(path, Open::CreateNew).map_err(|error| LogError::io("create", path, error))
+        self.disk.open(path, OpenMode::CreateNew).map_err(|error| LogError::io("create", path, error))
     }
 
     /// Brings the copy to the device: from then on it is kept.
@@ -108,9 +108,9 @@ impl StrayCopy {
         self.active = None;
         let failed = |error| LogError::io("sync", &self.directory, error);
         for path in &self.segments {
-            self.disk.open(path, Open::Existing).map_err(failed)?.sync().await.map_err(failed)?;
+            self.disk.open(path, OpenMode::Existing).map_err(failed)?.sync().await.map_err(failed)?;
         }
-        recovery::write_partition(&self.disk, &self.directory, self.partition).await?;
+        recovery::write_partition_metadata(&self.disk, &self.directory, self.partition).await?;
         self.disk.sync_directory("").await.map_err(failed)?;
         recovery::remove_if_present(&self.disk, &format!("{}/{UNFINISHED}", self.directory))?;
         self.disk.sync_directory(&self.directory).await.map_err(failed)
@@ -131,19 +131,19 @@ pub(crate) fn is_unfinished(disk: &Disk, directory: &str) -> bool {
 }
 
 /// Reads a file's bytes between two positions, or to its end, in pieces.
-pub(crate) fn pieces(
+pub(crate) fn for_each_chunk(
     file: &File,
     from: u64,
     to: u64,
-    mut take: impl FnMut(&[u8]) -> Result<(), LogError>,
+    mut consume: impl FnMut(&[u8]) -> Result<(), LogError>,
 ) -> Result<(), LogError> {
     let failed = |error| LogError::io("read", "a segment", error);
     let to = to.min(file.len().map_err(failed)?);
-    let (mut at, mut buffer) = (from, vec![0; PIECE_BYTES]);
+    let (mut at, mut buffer) = (from, vec![0; CHUNK_BYTES]);
     while at < to {
         let length = (to - at).min(buffer.len() as u64) as usize;
         file.read_exact_at(&mut buffer[..length], at).map_err(failed)?;
-        take(&buffer[..length])?;
+        consume(&buffer[..length])?;
         at += length as u64;
     }
     Ok(())

@@ -4,7 +4,7 @@
 //! the first batch that has it, less the segment's base offset. Entries rise in both (`TimeIndex.java`). The last entry of
 //! a closed segment is its largest timestamp.
 
-use crate::index::{Entry, Index};
+use crate::index::{Index, IndexEntry};
 use protocol::ids::{Offset, WallMillis};
 use runtime::disk::{Disk, File};
 use std::io;
@@ -27,7 +27,7 @@ struct TimeEntry {
     relative_offset: u32,
 }
 
-impl Entry for TimeEntry {
+impl IndexEntry for TimeEntry {
     const BYTES: usize = 12;
 
     fn decode(bytes: &[u8]) -> Self {
@@ -44,7 +44,7 @@ impl Entry for TimeEntry {
     }
 }
 
-fn rises(before: &TimeEntry, after: &TimeEntry) -> bool {
+fn is_increasing(before: &TimeEntry, after: &TimeEntry) -> bool {
     before.timestamp < after.timestamp && before.relative_offset <= after.relative_offset
 }
 
@@ -72,7 +72,7 @@ impl TimeIndex {
 
     /// The index in the file, in memory. Nothing if the file is not a rising list.
     pub fn load(disk: &Disk, path: &str, base_offset: Offset) -> io::Result<Option<Self>> {
-        let Some(entries) = Index::load(disk, path, rises)? else { return Ok(None) };
+        let Some(entries) = Index::load(disk, path, is_increasing)? else { return Ok(None) };
         let plausible = entries.last().is_none_or(|last| last.timestamp >= 0);
         Ok(plausible.then_some(Self { base_offset, entries: Index::Memory(entries) }))
     }
@@ -102,7 +102,7 @@ impl TimeIndex {
         let relative_offset = u32::try_from(largest.offset.0 - self.base_offset.0).expect("a segment is rolled before");
         let entry = TimeEntry { timestamp: largest.timestamp.0, relative_offset };
         let entries = self.entries.entries_mut();
-        if entries.last().is_none_or(|last| rises(last, &entry)) {
+        if entries.last().is_none_or(|last| is_increasing(last, &entry)) {
             entries.push(entry);
         }
     }
@@ -129,7 +129,7 @@ impl TimeIndex {
 
     /// The file that is searched has another name now.
     pub fn moved_to(&mut self, path: String) {
-        self.entries.moved_to(path);
+        self.entries.set_path(path);
     }
 
     /// Writes the file, and stays in memory.
@@ -144,7 +144,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn entries_are_kafkas_twelve_bytes() {
+    fn time_index_entry_matches_kafka_format() {
         // t1-1/00000000000000000000.timeindex of a Kafka 4.1.0 data directory.
         let bytes = [0, 0, 1, 0xa1, 0xfd, 0x5a, 0xfc, 0x80, 0, 0, 0, 1];
         let decoded = TimeEntry::decode(&bytes);
@@ -156,7 +156,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nothing_before_a_lookup_is_as_late(batches in proptest::collection::vec((0..200i64, any::<bool>()), 1..60), asked in 0..200i64) {
+        fn lookup_skips_only_batches_with_lower_timestamps(batches in proptest::collection::vec((0..200i64, any::<bool>()), 1..60), target in 0..200i64) {
             let mut index = TimeIndex::new(Offset(10));
             let mut largest = TimestampOffset::NONE;
             for (at, (timestamp, indexed)) in batches.iter().enumerate() {
@@ -167,8 +167,8 @@ mod tests {
                     index.append(largest);
                 }
             }
-            let found = index.lookup(WallMillis(asked)).expect("in memory").0 - 10;
-            prop_assert!(batches.iter().take(found as usize).all(|(timestamp, _)| *timestamp < asked));
+            let found = index.lookup(WallMillis(target)).expect("in memory").0 - 10;
+            prop_assert!(batches.iter().take(found as usize).all(|(timestamp, _)| *timestamp < target));
             index.append(largest);
             prop_assert_eq!(index.last().expect("in memory"), Some(largest));
         }

@@ -5,7 +5,7 @@
 
 use super::{CoordinatorConfig, transactions::PendingCommits};
 use crate::partition::{Partition, fetching::FetchError};
-use crate::partitions::Partitions;
+use crate::partitions::ReplicaManager;
 use groups::{record::Record, shard::GroupShard};
 use protocol::{
     ids::{LeaderEpoch, Offset, TopicPartition},
@@ -20,7 +20,7 @@ use std::time::Duration;
 const BATCH_BYTES_MAX: usize = 100 << 20;
 
 /// The groups, as the log has them up to an offset.
-pub(super) struct Loaded {
+pub(super) struct LoadedShard {
     pub replica: Arc<Partition>,
     pub groups: GroupShard,
     pub end: Offset,
@@ -28,18 +28,18 @@ pub(super) struct Loaded {
 
 /// What was made of the records of a log.
 #[derive(Default)]
-struct Read {
+struct ReplayState {
     records: u64,
     skipped: u64,
-    pieces: u64,
+    reads: u64,
     /// Deletions of which a cleaner has left nothing but themselves.
-    orphans: u64,
+    orphan_tombstones: u64,
     pending: PendingCommits,
 }
 
 /// Why there are no groups to serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NotLoaded {
+pub(super) enum ShardLoadError {
     /// This broker does not lead the partition in that epoch, or not yet.
     NotLeader,
     /// Its log cannot be read. What is damaged is told: where another replica has it, that one leads.
@@ -51,95 +51,96 @@ pub(super) enum NotLoaded {
 /// # Errors
 /// See [`NotLoaded`].
 pub(super) async fn load(
-    partitions: &Partitions,
-    of: TopicPartition,
+    partitions: &ReplicaManager,
+    tp: TopicPartition,
     leader_epoch: LeaderEpoch,
     config: &CoordinatorConfig,
-) -> Result<Loaded, NotLoaded> {
-    let replica = partitions.get(of).ok_or(NotLoaded::NotLeader)?;
-    let end = replica.leads_in(leader_epoch).ok_or(NotLoaded::NotLeader)?;
-    let (mut groups, mut read, mut at) = (GroupShard::new(config.groups.clone()), Read::default(), Offset::ZERO);
-    if at < end && runtime::mutant!("S21") {
+) -> Result<LoadedShard, ShardLoadError> {
+    let replica = partitions.get(tp).ok_or(ShardLoadError::NotLeader)?;
+    let end = replica.log_end_if_leader(leader_epoch).ok_or(ShardLoadError::NotLeader)?;
+    let (mut groups, mut state, mut offset) =
+        (GroupShard::new(config.groups.clone()), ReplayState::default(), Offset::ZERO);
+    if offset < end && runtime::mutant!("S21") {
         runtime::mutant_diverged!("S21");
-        at = end;
+        offset = end;
     }
-    while at < end {
+    while offset < end {
         if buggify!("a group coordinator takes its time to load") {
             time::sleep(Duration::from_millis(rand::range(1..300))).await;
         }
-        replica.prefetch(DiskWork::InternalRead, at..end, config.load_bytes).await;
-        let (slice, generation) = match replica.read_in(leader_epoch, at, config.load_bytes) {
+        replica.prefetch(DiskWork::InternalRead, offset..end, config.load_bytes).await;
+        let (slice, generation) = match replica.read_in_epoch(leader_epoch, offset, config.load_bytes) {
             Ok(Some(slice)) => slice,
             Ok(None) => break,
-            Err(FetchError::Refused(_)) => return Err(NotLoaded::NotLeader),
+            Err(FetchError::Rejected(_)) => return Err(ShardLoadError::NotLeader),
             Err(FetchError::Read(error)) => {
-                tracing::error!(partition = %of, %error, "the groups of a partition cannot be read");
-                return Err(NotLoaded::Unreadable);
+                tracing::error!(partition = %tp, %error, "the groups of a partition cannot be read");
+                return Err(ShardLoadError::Unreadable);
             }
         };
-        at = slice.next_offset;
+        offset = slice.next_offset;
         let checked =
             replica.disk().blocking(DiskWork::InternalRead, move || (slice.check(), slice.slice.read())).await;
         match checked {
             Ok((Ok(()), Ok(bytes))) => {
-                replay(&bytes, &mut groups, &mut read);
-                read.pieces += 1;
-                if read.orphans > 0 && runtime::mutant!("S30") {
+                replay(&bytes, &mut groups, &mut state);
+                state.reads += 1;
+                if state.orphan_tombstones > 0 && runtime::mutant!("S30") {
                     runtime::mutant_diverged!("S30");
-                    return Err(NotLoaded::Unreadable);
+                    return Err(ShardLoadError::Unreadable);
                 }
             }
             Ok((Err(error), _)) => {
                 // The log was cut meanwhile: what was read is not there any more.
-                if !replica.on_unreadable(&error, generation) {
-                    return Err(NotLoaded::NotLeader);
+                if !replica.on_read_error(&error, generation) {
+                    return Err(ShardLoadError::NotLeader);
                 }
-                tracing::error!(partition = %of, %error, "the groups of a partition are damaged");
-                return Err(NotLoaded::Unreadable);
+                tracing::error!(partition = %tp, %error, "the groups of a partition are damaged");
+                return Err(ShardLoadError::Unreadable);
             }
             Ok((_, Err(error))) | Err(error) => {
-                tracing::error!(partition = %of, %error, "the groups of a partition cannot be read");
-                return Err(NotLoaded::Unreadable);
+                tracing::error!(partition = %tp, %error, "the groups of a partition cannot be read");
+                return Err(ShardLoadError::Unreadable);
             }
         }
         task::yield_now().await;
     }
-    if read.skipped > 0 {
-        tracing::warn!(partition = %of, skipped = read.skipped, "records of groups were skipped that cannot be read");
+    if state.skipped > 0 {
+        tracing::warn!(partition = %tp, skipped = state.skipped, "records of groups were skipped that cannot be read");
     }
-    sometimes!(read.records > 0, "a group coordinator loads records");
-    sometimes!(read.orphans > 0, "a group coordinator reads a deletion without what it deletes");
-    sometimes!(read.pieces > 1, "a group coordinator loads records piece by piece");
-    tracing::debug!(partition = %of, %leader_epoch, records = read.records, "groups are loaded");
-    Ok(Loaded { replica, groups, end })
+    sometimes!(state.records > 0, "a group coordinator loads records");
+    sometimes!(state.orphan_tombstones > 0, "a group coordinator reads a deletion without what it deletes");
+    sometimes!(state.reads > 1, "a group coordinator loads records piece by piece");
+    tracing::debug!(partition = %tp, %leader_epoch, records = state.records, "groups are loaded");
+    Ok(LoadedShard { replica, groups, end })
 }
 
-fn replay(bytes: &[u8], groups: &mut GroupShard, read: &mut Read) {
+fn replay(bytes: &[u8], groups: &mut GroupShard, state: &mut ReplayState) {
     for batch in batches(bytes) {
         let Ok((header, batch)) = batch else {
-            read.skipped += 1;
+            state.skipped += 1;
             return;
         };
         let Ok(decoded) = records(batch, BATCH_BYTES_MAX) else {
-            read.skipped += 1;
+            state.skipped += 1;
             continue;
         };
-        for record in read.pending.replay(&header, decoded) {
-            read.take(record.key.as_deref().unwrap_or_default(), record.value.as_deref(), groups);
+        for record in state.pending.replay(&header, decoded) {
+            state.replay_record(record.key.as_deref().unwrap_or_default(), record.value.as_deref(), groups);
         }
     }
 }
 
-impl Read {
-    fn take(&mut self, key: &[u8], value: Option<&[u8]>, groups: &mut GroupShard) {
-        if value.is_none() && self.pieces > 0 && runtime::mutant!("S32") {
+impl ReplayState {
+    fn replay_record(&mut self, key: &[u8], value: Option<&[u8]>, groups: &mut GroupShard) {
+        if value.is_none() && self.reads > 0 && runtime::mutant!("S32") {
             runtime::mutant_diverged!("S32");
             return;
         }
         match Record::decode(key, value) {
             Ok(record) => {
                 self.records += 1;
-                self.orphans += u64::from(value.is_none() && !groups.has_read_of(record.group()));
+                self.orphan_tombstones += u64::from(value.is_none() && !groups.has_loaded(record.group()));
                 groups.load(record);
             }
             Err(error) => {

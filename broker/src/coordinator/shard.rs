@@ -6,8 +6,8 @@
 //! nobody knows any more what the groups are, and they are loaded again (`CoordinatorRuntime`).
 
 use super::{
-    CoordinatorConfig, Decide,
-    loading::{self, NotLoaded},
+    CoordinatorConfig, WriteOperation,
+    loading::{self, ShardLoadError},
     partition_for,
     topics::ClusterTopics,
 };
@@ -16,15 +16,15 @@ use crate::partition::{
     Partition,
     appending::{AckError, Acks, AppendError},
     context::{monotonic_now, wall_now},
-    refusal::AppendRefusal,
+    rejection::AppendRejection,
 };
-use crate::partitions::Partitions;
+use crate::partitions::ReplicaManager;
 use bytes::BytesMut;
 use groups::{
     effects::{Effects, Ticket},
     ids::TopicName,
     record::Record,
-    shard::{Answer, Clock, GroupShard},
+    shard::{CoordinatorTime, DelayedResponse, GroupShard},
 };
 use metadata::{image::Image, record::ConfigResource};
 use protocol::{
@@ -47,61 +47,61 @@ use std::{
 /// Under it the lock of its partition is taken, and no other.
 const RANK: u8 = 4;
 /// How long before its replica leads it looks again.
-const AGAIN: Duration = Duration::from_millis(20);
+const LOAD_BACKOFF: Duration = Duration::from_millis(20);
 /// How long after a log could not be read it is read again: what is broken may be led by another replica by then, or be deleted.
-const UNREADABLE_AGAIN: Duration = Duration::from_secs(1);
+const UNREADABLE_BACKOFF: Duration = Duration::from_secs(1);
 /// How long timers are postponed while the partition takes no appends.
-const UNWRITABLE_AGAIN: Duration = Duration::from_millis(500);
+const UNWRITABLE_BACKOFF: Duration = Duration::from_millis(500);
 /// How large a batch of records grows before another begins, in bytes: what topics take by themselves (`max.message.bytes`).
 const BATCH_BYTES: usize = 1 << 20;
 
 /// See the module.
 pub struct Shard {
-    of: TopicPartition,
+    tp: TopicPartition,
     leader_epoch: LeaderEpoch,
     config: CoordinatorConfig,
-    partitions: Arc<Partitions>,
-    state: Lock<State>,
+    partitions: Arc<ReplicaManager>,
+    state: Lock<ShardState>,
     /// A deadline is nearer than it was, or the state is another.
     changed: Notify,
 }
 
-enum State {
+enum ShardState {
     /// The log is being read.
     Loading,
     /// It serves.
     Active(Box<Active>),
     /// An append failed: it is to be loaded again.
-    Lost,
+    Failed,
     /// Another leader epoch has begun.
-    Over,
+    Closed,
 }
 
 struct Active {
     replica: Arc<Partition>,
     groups: GroupShard,
     /// One past the last record that was seen.
-    seen: Offset,
+    written_end: Offset,
     /// Requests whose answer depends on what others do.
-    waiting: BTreeMap<Ticket, oneshot::Sender<(Answer, Seen)>>,
+    waiting: BTreeMap<Ticket, oneshot::Sender<(DelayedResponse, CommitBarrier)>>,
     tickets: u64,
     /// Tombstones for offsets of deleted topics: applied already, and appended before any other record.
     tombstones: Vec<Record>,
     /// For when the shard's task has set its alarm.
-    alarm: Option<MonotonicMillis>,
+    wakeup_at: Option<MonotonicMillis>,
 }
 
 /// What must be committed before something that was decided may be told.
-pub struct Seen {
+pub struct CommitBarrier {
     replica: Arc<Partition>,
     leader_epoch: LeaderEpoch,
     end: Offset,
 }
 
 /// What was decided, and what must be committed first.
-pub type Decided<T> = Result<(T, Seen), ErrorCode>;
+pub type UncommittedResult<T> = Result<(T, CommitBarrier), ErrorCode>;
 
-impl Seen {
+impl CommitBarrier {
     /// Waits until everything that was seen is committed.
     ///
     /// # Errors
@@ -112,7 +112,7 @@ impl Seen {
             runtime::mutant_diverged!("S20");
             return Ok(());
         }
-        let outcome = match self.replica.committed(self.leader_epoch, self.end) {
+        let outcome = match self.replica.wait_committed(self.leader_epoch, self.end) {
             Ok(None) => Ok(()),
             Ok(Some(ticket)) => ticket.wait_until(deadline).await,
             Err(error) => Err(error),
@@ -127,18 +127,18 @@ impl Seen {
 impl Shard {
     /// One that is to be loaded: see [`Self::run`].
     pub fn new(
-        of: TopicPartition,
+        tp: TopicPartition,
         leader_epoch: LeaderEpoch,
         config: CoordinatorConfig,
-        partitions: Arc<Partitions>,
+        partitions: Arc<ReplicaManager>,
     ) -> Self {
-        let state = Lock::new(RANK, State::Loading);
-        Self { of, leader_epoch, config, partitions, state, changed: Notify::new() }
+        let state = Lock::new(RANK, ShardState::Loading);
+        Self { tp, leader_epoch, config, partitions, state, changed: Notify::new() }
     }
 
     /// Whose groups it has.
     pub fn partition(&self) -> TopicPartition {
-        self.of
+        self.tp
     }
 
     /// In which leader epoch it acts.
@@ -148,47 +148,48 @@ impl Shard {
 
     /// Loads, and then does what is due when it is due, until it is over.
     pub async fn run(self: Arc<Self>) {
-        while !matches!(*self.state.lock(), State::Over) {
-            let loaded = loading::load(&self.partitions, self.of, self.leader_epoch, &self.config).await;
+        while !matches!(*self.state.lock(), ShardState::Closed) {
+            let loaded = loading::load(&self.partitions, self.tp, self.leader_epoch, &self.config).await;
             match loaded.map(|loaded| self.activate(loaded)) {
-                Ok(true) => self.keep_time().await,
-                Ok(false) | Err(NotLoaded::NotLeader) => time::sleep(AGAIN).await,
-                Err(NotLoaded::Unreadable) => time::sleep(UNREADABLE_AGAIN).await,
+                Ok(true) => self.run_timers().await,
+                Ok(false) | Err(ShardLoadError::NotLeader) => time::sleep(LOAD_BACKOFF).await,
+                Err(ShardLoadError::Unreadable) => time::sleep(UNREADABLE_BACKOFF).await,
             }
         }
     }
 
-    fn clock(&self) -> Clock {
-        Clock { now: monotonic_now(), wall: wall_now(), expiry: self.partitions.context().expiry.now() }
+    fn clock(&self) -> CoordinatorTime {
+        CoordinatorTime { now: monotonic_now(), wall: wall_now(), expiry: self.partitions.context().expiry.now() }
     }
 
     /// From here on it serves, unless it is over.
-    fn activate(&self, loaded: loading::Loaded) -> bool {
-        let loading::Loaded { replica, mut groups, end } = loaded;
+    fn activate(&self, loaded: loading::LoadedShard) -> bool {
+        let loading::LoadedShard { replica, mut groups, end } = loaded;
         let mut state = self.state.lock();
-        if matches!(*state, State::Over) {
+        if matches!(*state, ShardState::Closed) {
             return false;
         }
         observe::emit(|| ReplicaEvent::CoordinatorLoaded {
-            partition: self.of,
+            partition: self.tp,
             leader_epoch: self.leader_epoch,
             end,
-            recorded: Arc::new(groups.recorded()),
+            recorded: Arc::new(groups.replayed_state()),
         });
         self.configure_groups(&mut groups);
         let effects = groups.loaded(self.clock());
         let tombstones = groups.remove_deleted_topics(&BTreeSet::new(), &self.topics());
         if !tombstones.is_empty() {
-            tracing::warn!(partition = %self.of, offsets = tombstones.len(), "coordinator deletes offsets of deleted topics");
+            tracing::warn!(partition = %self.tp, offsets = tombstones.len(), "coordinator deletes offsets of deleted topics");
         }
-        let (waiting, alarm) = (BTreeMap::new(), None);
-        let mut active = Box::new(Active { replica, groups, seen: end, waiting, tickets: 0, tombstones, alarm });
+        let (waiting, wakeup_at) = (BTreeMap::new(), None);
+        let mut active =
+            Box::new(Active { replica, groups, written_end: end, waiting, tickets: 0, tombstones, wakeup_at });
         reachable!("a group coordinator is loaded");
-        if self.carry_out(&mut active, effects).is_err() {
-            *state = State::Lost;
+        if self.apply_effects(&mut active, effects).is_err() {
+            *state = ShardState::Failed;
             return false;
         }
-        *state = State::Active(active);
+        *state = ShardState::Active(active);
         true
     }
 
@@ -196,10 +197,10 @@ impl Shard {
     /// through [`Self::on_group_configured`].
     fn configure_groups(&self, groups: &mut GroupShard) {
         let image = self.partitions.context().image.get();
-        let partitions = image.topic(self.of.topic_id).map_or(0, |topic| topic.partition_count());
+        let partitions = image.topic(self.tp.topic_id).map_or(0, |topic| topic.partition_count());
         for (resource, _) in image.configs.iter() {
             if let ConfigResource::Group(group) = resource
-                && partition_for(&image, group, partitions) == self.of.partition
+                && partition_for(&image, group, partitions) == self.tp.partition
             {
                 groups.configure_group(group.as_str().into(), self.config.timeout_limits.timeouts(&image, group));
             }
@@ -209,19 +210,19 @@ impl Shard {
     /// Applies the changed settings of one of its groups. A shard that is loading reads them when it is done.
     pub fn on_group_configured(&self, image: &Image, group: &str) {
         let mut state = self.state.lock();
-        if let State::Active(active) = &mut *state {
+        if let ShardState::Active(active) = &mut *state {
             active.groups.configure_group(group.into(), self.config.timeout_limits.timeouts(image, group));
         }
     }
 
     /// Sleeps until something is due, and does it, as long as the shard serves.
-    async fn keep_time(&self) {
+    async fn run_timers(&self) {
         loop {
             let due = {
                 let mut state = self.state.lock();
-                let State::Active(active) = &mut *state else { break };
-                active.alarm = active.groups.next_deadline();
-                active.alarm
+                let ShardState::Active(active) = &mut *state else { break };
+                active.wakeup_at = active.groups.next_deadline();
+                active.wakeup_at
             };
             let wait = due.map(|due| Duration::from_millis(due.0.saturating_sub(monotonic_now().0)));
             runtime::select! {
@@ -230,24 +231,24 @@ impl Shard {
             }
         }
         let mut state = self.state.lock();
-        if matches!(*state, State::Lost) {
-            *state = State::Loading;
+        if matches!(*state, ShardState::Failed) {
+            *state = ShardState::Loading;
         }
     }
 
     /// Runs the timers that are due. Below `min.insync.replicas` they wait, because a failed append reloads every group.
     async fn expire(&self) {
-        if self.decide_to_write(|groups, clock| ((), groups.expire(clock, &self.topics()))).is_err() {
+        if self.execute_write(|groups, clock| ((), groups.expire(clock, &self.topics()))).is_err() {
             // Their heartbeats are refused meanwhile.
-            let _ = self.decide(|groups, clock| (groups.restart_consumer_sessions(clock.now), Effects::default()));
-            time::sleep(UNWRITABLE_AGAIN).await;
+            let _ = self.execute(|groups, clock| (groups.restart_consumer_sessions(clock.now), Effects::default()));
+            time::sleep(UNWRITABLE_BACKOFF).await;
         }
     }
 
     /// Another leader epoch has begun: whoever waits is told to look for the coordinator again.
-    pub fn end(&self) {
+    pub fn close(&self) {
         // Dropping what waits tells it.
-        *self.state.lock() = State::Over;
+        *self.state.lock() = ShardState::Closed;
         self.changed.notify_one();
     }
 
@@ -257,15 +258,15 @@ impl Shard {
     }
 
     /// Topics are new, have other partitions, or are gone; what was committed of those that are gone goes too.
-    pub fn on_topics_changed(&self, changed: &BTreeSet<TopicName>, gone: &BTreeSet<TopicName>) {
+    pub fn on_topics_changed(&self, changed: &BTreeSet<TopicName>, deleted: &BTreeSet<TopicName>) {
         let mut state = self.state.lock();
         // A shard that is loading compares topic ids when it is done.
-        let State::Active(active) = &mut *state else { return };
+        let ShardState::Active(active) = &mut *state else { return };
         active.groups.on_topics_changed(changed);
-        if !gone.is_empty() {
-            active.tombstones.extend(active.groups.remove_deleted_topics(gone, &self.topics()));
-            let done = self.carry_out(active, Effects::default());
-            let _ = self.after(&mut state, done);
+        if !deleted.is_empty() {
+            active.tombstones.extend(active.groups.remove_deleted_topics(deleted, &self.topics()));
+            let applied = self.apply_effects(active, Effects::default());
+            let _ = self.fail_on_error(&mut state, applied);
         }
     }
 
@@ -273,75 +274,75 @@ impl Shard {
     ///
     /// # Errors
     /// `COORDINATOR_LOAD_IN_PROGRESS`, `NOT_COORDINATOR`, or why its records were not appended.
-    pub fn decide<T>(&self, decision: impl Decide<T>) -> Decided<T> {
+    pub fn execute<T>(&self, operation: impl WriteOperation<T>) -> UncommittedResult<T> {
         let mut state = self.state.lock();
-        let active = serving(&mut state)?;
-        let (told, effects) = decision(&mut active.groups, self.clock());
-        let done = self.carry_out(active, effects);
-        let seen = self.seen(active);
-        self.after(&mut state, done)?;
-        Ok((told, seen))
+        let active = require_active(&mut state)?;
+        let (result, effects) = operation(&mut active.groups, self.clock());
+        let applied = self.apply_effects(active, effects);
+        let barrier = self.barrier(active);
+        self.fail_on_error(&mut state, applied)?;
+        Ok((result, barrier))
     }
 
     /// As [`Self::decide`], for what would have to be appended: it is refused before it is decided where it could not be.
     ///
     /// # Errors
     /// As [`Self::decide`].
-    pub fn decide_to_write<T>(&self, decision: impl Decide<T>) -> Decided<T> {
+    pub fn execute_write<T>(&self, operation: impl WriteOperation<T>) -> UncommittedResult<T> {
         {
             let mut state = self.state.lock();
-            let active = serving(&mut state)?;
-            active.replica.check_append_in(self.leader_epoch).map_err(refused)?;
+            let active = require_active(&mut state)?;
+            active.replica.check_append_in_epoch(self.leader_epoch).map_err(error_code_for)?;
         }
-        self.decide(decision)
+        self.execute(operation)
     }
 
     /// Decides something whose answer may depend on what others do, and waits for it.
     ///
     /// # Errors
     /// As [`Self::decide`], and as `Seen::committed`.
-    pub async fn decide_and_wait(
+    pub async fn execute_and_wait(
         &self,
-        commit_within: Duration,
-        decision: impl FnOnce(&mut GroupShard, Ticket, Clock) -> Effects<Answer>,
-    ) -> Result<Answer, ErrorCode> {
-        let answer = {
+        commit_timeout: Duration,
+        operation: impl FnOnce(&mut GroupShard, Ticket, CoordinatorTime) -> Effects<DelayedResponse>,
+    ) -> Result<DelayedResponse, ErrorCode> {
+        let response = {
             let mut state = self.state.lock();
-            let active = serving(&mut state)?;
-            active.replica.check_append_in(self.leader_epoch).map_err(refused)?;
+            let active = require_active(&mut state)?;
+            active.replica.check_append_in_epoch(self.leader_epoch).map_err(error_code_for)?;
             active.tickets += 1;
             let ticket = Ticket(active.tickets);
-            let (sender, answer) = oneshot::channel();
+            let (sender, response) = oneshot::channel();
             active.waiting.insert(ticket, sender);
-            let effects = decision(&mut active.groups, ticket, self.clock());
-            let done = self.carry_out(active, effects);
-            self.after(&mut state, done)?;
-            answer
+            let effects = operation(&mut active.groups, ticket, self.clock());
+            let applied = self.apply_effects(active, effects);
+            self.fail_on_error(&mut state, applied)?;
+            response
         };
-        let (answer, seen) = answer.await.map_err(|_| ErrorCode::NotCoordinator)?;
-        seen.committed(time::now() + commit_within).await?;
-        Ok(answer)
+        let (response, barrier) = response.await.map_err(|_| ErrorCode::NotCoordinator)?;
+        barrier.committed(time::now() + commit_timeout).await?;
+        Ok(response)
     }
 
     /// Appends the records, applies them, and hands the answers to whoever waits for them.
-    fn carry_out(&self, active: &mut Active, effects: Effects<Answer>) -> Result<(), ErrorCode> {
+    fn apply_effects(&self, active: &mut Active, effects: Effects<DelayedResponse>) -> Result<(), ErrorCode> {
         if !active.tombstones.is_empty()
-            && (!effects.records.is_empty() || active.replica.check_append_in(self.leader_epoch).is_ok())
+            && (!effects.records.is_empty() || active.replica.check_append_in_epoch(self.leader_epoch).is_ok())
         {
-            active.seen = self.append(&active.replica, &std::mem::take(&mut active.tombstones))?;
+            active.written_end = self.append(&active.replica, &std::mem::take(&mut active.tombstones))?;
         }
         if !effects.records.is_empty() {
-            active.seen = self.append(&active.replica, &effects.records)?;
+            active.written_end = self.append(&active.replica, &effects.records)?;
             effects.records.iter().for_each(|record| active.groups.apply(record));
         }
-        active.groups.decided(self.clock());
-        for (ticket, answer) in effects.answers {
+        active.groups.on_applied(self.clock());
+        for (ticket, response) in effects.responses {
             if let Some(waiting) = active.waiting.remove(&ticket) {
                 // Whoever has gone away needs no answer.
-                let _ = waiting.send((answer, self.seen(active)));
+                let _ = waiting.send((response, self.barrier(active)));
             }
         }
-        if active.groups.next_deadline().is_some_and(|due| active.alarm.is_none_or(|alarm| due < alarm)) {
+        if active.groups.next_deadline().is_some_and(|due| active.wakeup_at.is_none_or(|wakeup_at| due < wakeup_at)) {
             self.changed.notify_one();
         }
         Ok(())
@@ -351,17 +352,17 @@ impl Shard {
     /// offsets of many partitions have grown old. Answers where the log ends then.
     fn append(&self, replica: &Arc<Partition>, records: &[Record]) -> Result<Offset, ErrorCode> {
         let (mut batch, mut first) = (BatchBuilder::new(Compression::None), 0);
-        for (at, record) in records.iter().enumerate() {
+        for (index, record) in records.iter().enumerate() {
             let (key, value) = record.encode();
             // The changes of one group's members, as in a migration, stay together if they fit.
             let continues =
-                at > 0 && !matches!(record, Record::Offset { .. }) && records[at - 1].group() == record.group();
+                index > 0 && !matches!(record, Record::Offset { .. }) && records[index - 1].group() == record.group();
             let size = batch.size_estimate() + key.len() + value.as_ref().map_or(0, |value| value.len());
             let fits = size <= self.config.groups.consumer.record_bytes_max;
             if batch.size_estimate() >= BATCH_BYTES && !(continues && fits) {
                 let full = std::mem::replace(&mut batch, BatchBuilder::new(Compression::None));
-                self.append_batch(replica, full, &records[first..at])?;
-                first = at;
+                self.append_batch(replica, full, &records[first..index])?;
+                first = index;
             }
             batch.push(wall_now(), Some(&key), value.as_deref(), &[]);
         }
@@ -374,7 +375,7 @@ impl Shard {
         batch: BatchBuilder,
         records: &[Record],
     ) -> Result<Offset, ErrorCode> {
-        replica.check_append_in(self.leader_epoch).map_err(refused)?;
+        replica.check_append_in_epoch(self.leader_epoch).map_err(error_code_for)?;
         let batch = batch.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
         let header = BatchHeader::parse(&batch).expect("it was just built");
         let mut bytes = BytesMut::from(batch);
@@ -382,7 +383,7 @@ impl Shard {
             Ok(appended) if appended.leader_epoch == self.leader_epoch => {
                 let end = appended.last_offset.plus(1);
                 observe::emit(|| ReplicaEvent::GroupsWritten {
-                    partition: self.of,
+                    partition: self.tp,
                     leader_epoch: appended.leader_epoch,
                     base_offset: appended.base_offset,
                     end,
@@ -391,41 +392,41 @@ impl Shard {
                 Ok(end)
             }
             Ok(_) => Err(ErrorCode::NotCoordinator),
-            Err(AppendError::Refused(refusal)) => Err(refused(refusal)),
+            Err(AppendError::Rejected(rejection)) => Err(error_code_for(rejection)),
             Err(AppendError::Log(error)) => {
-                tracing::error!(partition = %self.of, %error, "a group coordinator cannot append");
+                tracing::error!(partition = %self.tp, %error, "a group coordinator cannot append");
                 Err(ErrorCode::CoordinatorNotAvailable)
             }
         }
     }
 
-    fn seen(&self, active: &Active) -> Seen {
-        Seen { replica: active.replica.clone(), leader_epoch: self.leader_epoch, end: active.seen }
+    fn barrier(&self, active: &Active) -> CommitBarrier {
+        CommitBarrier { replica: active.replica.clone(), leader_epoch: self.leader_epoch, end: active.written_end }
     }
 
     /// Where an append failed the groups are not what they were taken for any more.
-    fn after(&self, state: &mut State, done: Result<(), ErrorCode>) -> Result<(), ErrorCode> {
-        if done.is_err() {
+    fn fail_on_error(&self, state: &mut ShardState, applied: Result<(), ErrorCode>) -> Result<(), ErrorCode> {
+        if applied.is_err() {
             reachable!("a group coordinator is loaded again after a failed append");
-            *state = State::Lost;
+            *state = ShardState::Failed;
             self.changed.notify_one();
         }
-        done
+        applied
     }
 }
 
-fn serving(state: &mut State) -> Result<&mut Active, ErrorCode> {
+fn require_active(state: &mut ShardState) -> Result<&mut Active, ErrorCode> {
     match state {
-        State::Active(active) => Ok(active),
-        State::Loading | State::Lost => Err(ErrorCode::CoordinatorLoadInProgress),
-        State::Over => Err(ErrorCode::NotCoordinator),
+        ShardState::Active(active) => Ok(active),
+        ShardState::Loading | ShardState::Failed => Err(ErrorCode::CoordinatorLoadInProgress),
+        ShardState::Closed => Err(ErrorCode::NotCoordinator),
     }
 }
 
 /// As Kafka tells it to the clients of groups (`CoordinatorOperationExceptionHelper`).
-fn refused(refusal: AppendRefusal) -> ErrorCode {
-    match refusal {
-        AppendRefusal::NotLeader | AppendRefusal::Offline => ErrorCode::NotCoordinator,
-        AppendRefusal::NotEnoughReplicas { .. } => ErrorCode::CoordinatorNotAvailable,
+fn error_code_for(rejection: AppendRejection) -> ErrorCode {
+    match rejection {
+        AppendRejection::NotLeader | AppendRejection::Offline => ErrorCode::NotCoordinator,
+        AppendRejection::NotEnoughReplicas { .. } => ErrorCode::CoordinatorNotAvailable,
     }
 }

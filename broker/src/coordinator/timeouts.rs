@@ -52,7 +52,7 @@ mod tests {
     use metadata::{delta, record::Record};
 
     #[test]
-    fn timeout_is_capped_when_it_is_outside_the_limits_of_this_broker() {
+    fn group_timeout_is_clamped_when_outside_broker_limits() {
         let mut image = Image::default();
         for (name, value) in [("consumer.session.timeout.ms", "90000"), ("consumer.heartbeat.interval.ms", "10")] {
             let (resource, offset) = (ConfigResource::Group("g".into()), image.offset());

@@ -121,29 +121,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn regex_matches_when_it_uses_common_re2_syntax() {
+    fn regex_matches_with_common_re2_syntax() {
         let names: Vec<String> = (0..500).map(|number| format!("orders-{number}")).collect();
         let alternation = names.join("|");
         for regex in [".+", r"\w+-\d", "[^x]*", "(?i)ORDERS-1", r"\pL+\PL\p{N}", r"[\p{Ll}\d-]+", alternation.as_str()]
         {
-            assert!(compile(regex).is_ok_and(|mut whole| whole.is_match("orders-1").unwrap()), "{regex}");
+            assert!(compile(regex).is_ok_and(|mut compiled| compiled.is_match("orders-1").unwrap()), "{regex}");
         }
-        assert!(compile(r"\p{Greek}+").is_ok_and(|mut whole| !whole.is_match("orders").unwrap()));
+        assert!(compile(r"\p{Greek}+").is_ok_and(|mut compiled| !compiled.is_match("orders").unwrap()));
     }
 
     #[test]
     fn regex_needs_little_memory_when_it_has_many_groups() {
-        let mut whole = compile(&("()".repeat(10_000) + ".*")).unwrap();
-        assert!(whole.is_match("orders").unwrap());
-        assert!(whole.states.memory_usage() < REGEX_BYTES_MAX);
+        let mut compiled = compile(&("()".repeat(10_000) + ".*")).unwrap();
+        assert!(compiled.is_match("orders").unwrap());
+        assert!(compiled.states.memory_usage() < REGEX_BYTES_MAX);
     }
 
     #[test]
-    fn matching_fails_only_when_the_names_keep_needing_new_states() {
+    fn matching_fails_only_when_names_keep_adding_dfa_states() {
         let names = || (0..20_000_u64).map(|number| format!("{:b}", number.wrapping_mul(0x9E37_79B9_7F4A_7C15)));
         let matches_all = |regex: &str| {
-            let mut whole = compile(regex).unwrap();
-            names().all(|name| whole.is_match(&name).is_ok())
+            let mut compiled = compile(regex).unwrap();
+            names().all(|name| compiled.is_match(&name).is_ok())
         };
         assert!(matches_all(&names().take(200).collect::<Vec<_>>().join("|")));
         assert!(!matches_all(".*1.{40}"));

@@ -3,7 +3,7 @@
 use super::topic_regex;
 use crate::partition::context::CurrentImage;
 use groups::{
-    consumer::{InvalidRegex, Topic, Topics},
+    consumer::{InvalidRegex, TopicSpec, Topics},
     ids::TopicName,
 };
 use metadata::image::Image;
@@ -34,9 +34,9 @@ impl<'a> ClusterTopics<'a> {
 }
 
 impl Topics for ClusterTopics<'_> {
-    fn topic(&self, name: &TopicName) -> Option<Topic> {
+    fn topic(&self, name: &TopicName) -> Option<TopicSpec> {
         let topic = self.image().topic_by_name(name)?;
-        Some(Topic { id: topic.id, partitions: topic.partition_count() })
+        Some(TopicSpec { id: topic.id, partitions: topic.partition_count() })
     }
 
     fn name(&self, id: TopicId) -> Option<TopicName> {
@@ -45,9 +45,9 @@ impl Topics for ClusterTopics<'_> {
 
     /// The whole name must match.
     fn matching(&self, regex: &str) -> Result<BTreeSet<TopicName>, InvalidRegex> {
-        let (mut whole, mut matching) = (topic_regex::compile(regex)?, BTreeSet::new());
+        let (mut compiled, mut matching) = (topic_regex::compile(regex)?, BTreeSet::new());
         for topic in self.image().topics() {
-            if whole.is_match(&topic.name)? {
+            if compiled.is_match(&topic.name)? {
                 matching.insert(TopicName::from(&*topic.name));
             }
         }
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn decision_sees_a_topic_when_it_is_created_while_the_request_waits_for_the_shard() {
+    fn operation_sees_topic_created_while_request_waits_for_shard_lock() {
         let current = CurrentImage::default();
         let topics = ClusterTopics::new(&current);
         current.set(image(&["orders"]));
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expression_matches_whole_names() {
+    fn regex_matches_whole_topic_names_only() {
         assert_eq!(matching("orders"), Some(1));
         assert_eq!(matching("orders.*"), Some(2));
         assert_eq!(matching("o|bills"), Some(1));
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_expression_or_too_large_a_one_is_refused() {
+    fn regex_is_rejected_when_invalid_or_too_large() {
         for hostile in ["(", "a)|(.*", "(?:a{1000}){1000}", "[[:alpha:", r"\p{L}{5000}{5000}"] {
             assert!(matching(hostile).is_none(), "{hostile}");
         }

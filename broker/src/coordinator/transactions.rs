@@ -70,14 +70,14 @@ mod tests {
     }
 
     #[test]
-    fn only_committed_transactions_take_effect() {
+    fn replay_applies_only_committed_transactions() {
         assert_eq!(effective_offsets(&[(-1, PLAIN), (7, TRANSACTIONAL), (7, ABORTS), (7, COMMITS)]), [0]);
         assert_eq!(effective_offsets(&[(-1, PLAIN), (7, TRANSACTIONAL), (8, COMMITS)]), [0]);
         assert_eq!(effective_offsets(&[(-1, PLAIN), (7, TRANSACTIONAL), (7, COMMITS)]), [0, 1]);
     }
 
     #[test]
-    fn record_at_the_highest_offset_wins_as_in_compaction() {
+    fn replay_keeps_record_with_highest_offset_as_compaction_does() {
         assert_eq!(effective_offsets(&[(7, TRANSACTIONAL), (-1, PLAIN), (7, COMMITS)]), [1]);
         assert_eq!(effective_offsets(&[(7, TRANSACTIONAL), (8, TRANSACTIONAL), (8, COMMITS), (7, COMMITS)]), [1]);
     }

@@ -2,7 +2,7 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
+    context::{HandlerResult, RequestContext},
     forward,
     view::text,
 };
@@ -16,9 +16,9 @@ pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
     request: AlterPartitionReassignmentsRequest,
-) -> Outcome {
+) -> HandlerResult {
     let (services, context) = (services.clone(), context.clone());
-    Outcome::Waiting(Box::pin(async move {
+    HandlerResult::Waiting(Box::pin(async move {
         let deadline = context.deadline_within(request.timeout_ms);
         let version = context.api_version;
         let response = match forward::to_controller(&services.forwarding, &context, version, &request, deadline).await {
@@ -27,6 +27,6 @@ pub(super) fn handle(
                 .with_error_code(error.code())
                 .with_error_message(Some(text(error.message()))),
         };
-        context.answer(&response.with_throttle_time_ms(context.throttle_time_ms()))
+        context.respond(&response.with_throttle_time_ms(context.throttle_time_ms()))
     }))
 }

@@ -2,8 +2,8 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
-    locate::Named,
+    context::{HandlerResult, RequestContext},
+    locate::TopicRef,
 };
 use protocol::{
     error_code::ErrorCode,
@@ -21,16 +21,16 @@ pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
     request: AlterReplicaLogDirsRequest,
-) -> Outcome {
+) -> HandlerResult {
     let mut results: BTreeMap<String, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
     for directory in &request.dirs {
         for topic in &directory.topics {
-            let of_topic = results.entry(topic.name.to_string()).or_default();
+            let topic_results = results.entry(topic.name.to_string()).or_default();
             for partition in &topic.partitions {
-                let begun = begin(services, &directory.path, &topic.name, PartitionIndex(*partition));
-                let code = begun.err().unwrap_or(ErrorCode::None);
+                let started = start_move(services, &directory.path, &topic.name, PartitionIndex(*partition));
+                let code = started.err().unwrap_or(ErrorCode::None);
                 let result = AlterReplicaLogDirPartitionResult::default().with_partition_index(*partition);
-                of_topic.push(result.with_error_code(code.code()));
+                topic_results.push(result.with_error_code(code.code()));
             }
         }
     }
@@ -40,12 +40,12 @@ pub(super) fn handle(
     let response = AlterReplicaLogDirsResponse::default()
         .with_throttle_time_ms(context.throttle_time_ms())
         .with_results(results.into_iter().map(result).collect());
-    Outcome::Done(context.answer(&response))
+    HandlerResult::Done(context.respond(&response))
 }
 
-fn begin(services: &Services, path: &str, topic: &str, partition: PartitionIndex) -> Result<(), ErrorCode> {
+fn start_move(services: &Services, path: &str, topic: &str, partition: PartitionIndex) -> Result<(), ErrorCode> {
     let image = services.metadata.image();
-    let topic = Named::Name(topic).find(&image)?;
+    let topic = TopicRef::Name(topic).find(&image)?;
     topic.partition(partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     services.partitions.move_replica(TopicPartition { topic_id: topic.id, partition }, path)
 }

@@ -2,7 +2,7 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
+    context::{HandlerResult, RequestContext},
 };
 use metadata::{image::METADATA_VERSION, record::FeatureRange};
 use protocol::{
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// Answers at once. A client name that is not one gets `INVALID_REQUEST`. The epoch of the finalized features is the offset
 /// of the metadata that they were read from, as in Kafka.
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ApiVersionsRequest) -> Outcome {
+pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ApiVersionsRequest) -> HandlerResult {
     if let Err(error) = validate_client_software(context.api_version, &request) {
         return context.done(&ApiVersionsResponse::default().with_error_code(error.code()));
     }
@@ -22,7 +22,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         epoch: image.offset().0 - 1,
         levels: image.features.iter().map(|(name, level)| (name.to_owned(), level)).collect(),
     };
-    let FeatureRange { min, max } = services.settings.metadata_versions;
+    let FeatureRange { min, max } = services.server_config.metadata_versions;
     let supported = [SupportedFeature { name: METADATA_VERSION, min, max }];
     let response = api_versions_response(context.api_version, context.connection.plane, &finalized, &supported);
     let throttle_time_ms = if context.api_version >= 1 { context.throttle_time_ms() } else { 0 };

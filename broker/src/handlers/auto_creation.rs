@@ -3,7 +3,7 @@
 //! Each is asked of the controller once at a time, however many clients want it (`DefaultAutoTopicCreationManager`).
 
 use super::{Services, context::RequestContext, forward, view::text};
-use crate::{config::Settings, coordinator::OFFSETS_TOPIC};
+use crate::{config::ServerConfig, coordinator::OFFSETS_TOPIC};
 use protocol::{
     error_code::ErrorCode,
     messages::{
@@ -21,20 +21,20 @@ const RANK: u8 = 55;
 const VERSION: i16 = 7;
 
 /// The topics that somebody on this broker is having created.
-pub(crate) struct AutoCreation {
-    asked: Lock<BTreeSet<String>>,
+pub(crate) struct AutoTopicCreation {
+    in_flight: Lock<BTreeSet<String>>,
 }
 
 /// Names that this task asks for; free for others again when it is dropped.
-struct Asked<'a> {
-    of: &'a AutoCreation,
+struct InFlightGuard<'a> {
+    owner: &'a AutoTopicCreation,
     names: Vec<String>,
 }
 
-impl AutoCreation {
+impl AutoTopicCreation {
     /// Nothing is being created.
     pub(super) fn new() -> Self {
-        Self { asked: Lock::new(RANK, BTreeSet::new()) }
+        Self { in_flight: Lock::new(RANK, BTreeSet::new()) }
     }
 
     /// Has the topics created, with the broker's own defaults for partitions and replicas, and waits until the metadata
@@ -46,29 +46,29 @@ impl AutoCreation {
         names: Vec<String>,
         deadline: Instant,
     ) {
-        let asked = self.ask(&names);
-        if !asked.names.is_empty() && !request(services, context, &asked.names, deadline).await {
+        let guard = self.reserve(&names);
+        if !guard.names.is_empty() && !request(services, context, &guard.names, deadline).await {
             return;
         }
-        let there = services
+        let created = services
             .metadata
             .wait_until(deadline, |image| names.iter().all(|name| image.topic_by_name(name).is_some()));
-        there.await;
+        created.await;
     }
 
     /// Takes on those names that nobody asks for yet.
-    fn ask(&self, names: &[String]) -> Asked<'_> {
-        let mut asked = self.asked.lock();
-        let names = names.iter().filter(|name| asked.insert((*name).clone())).cloned().collect();
-        Asked { of: self, names }
+    fn reserve(&self, names: &[String]) -> InFlightGuard<'_> {
+        let mut in_flight = self.in_flight.lock();
+        let names = names.iter().filter(|name| in_flight.insert((*name).clone())).cloned().collect();
+        InFlightGuard { owner: self, names }
     }
 }
 
-impl Drop for Asked<'_> {
+impl Drop for InFlightGuard<'_> {
     fn drop(&mut self) {
-        let mut asked = self.of.asked.lock();
+        let mut in_flight = self.owner.in_flight.lock();
         for name in &self.names {
-            asked.remove(name);
+            in_flight.remove(name);
         }
     }
 }
@@ -76,29 +76,29 @@ impl Drop for Asked<'_> {
 /// Asks the controller, and says whether every topic exists now.
 async fn request(services: &Services, context: &RequestContext, names: &[String], deadline: Instant) -> bool {
     let topic = |name: &String| match name.as_str() {
-        OFFSETS_TOPIC => offsets_topic(&services.settings),
+        OFFSETS_TOPIC => offsets_topic(&services.server_config),
         name => CreatableTopic::default()
             .with_name(topic_name(name))
-            .with_num_partitions(services.settings.num_partitions)
-            .with_replication_factor(services.settings.default_replication_factor),
+            .with_num_partitions(services.server_config.num_partitions)
+            .with_replication_factor(services.server_config.default_replication_factor),
     };
     let timeout = i32::try_from((deadline - runtime::time::now()).as_millis()).unwrap_or(i32::MAX);
     let request =
         CreateTopicsRequest::default().with_topics(names.iter().map(topic).collect()).with_timeout_ms(timeout);
     match forward::to_controller(&services.forwarding, context, VERSION, &request, deadline).await {
         Ok(response) => {
-            let mut all = true;
+            let mut all_exist = true;
             for topic in &response.topics {
                 match ErrorCode::from_wire(topic.error_code) {
                     ErrorCode::None | ErrorCode::TopicAlreadyExists => {}
                     error => {
                         let message = topic.error_message.clone().unwrap_or_else(|| text(""));
                         tracing::warn!(topic = topic.name.as_str(), %error, %message, "a topic was not created");
-                        all = false;
+                        all_exist = false;
                     }
                 }
             }
-            all
+            all_exist
         }
         Err(error) => {
             tracing::warn!(topics = names.len(), %error, "topics were not created");
@@ -108,17 +108,17 @@ async fn request(services: &Services, context: &RequestContext, names: &[String]
 }
 
 /// The topic in which groups live (`GroupCoordinator.groupMetadataTopicConfigs`).
-fn offsets_topic(settings: &Settings) -> CreatableTopic {
+fn offsets_topic(server_config: &ServerConfig) -> CreatableTopic {
     let config = |name: &str, value: String| {
         CreatableTopicConfig::default().with_name(text(name)).with_value(Some(StrBytes::from_string(value)))
     };
     CreatableTopic::default()
         .with_name(topic_name(OFFSETS_TOPIC))
-        .with_num_partitions(settings.offsets_topic_partitions)
-        .with_replication_factor(settings.offsets_topic_replicas)
+        .with_num_partitions(server_config.offsets_topic_partitions)
+        .with_replication_factor(server_config.offsets_topic_replicas)
         .with_configs(vec![
             config("cleanup.policy", "compact".to_owned()),
-            config("segment.bytes", settings.offsets_topic_segment_bytes.to_string()),
+            config("segment.bytes", server_config.offsets_topic_segment_bytes.to_string()),
             config("compression.type", "producer".to_owned()),
         ])
 }

@@ -2,7 +2,7 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
+    context::{HandlerResult, RequestContext},
 };
 use protocol::{
     error_code::ErrorCode,
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// Answers at once, whatever the broker is busy with. A controller of another cluster learns nothing:
 /// `INCONSISTENT_CLUSTER_ID`.
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: BrokerProbeRequest) -> Outcome {
+pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: BrokerProbeRequest) -> HandlerResult {
     let broker_id = services.config.node_id;
     let response = if request.cluster_id == services.config.cluster_id {
         BrokerProbeResponse {

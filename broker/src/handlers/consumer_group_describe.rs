@@ -2,11 +2,11 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
-    coordination::{GROUP_OPERATIONS, committed, shard_of_named},
+    context::{HandlerResult, RequestContext},
+    coordination::{GROUP_OPERATIONS, committed, shard_for_nonempty},
     view::{OPERATIONS_UNKNOWN, text},
 };
-use groups::consumer::{Described, DescribedMember, DescribedPartitions};
+use groups::consumer::{ConsumerGroupDescription, ConsumerMemberDescription, DescribedPartitions};
 use protocol::{
     error_code::ErrorCode,
     error_message,
@@ -23,31 +23,31 @@ pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
     request: ConsumerGroupDescribeRequest,
-) -> Outcome {
+) -> HandlerResult {
     let (services, context) = (services.clone(), context.clone());
-    Outcome::Waiting(Box::pin(async move {
+    HandlerResult::Waiting(Box::pin(async move {
         let mut groups = Vec::with_capacity(request.group_ids.len());
         for group in super::distinct(request.group_ids, Clone::clone) {
             let described = describe(&services, &group).await;
             let operations = if request.include_authorized_operations { GROUP_OPERATIONS } else { OPERATIONS_UNKNOWN };
-            groups.push(answer(group, described).with_authorized_operations(operations));
+            groups.push(group_result(group, described).with_authorized_operations(operations));
         }
         let response = ConsumerGroupDescribeResponse::default().with_throttle_time_ms(context.throttle_time_ms());
-        context.answer(&response.with_groups(groups))
+        context.respond(&response.with_groups(groups))
     }))
 }
 
-async fn describe(services: &Services, group: &GroupId) -> Result<Option<Described>, ErrorCode> {
-    let shard = shard_of_named(services, group.as_str())?;
+async fn describe(services: &Services, group: &GroupId) -> Result<Option<ConsumerGroupDescription>, ErrorCode> {
+    let shard = shard_for_nonempty(services, group.as_str())?;
     let topics = shard.topics();
-    let decided = shard.decide(|groups, _| (groups.describe_consumer(group.as_str(), &topics), Default::default()));
-    committed(services, decided).await
+    let pending = shard.execute(|groups, _| (groups.describe_consumer(group.as_str(), &topics), Default::default()));
+    committed(services, pending).await
 }
 
-fn answer(group: GroupId, described: Result<Option<Described>, ErrorCode>) -> DescribedGroup {
-    let answer = DescribedGroup::default().with_group_id(group.clone());
+fn group_result(group: GroupId, described: Result<Option<ConsumerGroupDescription>, ErrorCode>) -> DescribedGroup {
+    let group_result = DescribedGroup::default().with_group_id(group.clone());
     match described {
-        Ok(Some(described)) => answer
+        Ok(Some(described)) => group_result
             .with_group_state(text(described.state.name()))
             .with_group_epoch(described.group_epoch.0)
             .with_assignment_epoch(described.target_epoch.0)
@@ -55,15 +55,15 @@ fn answer(group: GroupId, described: Result<Option<Described>, ErrorCode>) -> De
             .with_members(described.members.iter().map(member).collect()),
         Ok(None) => {
             let message = format!("Group {} is not a consumer group.", group.as_str());
-            answer
+            group_result
                 .with_error_code(ErrorCode::GroupIdNotFound.code())
                 .with_error_message(Some(error_message::truncated(&message)))
         }
-        Err(error) => answer.with_error_code(error.code()).with_error_message(Some(text(error.message()))),
+        Err(error) => group_result.with_error_code(error.code()).with_error_message(Some(text(error.message()))),
     }
 }
 
-fn member(member: &DescribedMember) -> Member {
+fn member(member: &ConsumerMemberDescription) -> Member {
     let value = &member.value;
     Member::default()
         .with_member_id(text(&member.member))

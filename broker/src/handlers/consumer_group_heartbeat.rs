@@ -2,8 +2,8 @@
 
 use super::{
     Services,
-    context::{Answer, Outcome, RequestContext},
-    coordination::{client_host, client_id, committed, owned, shard_of_named},
+    context::{HandlerResult, RequestContext, ResponseAction},
+    coordination::{client_host, client_id, committed, owned, shard_for_nonempty},
     view::text,
 };
 use groups::{
@@ -32,35 +32,35 @@ pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
     request: ConsumerGroupHeartbeatRequest,
-) -> Outcome {
+) -> HandlerResult {
     if !services.coordinator.config().consumer_groups {
-        return Outcome::Done(refused(context, ErrorCode::UnsupportedVersion, None));
+        return HandlerResult::Done(error_response(context, ErrorCode::UnsupportedVersion, None));
     }
-    let shard = match shard_of_named(services, request.group_id.as_str()) {
+    let shard = match shard_for_nonempty(services, request.group_id.as_str()) {
         Ok(shard) => shard,
-        Err(error) => return Outcome::Done(refused(context, error, None)),
+        Err(error) => return HandlerResult::Done(error_response(context, error, None)),
     };
-    let (group, asked) = (GroupId::from(request.group_id.as_str()), asked(context, &request));
-    if let Err(error) = asked.validate(&group, &services.coordinator.config().groups.consumer) {
-        return Outcome::Done(refused(context, error.code(), Some(error.to_string())));
+    let (group, heartbeat) = (GroupId::from(request.group_id.as_str()), to_heartbeat(context, &request));
+    if let Err(error) = heartbeat.validate(&group, &services.coordinator.config().groups.consumer) {
+        return HandlerResult::Done(error_response(context, error.code(), Some(error.to_string())));
     }
-    let (fresh, topics) = (rand::uuid(), shard.topics());
-    let decided =
-        shard.decide_to_write(|groups, clock| groups.consumer_heartbeat(&group, &asked, &topics, fresh, clock));
+    let (member_uuid, topics) = (rand::uuid(), shard.topics());
+    let pending =
+        shard.execute_write(|groups, clock| groups.consumer_heartbeat(&group, &heartbeat, &topics, member_uuid, clock));
     let (services, context) = (services.clone(), context.clone());
-    Outcome::Waiting(Box::pin(async move {
-        match committed(&services, decided).await {
-            Ok(Ok(told)) => answer(&context, &told),
-            Ok(Err(error)) => refused(&context, error.code(), Some(error.to_string())),
-            Err(error) => refused(&context, error, None),
+    HandlerResult::Waiting(Box::pin(async move {
+        match committed(&services, pending).await {
+            Ok(Ok(result)) => respond(&context, &result),
+            Ok(Err(error)) => error_response(&context, error.code(), Some(error.to_string())),
+            Err(error) => error_response(&context, error, None),
         }
     }))
 }
 
 /// The request without its own memory.
-fn asked(context: &RequestContext, request: &ConsumerGroupHeartbeatRequest) -> HeartbeatRequest {
+fn to_heartbeat(context: &RequestContext, request: &ConsumerGroupHeartbeatRequest) -> HeartbeatRequest {
     let topics = request.subscribed_topic_names.as_ref();
-    let held = request.topic_partitions.as_ref().map(|topics| {
+    let owned_partitions = request.topic_partitions.as_ref().map(|topics| {
         let topic = |topic: &protocol::messages::consumer_group_heartbeat_request::TopicPartitions| {
             (TopicId(topic.topic_id), topic.partitions.iter().copied().map(PartitionIndex).collect())
         };
@@ -77,13 +77,13 @@ fn asked(context: &RequestContext, request: &ConsumerGroupHeartbeatRequest) -> H
         topics: topics.map(|topics| topics.iter().map(|topic| TopicName::from(topic.as_str())).collect()),
         regex: owned(request.subscribed_topic_regex.as_ref()),
         assignor: owned(request.server_assignor.as_ref()),
-        owned: held,
+        owned: owned_partitions,
         client_id: client_id(context),
         client_host: client_host(context),
     }
 }
 
-fn answer(context: &RequestContext, told: &consumer::Answer) -> Answer {
+fn respond(context: &RequestContext, result: &consumer::HeartbeatResponse) -> ResponseAction {
     let topic = |(topic, partitions): (&TopicId, &std::collections::BTreeSet<PartitionIndex>)| {
         wire::TopicPartitions::default()
             .with_topic_id(topic.0)
@@ -94,18 +94,18 @@ fn answer(context: &RequestContext, told: &consumer::Answer) -> Answer {
     };
     let response = ConsumerGroupHeartbeatResponse::default()
         .with_throttle_time_ms(context.throttle_time_ms())
-        .with_member_id(Some(text(&told.member)))
-        .with_member_epoch(told.member_epoch.0)
-        .with_heartbeat_interval_ms(i32::try_from(told.heartbeat_interval.as_millis()).unwrap_or(i32::MAX))
-        .with_assignment(told.assignment.as_ref().map(assignment));
-    context.answer(&response)
+        .with_member_id(Some(text(&result.member)))
+        .with_member_epoch(result.member_epoch.0)
+        .with_heartbeat_interval_ms(i32::try_from(result.heartbeat_interval.as_millis()).unwrap_or(i32::MAX))
+        .with_assignment(result.assignment.as_ref().map(assignment));
+    context.respond(&response)
 }
 
-fn refused(context: &RequestContext, error: ErrorCode, message: Option<String>) -> Answer {
+fn error_response(context: &RequestContext, error: ErrorCode, message: Option<String>) -> ResponseAction {
     let message = message.as_deref().unwrap_or(error.message());
     let response = ConsumerGroupHeartbeatResponse::default()
         .with_throttle_time_ms(context.throttle_time_ms())
         .with_error_code(error.code())
         .with_error_message(Some(error_message::truncated(message)));
-    context.answer(&response)
+    context.respond(&response)
 }

@@ -9,7 +9,7 @@ use protocol::{
     frame::{RequestHead, encode_response},
     messages::{Encodable, HeaderVersion},
 };
-use runtime::{net::Slice, time::Instant};
+use runtime::{net::BodySlice, time::Instant};
 use std::{
     fmt,
     future::Future,
@@ -64,52 +64,52 @@ pub struct RequestContext {
 
 /// An answer, or what is done instead of answering.
 #[derive(Debug)]
-pub enum Answer {
+pub enum ResponseAction {
     /// These bytes, and after them these slices.
     Send {
         /// The first bytes, from the length on.
         head: Bytes,
         /// Records in files or in memory, and the bytes between them.
-        body: Vec<Slice>,
+        body: Vec<BodySlice>,
     },
     /// No answer at all: produce with `acks=0`.
-    Nothing,
+    NoOp,
     /// The connection closes, for this reason.
     Close(&'static str),
 }
 
 /// An answer to come.
-pub type PendingAnswer = Pin<Box<dyn Future<Output = Answer> + Send>>;
+pub type ResponseFuture = Pin<Box<dyn Future<Output = ResponseAction> + Send>>;
 
 /// What handling a request came to.
-pub enum Outcome {
+pub enum HandlerResult {
     /// It has its answer.
-    Done(Answer),
+    Done(ResponseAction),
     /// It waits, and requests behind it on its connection may begin.
-    Parked(PendingAnswer),
+    Delayed(ResponseFuture),
     /// It waits, and requests behind it on its connection wait with it.
-    Waiting(PendingAnswer),
+    Waiting(ResponseFuture),
     /// It has not taken effect yet. It goes on at once, and requests behind it wait until it has its next outcome.
-    Running(Pin<Box<dyn Future<Output = Outcome> + Send>>),
+    Running(Pin<Box<dyn Future<Output = HandlerResult> + Send>>),
 }
 
-impl Outcome {
+impl HandlerResult {
     /// `Done` if the response is ready without waiting, as it usually is; otherwise `Running`.
-    pub fn done_or_running(answer: impl Future<Output = Answer> + Send + 'static) -> Self {
-        let mut answer = Box::pin(answer);
-        match answer.as_mut().now_or_never() {
-            Some(answer) => Self::Done(answer),
+    pub fn done_or_running(response: impl Future<Output = ResponseAction> + Send + 'static) -> Self {
+        let mut response = Box::pin(response);
+        match response.as_mut().now_or_never() {
+            Some(response) => Self::Done(response),
             // It may be queued for a thread of a disk, which it must take or leave even while its connection is busy sending.
-            None => Self::Running(Box::pin(answer.map(Self::Done))),
+            None => Self::Running(Box::pin(response.map(Self::Done))),
         }
     }
 }
 
-impl Answer {
+impl ResponseAction {
     /// The bytes that it holds in memory; records in files do not count.
     pub fn memory_bytes(&self) -> usize {
         let Self::Send { head, body } = self else { return 0 };
-        let in_memory = |slice: &Slice| if let Slice::Bytes(bytes) = slice { bytes.len() } else { 0 };
+        let in_memory = |slice: &BodySlice| if let BodySlice::Bytes(bytes) = slice { bytes.len() } else { 0 };
         head.len() + body.iter().map(in_memory).sum::<usize>()
     }
 }
@@ -158,18 +158,18 @@ impl RequestContext {
     }
 
     /// Puts a response into bytes. One that does not fit its version is a mistake of ours; the client sees its connection close.
-    pub fn answer<T: Encodable + HeaderVersion>(&self, response: &T) -> Answer {
+    pub fn respond<T: Encodable + HeaderVersion>(&self, response: &T) -> ResponseAction {
         match encode_response(self.correlation_id, self.api_version, response) {
-            Ok(bytes) => Answer::Send { head: bytes.freeze(), body: Vec::new() },
+            Ok(bytes) => ResponseAction::Send { head: bytes.freeze(), body: Vec::new() },
             Err(error) => {
                 tracing::error!(api = self.api.name, version = self.api_version, %error, "a response cannot be encoded");
-                Answer::Close("its response cannot be encoded")
+                ResponseAction::Close("its response cannot be encoded")
             }
         }
     }
 
     /// As [`Self::answer`], of a request that is handled to its end.
-    pub fn done<T: Encodable + HeaderVersion>(&self, response: &T) -> Outcome {
-        Outcome::Done(self.answer(response))
+    pub fn done<T: Encodable + HeaderVersion>(&self, response: &T) -> HandlerResult {
+        HandlerResult::Done(self.respond(response))
     }
 }

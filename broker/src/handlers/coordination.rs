@@ -1,7 +1,7 @@
 //! What the handlers of the group APIs have in common.
 
 use super::{Services, context::RequestContext};
-use crate::coordinator::{Decided, Shard};
+use crate::coordinator::{Shard, UncommittedResult};
 use protocol::{error_code::ErrorCode, messages::StrBytes};
 use runtime::time;
 use std::sync::Arc;
@@ -14,29 +14,29 @@ pub(super) const GROUP_OPERATIONS: i32 = 0b1101_0100_1000;
 ///
 /// # Errors
 /// `INVALID_GROUP_ID` where it has none, and as [`crate::coordinator::Coordinator::of_group`].
-pub(super) fn shard_of_named(services: &Services, group: &str) -> Result<Arc<Shard>, ErrorCode> {
+pub(super) fn shard_for_nonempty(services: &Services, group: &str) -> Result<Arc<Shard>, ErrorCode> {
     if group.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
     }
-    shard_of(services, group)
+    shard_for(services, group)
 }
 
 /// The shard of a group. Old clients commit in a group without a name, and so the name may be empty (KIP-289).
 ///
 /// # Errors
 /// As [`crate::coordinator::Coordinator::of_group`].
-pub(super) fn shard_of(services: &Services, group: &str) -> Result<Arc<Shard>, ErrorCode> {
-    services.coordinator.of_group(&services.metadata.image(), group)
+pub(super) fn shard_for(services: &Services, group: &str) -> Result<Arc<Shard>, ErrorCode> {
+    services.coordinator.shard_for(&services.metadata.image(), group)
 }
 
 /// What was decided, once it is committed.
 ///
 /// # Errors
 /// As the decision, and as [`crate::coordinator::Seen::committed`].
-pub(super) async fn committed<T>(services: &Services, decided: Decided<T>) -> Result<T, ErrorCode> {
-    let (told, seen) = decided?;
-    seen.committed(time::now() + services.settings.offsets_commit_timeout).await?;
-    Ok(told)
+pub(super) async fn committed<T>(services: &Services, pending: UncommittedResult<T>) -> Result<T, ErrorCode> {
+    let (result, barrier) = pending?;
+    barrier.committed(time::now() + services.server_config.offsets_commit_timeout).await?;
+    Ok(result)
 }
 
 /// From where a client came, as Kafka shows it: `/10.0.0.7`.

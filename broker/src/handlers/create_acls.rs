@@ -2,7 +2,7 @@
 
 use super::{
     Services, acls,
-    context::{Answer, Outcome, RequestContext},
+    context::{HandlerResult, RequestContext, ResponseAction},
     view::text,
 };
 use protocol::{
@@ -12,13 +12,13 @@ use protocol::{
 use std::sync::Arc;
 
 /// Returns `SECURITY_DISABLED` for each creation (`AclApis.handleCreateAcls`).
-pub(super) fn handle(_services: &Arc<Services>, context: &RequestContext, request: CreateAclsRequest) -> Outcome {
+pub(super) fn handle(_services: &Arc<Services>, context: &RequestContext, request: CreateAclsRequest) -> HandlerResult {
     let mut codes = request
         .creations
         .iter()
         .map(|acl| [acl.resource_type, acl.resource_pattern_type, acl.operation, acl.permission_type]);
     if codes.any(acls::has_unknown_element) {
-        return Outcome::Done(Answer::Close(acls::UNKNOWN_ELEMENT));
+        return HandlerResult::Done(ResponseAction::Close(acls::UNKNOWN_ELEMENT));
     }
     let result = AclCreationResult::default()
         .with_error_code(ErrorCode::SecurityDisabled.code())

@@ -2,7 +2,7 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
+    context::{HandlerResult, RequestContext},
     forward,
     view::text,
 };
@@ -18,35 +18,39 @@ use std::{collections::BTreeSet, sync::Arc};
 /// holds what was added.
 ///
 /// Without an answer from the controller every topic gets `REQUEST_TIMED_OUT`.
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: CreatePartitionsRequest) -> Outcome {
+pub(super) fn handle(
+    services: &Arc<Services>,
+    context: &RequestContext,
+    request: CreatePartitionsRequest,
+) -> HandlerResult {
     let (services, context) = (services.clone(), context.clone());
-    Outcome::Waiting(Box::pin(async move {
+    HandlerResult::Waiting(Box::pin(async move {
         let deadline = context.deadline_within(request.timeout_ms);
         let version = context.api_version;
         let response = match forward::to_controller(&services.forwarding, &context, version, &request, deadline).await {
             Ok(response) => response,
-            Err(error) => refused(&request, error),
+            Err(error) => error_response(&request, error),
         };
         if !request.validate_only {
-            let done = |result: &&CreatePartitionsTopicResult| result.error_code == ErrorCode::None.code();
+            let succeeded = |result: &&CreatePartitionsTopicResult| result.error_code == ErrorCode::None.code();
             let grown: BTreeSet<&str> =
-                response.results.iter().filter(done).map(|result| result.name.as_str()).collect();
-            let known = services.metadata.wait_until(deadline, |image| {
+                response.results.iter().filter(succeeded).map(|result| result.name.as_str()).collect();
+            let propagated = services.metadata.wait_until(deadline, |image| {
                 let mut grown = request.topics.iter().filter(|topic| grown.contains(topic.name.as_str()));
-                grown.all(|asked| {
-                    let count = usize::try_from(asked.count).unwrap_or(0);
+                grown.all(|requested| {
+                    let count = usize::try_from(requested.count).unwrap_or(0);
                     // A topic that was deleted meanwhile will never have them.
-                    image.topic_by_name(asked.name.as_str()).is_none_or(|topic| topic.partition_count() >= count)
+                    image.topic_by_name(requested.name.as_str()).is_none_or(|topic| topic.partition_count() >= count)
                 })
             });
-            known.await;
+            propagated.await;
         }
-        context.answer(&response.with_throttle_time_ms(context.throttle_time_ms()))
+        context.respond(&response.with_throttle_time_ms(context.throttle_time_ms()))
     }))
 }
 
 /// The same error for every topic, each once.
-fn refused(request: &CreatePartitionsRequest, error: ErrorCode) -> CreatePartitionsResponse {
+fn error_response(request: &CreatePartitionsRequest, error: ErrorCode) -> CreatePartitionsResponse {
     let mut names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     names.sort();
     names.dedup();

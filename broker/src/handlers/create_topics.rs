@@ -2,7 +2,7 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
+    context::{HandlerResult, RequestContext},
     forward,
     view::text,
 };
@@ -17,33 +17,37 @@ use std::sync::Arc;
 /// holds what was created: Kafka does not, and its clients may be told that a topic they just created does not exist.
 ///
 /// Without an answer from the controller every topic gets `REQUEST_TIMED_OUT`.
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: CreateTopicsRequest) -> Outcome {
+pub(super) fn handle(
+    services: &Arc<Services>,
+    context: &RequestContext,
+    request: CreateTopicsRequest,
+) -> HandlerResult {
     let (services, context) = (services.clone(), context.clone());
-    Outcome::Waiting(Box::pin(async move {
+    HandlerResult::Waiting(Box::pin(async move {
         let deadline = context.deadline_within(request.timeout_ms);
         let version = context.api_version;
         let response = match forward::to_controller(&services.forwarding, &context, version, &request, deadline).await {
             Ok(response) => response,
-            Err(error) => refused(&request, error),
+            Err(error) => error_response(&request, error),
         };
         if !request.validate_only {
             let created: Vec<&CreatableTopicResult> =
                 response.topics.iter().filter(|topic| topic.error_code == ErrorCode::None.code()).collect();
-            let known = services.metadata.wait_until(deadline, |image| {
+            let propagated = services.metadata.wait_until(deadline, |image| {
                 created.iter().all(|topic| match topic.topic_id.is_nil() {
                     // Before version 7 the answer names no ids.
                     true => image.topic_by_name(topic.name.as_str()).is_some(),
                     false => image.topic(TopicId(topic.topic_id)).is_some(),
                 })
             });
-            known.await;
+            propagated.await;
         }
-        context.answer(&response.with_throttle_time_ms(context.throttle_time_ms()))
+        context.respond(&response.with_throttle_time_ms(context.throttle_time_ms()))
     }))
 }
 
 /// The same error for every topic, each once.
-fn refused(request: &CreateTopicsRequest, error: ErrorCode) -> CreateTopicsResponse {
+fn error_response(request: &CreateTopicsRequest, error: ErrorCode) -> CreateTopicsResponse {
     let mut names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     names.sort();
     names.dedup();

@@ -2,11 +2,11 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
-    locate::{self, Named},
+    context::{HandlerResult, RequestContext},
+    locate::{self, TopicRef},
     view::is_internal,
 };
-use crate::partition::deletion::Deletion;
+use crate::partition::deletion::DelayedDeleteRecords;
 use futures_util::future::join_all;
 use metadata::image::Image;
 use protocol::{
@@ -25,24 +25,28 @@ use std::{collections::BTreeSet, sync::Arc};
 const HIGH_WATERMARK: i64 = -1;
 
 /// One partition of a request: what was begun, or why not.
-struct Begun {
+struct PendingDeletion {
     /// Its place in the response: topic, partition.
-    at: (usize, usize),
-    deletion: Deletion,
+    position: (usize, usize),
+    deletion: DelayedDeleteRecords,
 }
 
 /// Deletes on this broker's leaders, and waits, within the request's own timeout, until every live replica has done so too.
 /// The leaders' new first offsets are on the device by then.
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: DeleteRecordsRequest) -> Outcome {
+pub(super) fn handle(
+    services: &Arc<Services>,
+    context: &RequestContext,
+    request: DeleteRecordsRequest,
+) -> HandlerResult {
     let image = services.metadata.image();
-    let mut begun = Vec::new();
+    let mut pending = Vec::new();
     let mut response = DeleteRecordsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
-    for (at, topic) in request.topics.iter().enumerate() {
+    for (topic_index, topic) in request.topics.iter().enumerate() {
         let mut results = Vec::with_capacity(topic.partitions.len());
         for (index, partition) in topic.partitions.iter().enumerate() {
-            let code = match begin(services, &image, topic.name.as_str(), partition) {
+            let code = match start_deletion(services, &image, topic.name.as_str(), partition) {
                 Ok(deletion) => {
-                    begun.push(Begun { at: (at, index), deletion });
+                    pending.push(PendingDeletion { position: (topic_index, index), deletion });
                     ErrorCode::None
                 }
                 Err(code) => code,
@@ -54,51 +58,51 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
             .topics
             .push(DeleteRecordsTopicResult::default().with_name(topic.name.clone()).with_partitions(results));
     }
-    if begun.is_empty() {
+    if pending.is_empty() {
         return context.done(&response);
     }
     let (services, context) = (services.clone(), context.clone());
     let deadline = context.deadline_within(request.timeout_ms);
-    Outcome::Waiting(Box::pin(async move {
-        for ((topic, partition), outcome) in settle(&services, begun, deadline).await {
+    HandlerResult::Waiting(Box::pin(async move {
+        for ((topic, partition), outcome) in await_all(&services, pending, deadline).await {
             let result = &mut response.topics[topic].partitions[partition];
             match outcome {
                 Ok(low_watermark) => result.low_watermark = low_watermark.0,
                 Err(code) => result.error_code = code.code(),
             }
         }
-        context.answer(&response)
+        context.respond(&response)
     }))
 }
 
-fn begin(
+fn start_deletion(
     services: &Services,
     image: &Image,
     topic: &str,
-    asked: &DeleteRecordsPartition,
-) -> Result<Deletion, ErrorCode> {
-    let topic = Named::Name(topic).find(image)?;
+    requested: &DeleteRecordsPartition,
+) -> Result<DelayedDeleteRecords, ErrorCode> {
+    let topic = TopicRef::Name(topic).find(image)?;
     if is_internal(&topic.name) {
         return Err(ErrorCode::InvalidTopicException);
     }
-    let replica = locate::replica(services, topic, PartitionIndex(asked.partition_index))?;
-    let before = (asked.offset != HIGH_WATERMARK).then_some(Offset(asked.offset));
-    replica.delete_records(before).map_err(|refusal| refusal.error_code())
+    let replica = locate::replica(services, topic, PartitionIndex(requested.partition_index))?;
+    let before = (requested.offset != HIGH_WATERMARK).then_some(Offset(requested.offset));
+    replica.delete_records(before).map_err(|error| error.error_code())
 }
 
 /// Waits for every deletion, and says what became of it.
-async fn settle(
+async fn await_all(
     services: &Services,
-    begun: Vec<Begun>,
+    pending: Vec<PendingDeletion>,
     deadline: Instant,
 ) -> Vec<((usize, usize), Result<Offset, ErrorCode>)> {
-    let directories: BTreeSet<usize> = begun.iter().map(|one| one.deletion.partition().directory()).collect();
+    let directories: BTreeSet<usize> = pending.iter().map(|entry| entry.deletion.partition().directory()).collect();
     for directory in directories {
         services.partitions.checkpoint_log_starts(directory).await;
     }
-    let settle_one = |one: Begun| async move {
-        let outcome = one.deletion.everywhere(deadline).await;
-        (one.at, outcome.map_err(|refusal| refusal.error_code()))
+    let await_one = |entry: PendingDeletion| async move {
+        let outcome = entry.deletion.wait_for_replicas(deadline).await;
+        (entry.position, outcome.map_err(|error| error.error_code()))
     };
-    join_all(begun.into_iter().map(settle_one)).await
+    join_all(pending.into_iter().map(await_one)).await
 }

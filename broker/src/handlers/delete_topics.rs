@@ -2,7 +2,7 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
+    context::{HandlerResult, RequestContext},
     forward,
     view::text,
 };
@@ -21,16 +21,20 @@ const TOPIC_IDS_SINCE: i16 = 6;
 /// no longer holds what was deleted.
 ///
 /// Without an answer from the controller every topic gets `REQUEST_TIMED_OUT`.
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: DeleteTopicsRequest) -> Outcome {
+pub(super) fn handle(
+    services: &Arc<Services>,
+    context: &RequestContext,
+    request: DeleteTopicsRequest,
+) -> HandlerResult {
     let (services, context) = (services.clone(), context.clone());
-    Outcome::Waiting(Box::pin(async move {
+    HandlerResult::Waiting(Box::pin(async move {
         let deadline = context.deadline_within(request.timeout_ms);
         let version = context.api_version;
         // A topic of the same name may be created at once: what must go is the one that is there now.
-        let before = ids_of(&services.metadata.image(), &request);
+        let before = topic_ids(&services.metadata.image(), &request);
         let response = match forward::to_controller(&services.forwarding, &context, version, &request, deadline).await {
             Ok(response) => response,
-            Err(error) => refused(&request, version, error),
+            Err(error) => error_response(&request, version, error),
         };
         let deleted: Vec<TopicId> = response
             .responses
@@ -41,20 +45,20 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
                 false => Some(TopicId(topic.topic_id)),
             })
             .collect();
-        let gone = |image: &Image| deleted.iter().all(|topic_id| image.topic(*topic_id).is_none());
-        services.metadata.wait_until(deadline, gone).await;
-        context.answer(&response.with_throttle_time_ms(context.throttle_time_ms()))
+        let is_deleted = |image: &Image| deleted.iter().all(|topic_id| image.topic(*topic_id).is_none());
+        services.metadata.wait_until(deadline, is_deleted).await;
+        context.respond(&response.with_throttle_time_ms(context.throttle_time_ms()))
     }))
 }
 
 /// The ids of the topics that are named by name.
-fn ids_of(image: &Image, request: &DeleteTopicsRequest) -> BTreeMap<TopicName, TopicId> {
+fn topic_ids(image: &Image, request: &DeleteTopicsRequest) -> BTreeMap<TopicName, TopicId> {
     let names = request.topic_names.iter().chain(request.topics.iter().filter_map(|topic| topic.name.as_ref()));
     names.filter_map(|name| Some((name.clone(), image.topic_by_name(name.as_str())?.id))).collect()
 }
 
 /// The same error for every topic.
-fn refused(request: &DeleteTopicsRequest, version: i16, error: ErrorCode) -> DeleteTopicsResponse {
+fn error_response(request: &DeleteTopicsRequest, version: i16, error: ErrorCode) -> DeleteTopicsResponse {
     let result = || DeletableTopicResult::default().with_error_code(error.code());
     let by_name = request.topic_names.iter().map(|name| result().with_name(Some(name.clone())));
     let by_state =

@@ -2,7 +2,7 @@
 
 use super::{
     Services, acls,
-    context::{Answer, Outcome, RequestContext},
+    context::{HandlerResult, RequestContext, ResponseAction},
     view::text,
 };
 use protocol::{
@@ -12,10 +12,14 @@ use protocol::{
 use std::sync::Arc;
 
 /// Returns `SECURITY_DISABLED` (`AclApis.handleDescribeAcls`), on which MirrorMaker 2 skips its ACL sync.
-pub(super) fn handle(_services: &Arc<Services>, context: &RequestContext, request: DescribeAclsRequest) -> Outcome {
+pub(super) fn handle(
+    _services: &Arc<Services>,
+    context: &RequestContext,
+    request: DescribeAclsRequest,
+) -> HandlerResult {
     let codes = [request.resource_type_filter, request.pattern_type_filter, request.operation, request.permission_type];
     if acls::has_unknown_element(codes) {
-        return Outcome::Done(Answer::Close(acls::UNKNOWN_ELEMENT));
+        return HandlerResult::Done(ResponseAction::Close(acls::UNKNOWN_ELEMENT));
     }
     let response = DescribeAclsResponse::default()
         .with_throttle_time_ms(context.throttle_time_ms())

@@ -2,7 +2,7 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
+    context::{HandlerResult, RequestContext},
 };
 use protocol::{
     error_code::ErrorCode,
@@ -26,7 +26,7 @@ pub(super) fn handle(
     _services: &Arc<Services>,
     context: &RequestContext,
     request: DescribeClientQuotasRequest,
-) -> Outcome {
+) -> HandlerResult {
     let response = DescribeClientQuotasResponse::default().with_throttle_time_ms(context.throttle_time_ms());
     context.done(&match validate(&request.components) {
         Ok(()) => response.with_entries(Some(Vec::new())),

@@ -2,8 +2,8 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
-    view::{CLUSTER_OPERATIONS, OPERATIONS_UNKNOWN, View, text},
+    context::{HandlerResult, RequestContext},
+    view::{CLUSTER_OPERATIONS, ClusterView, OPERATIONS_UNKNOWN, text},
 };
 use protocol::{
     error_code::ErrorCode,
@@ -18,7 +18,11 @@ const CONTROLLERS: i8 = 2;
 
 /// Answers from the metadata at hand. Fenced brokers are listed from version 2, where asked for. Asked for controllers:
 /// `MISMATCHED_ENDPOINT_TYPE`; for anything else: `UNSUPPORTED_ENDPOINT_TYPE` (`AuthHelper.computeDescribeClusterResponse`).
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: DescribeClusterRequest) -> Outcome {
+pub(super) fn handle(
+    services: &Arc<Services>,
+    context: &RequestContext,
+    request: DescribeClusterRequest,
+) -> HandlerResult {
     let mut response = DescribeClusterResponse::default()
         .with_throttle_time_ms(context.throttle_time_ms())
         .with_cluster_authorized_operations(OPERATIONS_UNKNOWN);
@@ -33,7 +37,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         return context.done(&response.with_error_code(error.code()).with_error_message(Some(text(message))));
     }
     let image = services.metadata.image();
-    let view = View { image: &image, listener: &context.connection.listener, node_id: services.config.node_id };
+    let view = ClusterView { image: &image, listener: &context.connection.listener, node_id: services.config.node_id };
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = CLUSTER_OPERATIONS;
     }

@@ -3,11 +3,11 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
+    context::{HandlerResult, RequestContext},
     view::text,
 };
 use metadata::{
-    config::describe::{self, Described},
+    config::describe::{self, DescribedConfig},
     image::Image,
 };
 use protocol::{
@@ -34,7 +34,7 @@ const GROUP: i8 = 32;
 /// 20,000 groups. Any name is a valid group or subscription, so the metadata does not bound their number.
 const DESCRIBED_BYTES_MAX: usize = 96 << 20;
 /// Roughly what a setting takes in a response besides its values.
-const SETTING_OVERHEAD_BYTES: usize = 256;
+const ENTRY_OVERHEAD_BYTES: usize = 256;
 
 /// Counts the settings of one request against [`DESCRIBED_BYTES_MAX`].
 #[derive(Default)]
@@ -48,42 +48,46 @@ impl Budget {
     fn spend(
         &mut self,
         resource: &DescribeConfigsResource,
-        describe: impl FnOnce() -> Result<Vec<Described>, (ErrorCode, String)>,
-    ) -> Result<Vec<Described>, (ErrorCode, String)> {
+        describe: impl FnOnce() -> Result<Vec<DescribedConfig>, (ErrorCode, String)>,
+    ) -> Result<Vec<DescribedConfig>, (ErrorCode, String)> {
         if resource.resource_type == TOPIC && self.topics.insert(resource.resource_name.clone()) {
             return describe();
         }
         if self.used_bytes >= DESCRIBED_BYTES_MAX {
             return Err((ErrorCode::PolicyViolation, "Excessively large number of resources per request.".to_owned()));
         }
-        let settings = describe()?;
-        for setting in &settings {
-            let values = setting.synonyms.iter().map(|synonym| &synonym.value).chain([&setting.value]);
-            self.used_bytes += SETTING_OVERHEAD_BYTES + values.flatten().map(String::len).sum::<usize>();
+        let entries = describe()?;
+        for entry in &entries {
+            let values = entry.synonyms.iter().map(|synonym| &synonym.value).chain([&entry.value]);
+            self.used_bytes += ENTRY_OVERHEAD_BYTES + values.flatten().map(String::len).sum::<usize>();
         }
-        Ok(settings)
+        Ok(entries)
     }
 }
 
 /// Answers at once (`ConfigHelper.handleDescribeConfigsRequest`). A broker is described by itself only: asked for another
 /// one, or for a kind of resource that has no settings here, it answers `INVALID_REQUEST`. Resources beyond the [`Budget`] get
 /// `POLICY_VIOLATION`.
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: DescribeConfigsRequest) -> Outcome {
+pub(super) fn handle(
+    services: &Arc<Services>,
+    context: &RequestContext,
+    request: DescribeConfigsRequest,
+) -> HandlerResult {
     let image = services.metadata.image();
     let mut budget = Budget::default();
     let describe = |resource: &DescribeConfigsResource| {
         let result = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
-        match budget.spend(resource, || settings(services, &image, resource)) {
-            Ok(settings) => result.with_configs(chosen(settings, resource, &request)),
+        match budget.spend(resource, || entries(services, &image, resource)) {
+            Ok(entries) => result.with_configs(select_entries(entries, resource, &request)),
             Err((error, message)) => {
                 result.with_error_code(error.code()).with_error_message(Some(error_message::truncated(&message)))
             }
         }
     };
-    let resources = super::distinct(request.resources.iter().collect(), |one| {
-        (one.resource_type, one.resource_name.clone(), one.configuration_keys.clone())
+    let resources = super::distinct(request.resources.iter().collect(), |resource| {
+        (resource.resource_type, resource.resource_name.clone(), resource.configuration_keys.clone())
     });
     let response = DescribeConfigsResponse::default()
         .with_throttle_time_ms(context.throttle_time_ms())
@@ -91,11 +95,11 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     context.done(&response)
 }
 
-fn settings(
+fn entries(
     services: &Services,
     image: &Image,
     resource: &DescribeConfigsResource,
-) -> Result<Vec<Described>, (ErrorCode, String)> {
+) -> Result<Vec<DescribedConfig>, (ErrorCode, String)> {
     let (properties, name) = (&services.config.properties, resource.resource_name.as_str());
     match resource.resource_type {
         TOPIC => {
@@ -128,26 +132,26 @@ fn settings(
 }
 
 fn is_this_broker(node_id: BrokerId, name: &str, or: &str) -> Result<(), (ErrorCode, String)> {
-    let why = match name.parse::<i32>() {
+    let message = match name.parse::<i32>() {
         Ok(id) if BrokerId(id) == node_id => return Ok(()),
         Ok(_) => format!("Unexpected broker id, expected {node_id}{or} but received {name}"),
         Err(_) => format!("Broker id must be an integer, but it is: {name}"),
     };
-    Err((ErrorCode::InvalidRequest, why))
+    Err((ErrorCode::InvalidRequest, message))
 }
 
 /// The settings that were asked for, each with as much about it as was asked.
-fn chosen(
-    settings: Vec<Described>,
+fn select_entries(
+    entries: Vec<DescribedConfig>,
     resource: &DescribeConfigsResource,
     request: &DescribeConfigsRequest,
 ) -> Vec<DescribeConfigsResourceResult> {
     let keys = resource.configuration_keys.as_deref();
-    let wanted = |setting: &Described| {
-        keys.is_none_or(|keys| keys.is_empty() || keys.iter().any(|key| key.as_str() == setting.name))
+    let is_requested = |entry: &DescribedConfig| {
+        keys.is_none_or(|keys| keys.is_empty() || keys.iter().any(|key| key.as_str() == entry.name))
     };
-    let describe = |setting: Described| {
-        let synonyms = if request.include_synonyms { setting.synonyms } else { Vec::new() };
+    let describe = |entry: DescribedConfig| {
+        let synonyms = if request.include_synonyms { entry.synonyms } else { Vec::new() };
         let synonyms = synonyms.into_iter().map(|synonym| {
             DescribeConfigsSynonym::default()
                 .with_name(StrBytes::from_static_str(synonym.name))
@@ -155,16 +159,16 @@ fn chosen(
                 .with_source(synonym.source.code())
         });
         DescribeConfigsResourceResult::default()
-            .with_name(StrBytes::from_static_str(setting.name))
-            .with_value(setting.value.map(StrBytes::from_string))
-            .with_read_only(setting.read_only)
-            .with_config_source(setting.source.code())
-            .with_is_sensitive(setting.sensitive)
-            .with_config_type(setting.kind.code())
-            .with_documentation(setting.documentation.filter(|_| request.include_documentation).map(text))
+            .with_name(StrBytes::from_static_str(entry.name))
+            .with_value(entry.value.map(StrBytes::from_string))
+            .with_read_only(entry.read_only)
+            .with_config_source(entry.source.code())
+            .with_is_sensitive(entry.sensitive)
+            .with_config_type(entry.kind.code())
+            .with_documentation(entry.documentation.filter(|_| request.include_documentation).map(text))
             .with_synonyms(synonyms.collect())
     };
-    settings.into_iter().filter(wanted).map(describe).collect()
+    entries.into_iter().filter(is_requested).map(describe).collect()
 }
 
 #[cfg(test)]
@@ -173,12 +177,12 @@ mod tests {
     use metadata::config::Properties;
 
     #[test]
-    fn budget_admits_only_new_topics_when_groups_have_used_it_up() {
-        let settings = describe::group(&Image::default(), &Properties::new(), "g");
+    fn budget_admits_only_new_topics_when_groups_have_exhausted_it() {
+        let entries = describe::group(&Image::default(), &Properties::new(), "g");
         let mut budget = Budget::default();
         let mut admits = |resource_type: i8| {
             let resource = DescribeConfigsResource::default().with_resource_type(resource_type);
-            budget.spend(&resource, || Ok(settings.clone())).is_ok()
+            budget.spend(&resource, || Ok(entries.clone())).is_ok()
         };
         let groups = (0..30_000).take_while(|_| admits(GROUP)).count();
         assert!((12_000..30_000).contains(&groups), "{groups}");

@@ -2,11 +2,11 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
-    coordination::{GROUP_OPERATIONS, committed, shard_of_named},
+    context::{HandlerResult, RequestContext},
+    coordination::{GROUP_OPERATIONS, committed, shard_for_nonempty},
     view::{OPERATIONS_UNKNOWN, text},
 };
-use groups::shard::Description;
+use groups::shard::ClassicGroupDescription;
 use protocol::{
     error_code::ErrorCode,
     error_message,
@@ -22,29 +22,37 @@ const NOT_FOUND_SINCE: i16 = 6;
 /// What a group is that is not there.
 const DEAD: &str = "Dead";
 /// Describes each group by itself.
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: DescribeGroupsRequest) -> Outcome {
+pub(super) fn handle(
+    services: &Arc<Services>,
+    context: &RequestContext,
+    request: DescribeGroupsRequest,
+) -> HandlerResult {
     let (services, context) = (services.clone(), context.clone());
-    Outcome::Waiting(Box::pin(async move {
+    HandlerResult::Waiting(Box::pin(async move {
         let mut groups = Vec::with_capacity(request.groups.len());
         for group in super::distinct(request.groups, Clone::clone) {
             let described = describe(&services, &group).await;
             let operations = if request.include_authorized_operations { GROUP_OPERATIONS } else { OPERATIONS_UNKNOWN };
-            groups.push(answer(group, described, context.api_version).with_authorized_operations(operations));
+            groups.push(group_result(group, described, context.api_version).with_authorized_operations(operations));
         }
         let response = DescribeGroupsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
-        context.answer(&response.with_groups(groups))
+        context.respond(&response.with_groups(groups))
     }))
 }
 
-async fn describe(services: &Services, group: &GroupId) -> Result<Option<Description>, ErrorCode> {
-    let shard = shard_of_named(services, group.as_str())?;
-    committed(services, shard.decide(|groups, _| (groups.describe(group.as_str()), Default::default()))).await
+async fn describe(services: &Services, group: &GroupId) -> Result<Option<ClassicGroupDescription>, ErrorCode> {
+    let shard = shard_for_nonempty(services, group.as_str())?;
+    committed(services, shard.execute(|groups, _| (groups.describe(group.as_str()), Default::default()))).await
 }
 
-fn answer(group: GroupId, described: Result<Option<Description>, ErrorCode>, version: i16) -> DescribedGroup {
-    let answer = DescribedGroup::default().with_group_id(group.clone());
+fn group_result(
+    group: GroupId,
+    described: Result<Option<ClassicGroupDescription>, ErrorCode>,
+    version: i16,
+) -> DescribedGroup {
+    let group_result = DescribedGroup::default().with_group_id(group.clone());
     match described {
-        Ok(Some(described)) => answer
+        Ok(Some(described)) => group_result
             .with_group_state(text(described.state.name()))
             .with_protocol_type(text(&described.protocol_type))
             .with_protocol_data(text(&described.protocol))
@@ -63,11 +71,11 @@ fn answer(group: GroupId, described: Result<Option<Description>, ErrorCode>, ver
                     })
                     .collect(),
             ),
-        Ok(None) if version >= NOT_FOUND_SINCE => answer
+        Ok(None) if version >= NOT_FOUND_SINCE => group_result
             .with_group_state(text(DEAD))
             .with_error_code(ErrorCode::GroupIdNotFound.code())
             .with_error_message(Some(error_message::truncated(&format!("Group {} not found.", group.as_str())))),
-        Ok(None) => answer.with_group_state(text(DEAD)),
-        Err(error) => answer.with_error_code(error.code()),
+        Ok(None) => group_result.with_group_state(text(DEAD)),
+        Err(error) => group_result.with_error_code(error.code()),
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
+    context::{HandlerResult, RequestContext},
     view::text,
 };
 use crate::partition::Partition;
@@ -16,8 +16,8 @@ use protocol::{
         topic_name,
     },
 };
+use runtime::disk::DiskSpace;
 use runtime::disk::DiskWork;
-use runtime::disk::Space;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -27,36 +27,40 @@ use std::{
 const UNKNOWN_BYTES: i64 = -1;
 
 /// The partitions that are asked about; nothing for all of them.
-type Asked = Option<BTreeSet<(String, PartitionIndex)>>;
+type PartitionFilter = Option<BTreeSet<(String, PartitionIndex)>>;
 
 /// Answers once every file system has said how large it is. Without topics in the request every replica is told of.
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: DescribeLogDirsRequest) -> Outcome {
-    let asked: Asked = request.topics.map(|topics| {
-        let each = topics.into_iter().flat_map(|topic| {
+pub(super) fn handle(
+    services: &Arc<Services>,
+    context: &RequestContext,
+    request: DescribeLogDirsRequest,
+) -> HandlerResult {
+    let requested: PartitionFilter = request.topics.map(|topics| {
+        let partitions = topics.into_iter().flat_map(|topic| {
             let name = topic.topic.to_string();
             topic.partitions.into_iter().map(move |partition| (name.clone(), PartitionIndex(partition)))
         });
-        each.collect()
+        partitions.collect()
     });
     let (services, context) = (services.clone(), context.clone());
-    Outcome::Waiting(Box::pin(async move {
+    HandlerResult::Waiting(Box::pin(async move {
         let mut results = Vec::new();
         for (number, directory) in services.partitions.describe_directories().into_iter().enumerate() {
             let replicas = services.partitions.all().into_iter().filter(|replica| replica.directory() == number);
-            let moving_here = services.partitions.future_replicas(number);
-            results.push(describe(directory, replicas, moving_here, &asked).await);
+            let future_replicas = services.partitions.future_replicas(number);
+            results.push(describe(directory, replicas, future_replicas, &requested).await);
         }
         let response =
             DescribeLogDirsResponse::default().with_throttle_time_ms(context.throttle_time_ms()).with_results(results);
-        context.answer(&response)
+        context.respond(&response)
     }))
 }
 
 async fn describe(
     directory: DirectoryDescription,
     replicas: impl Iterator<Item = Arc<Partition>>,
-    moving_here: Vec<FutureReplica>,
-    asked: &Asked,
+    future_replicas: Vec<FutureReplica>,
+    requested: &PartitionFilter,
 ) -> DescribeLogDirsResult {
     let result = DescribeLogDirsResult::default()
         .with_log_dir(text(&directory.disk.root()))
@@ -66,14 +70,14 @@ async fn describe(
         return result.with_error_code(ErrorCode::KafkaStorageError.code());
     }
     let mut topics: BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-    let is_wanted = |topic: &Arc<str>, partition| {
-        asked.as_ref().is_none_or(|asked| asked.contains(&(topic.to_string(), partition)))
+    let is_requested = |topic: &Arc<str>, partition| {
+        requested.as_ref().is_none_or(|requested| requested.contains(&(topic.to_string(), partition)))
     };
-    for future in moving_here.iter().filter(|future| is_wanted(&future.topic, future.partition)) {
+    for future in future_replicas.iter().filter(|future| is_requested(&future.topic, future.partition)) {
         topics.entry(future.topic.clone()).or_default().push(describe_future(future));
     }
     for replica in replicas {
-        if is_wanted(replica.topic(), replica.id().partition) {
+        if is_requested(replica.topic(), replica.id().partition) {
             topics.entry(replica.topic().clone()).or_default().push(describe_replica(&replica));
         }
     }
@@ -83,7 +87,7 @@ async fn describe(
     let result = result.with_topics(topics.into_iter().map(topic).collect());
     let disk = directory.disk;
     match disk.clone().blocking(DiskWork::Maintenance, move || disk.space()).await {
-        Ok(Ok(Space { total_bytes, usable_bytes })) => {
+        Ok(Ok(DiskSpace { total_bytes, usable_bytes })) => {
             let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
             result.with_total_bytes(signed(total_bytes)).with_usable_bytes(signed(usable_bytes))
         }
@@ -102,10 +106,10 @@ fn describe_future(future: &FutureReplica) -> DescribeLogDirsPartition {
 
 /// Its size, and how far its log ends before its high watermark (`ReplicaManager.getLogEndOffsetLag`).
 fn describe_replica(replica: &Partition) -> DescribeLogDirsPartition {
-    let standing = replica.standing();
+    let status = replica.status();
     DescribeLogDirsPartition::default()
         .with_partition_index(replica.id().partition.0)
-        .with_partition_size(i64::try_from(standing.size).unwrap_or(i64::MAX))
-        .with_offset_lag((standing.high_watermark.0 - standing.log_end_offset.0).max(0))
+        .with_partition_size(i64::try_from(status.size).unwrap_or(i64::MAX))
+        .with_offset_lag((status.high_watermark.0 - status.log_end_offset.0).max(0))
         .with_is_future_key(false)
 }

@@ -2,8 +2,8 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
-    locate::{self, Named},
+    context::{HandlerResult, RequestContext},
+    locate::{self, TopicRef},
     view::text,
 };
 use metadata::image::Image;
@@ -20,14 +20,19 @@ use std::sync::Arc;
 use storage::producer_state::ProducerEntry;
 
 /// Answers at once, from the replica that is here, whether or not it leads (`Partition.activeProducerState`).
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: DescribeProducersRequest) -> Outcome {
+pub(super) fn handle(
+    services: &Arc<Services>,
+    context: &RequestContext,
+    request: DescribeProducersRequest,
+) -> HandlerResult {
     let image = services.metadata.image();
     let mut seen = std::collections::BTreeSet::new();
     let topic = |topic: &TopicRequest| {
         // A repeat would list all producers of the partition again.
         let id = image.topic_by_name(topic.name.as_str()).map(|found| found.id);
         let is_new = |index: &&i32| id.is_none_or(|id| seen.insert((id, **index)));
-        let partition = |partition: &i32| answer(*partition, find(services, &image, topic.name.as_str(), *partition));
+        let partition =
+            |partition: &i32| partition_result(*partition, find(services, &image, topic.name.as_str(), *partition));
         TopicResponse::default()
             .with_name(topic.name.clone())
             .with_partitions(topic.partition_indexes.iter().filter(is_new).map(partition).collect())
@@ -44,12 +49,12 @@ fn find(
     topic: &str,
     partition: i32,
 ) -> Result<Vec<(ProducerId, ProducerEntry)>, ErrorCode> {
-    let topic = Named::Name(topic).find(image)?;
+    let topic = TopicRef::Name(topic).find(image)?;
     let replica = locate::replica(services, topic, PartitionIndex(partition))?;
-    replica.producers().map_err(|refusal| refusal.error_code())
+    replica.producers().map_err(|error| error.error_code())
 }
 
-fn answer(partition: i32, found: Result<Vec<(ProducerId, ProducerEntry)>, ErrorCode>) -> PartitionResponse {
+fn partition_result(partition: i32, found: Result<Vec<(ProducerId, ProducerEntry)>, ErrorCode>) -> PartitionResponse {
     let response = PartitionResponse::default().with_partition_index(partition);
     match found {
         Ok(producers) => response.with_active_producers(producers.iter().map(describe).collect()),

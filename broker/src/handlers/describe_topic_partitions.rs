@@ -6,8 +6,8 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
-    view::{TOPIC_OPERATIONS, View, is_internal, wire_ids},
+    context::{HandlerResult, RequestContext},
+    view::{ClusterView, TOPIC_OPERATIONS, is_internal, wire_ids},
 };
 use metadata::image::{PartitionImage, TopicImage};
 use protocol::{
@@ -30,17 +30,17 @@ pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
     request: DescribeTopicPartitionsRequest,
-) -> Outcome {
+) -> HandlerResult {
     let image = services.metadata.image();
-    let view = View { image: &image, listener: &context.connection.listener, node_id: services.config.node_id };
-    let page_max = services.settings.described_partitions_max;
+    let view = ClusterView { image: &image, listener: &context.connection.listener, node_id: services.config.node_id };
+    let page_max = services.server_config.described_partitions_max;
     let response = describe(view, &request, page_max).with_throttle_time_ms(context.throttle_time_ms());
     context.done(&response)
 }
 
 /// One page, of at most `page_max` partitions and at least one.
 fn describe(
-    view: View<'_>,
+    view: ClusterView<'_>,
     request: &DescribeTopicPartitionsRequest,
     page_max: i32,
 ) -> DescribeTopicPartitionsResponse {
@@ -54,13 +54,13 @@ fn describe(
     };
     let mut response = DescribeTopicPartitionsResponse::default();
     if from_partition.0 < 0 {
-        response.topics.extend(names.into_iter().map(|name| refused(name, ErrorCode::InvalidRequest)));
+        response.topics.extend(names.into_iter().map(|name| topic_error(name, ErrorCode::InvalidRequest)));
         return response;
     }
-    let mut left = usize::try_from(request.response_partition_limit.min(page_max)).unwrap_or(0).max(1);
+    let mut remaining = usize::try_from(request.response_partition_limit.min(page_max)).unwrap_or(0).max(1);
     for name in names {
         let first = if name == from_topic { from_partition } else { PartitionIndex(0) };
-        if left == 0 {
+        if remaining == 0 {
             response.next_cursor = Some(cursor(name, PartitionIndex(0)));
             break;
         }
@@ -69,13 +69,14 @@ fn describe(
                 Ok(()) => ErrorCode::UnknownTopicOrPartition,
                 Err(_) => ErrorCode::InvalidTopicException,
             };
-            response.topics.push(refused(name, error));
+            response.topics.push(topic_error(name, error));
             continue;
         };
         let mut rest = topic.partitions().skip_while(|(index, _)| *index < first);
-        let partitions: Vec<_> = rest.by_ref().take(left).map(|(index, state)| partition(view, index, state)).collect();
-        left -= partitions.len();
-        response.topics.push(described(topic, partitions));
+        let partitions: Vec<_> =
+            rest.by_ref().take(remaining).map(|(index, state)| partition(view, index, state)).collect();
+        remaining -= partitions.len();
+        response.topics.push(topic_result(topic, partitions));
         if let Some((next, _)) = rest.next() {
             response.next_cursor = Some(cursor(name, next));
             break;
@@ -88,14 +89,14 @@ fn cursor(topic: &str, partition: PartitionIndex) -> Cursor {
     Cursor::default().with_topic_name(topic_name(topic)).with_partition_index(partition.0)
 }
 
-fn refused(name: &str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
+fn topic_error(name: &str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
     DescribeTopicPartitionsResponseTopic::default()
         .with_error_code(error.code())
         .with_name(Some(topic_name(name)))
         .with_is_internal(is_internal(name))
 }
 
-fn described(
+fn topic_result(
     topic: &TopicImage,
     partitions: Vec<DescribeTopicPartitionsResponsePartition>,
 ) -> DescribeTopicPartitionsResponseTopic {
@@ -108,7 +109,7 @@ fn described(
 }
 
 fn partition(
-    view: View<'_>,
+    view: ClusterView<'_>,
     index: PartitionIndex,
     state: &PartitionImage,
 ) -> DescribeTopicPartitionsResponsePartition {

@@ -2,7 +2,7 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
+    context::{HandlerResult, RequestContext},
     view::text,
 };
 use protocol::{
@@ -23,19 +23,19 @@ pub(super) fn handle(
     _services: &Arc<Services>,
     context: &RequestContext,
     request: DescribeUserScramCredentialsRequest,
-) -> Outcome {
-    let mut times: BTreeMap<&str, usize> = BTreeMap::new();
+) -> HandlerResult {
+    let mut occurrences: BTreeMap<&str, usize> = BTreeMap::new();
     for user in request.users.iter().flatten() {
-        *times.entry(user.name.as_str()).or_default() += 1;
+        *occurrences.entry(user.name.as_str()).or_default() += 1;
     }
     let response = DescribeUserScramCredentialsResponse::default()
         .with_throttle_time_ms(context.throttle_time_ms())
-        .with_results(times.into_iter().map(|(user, times)| result(user, times)).collect());
+        .with_results(occurrences.into_iter().map(|(user, occurrences)| result(user, occurrences)).collect());
     context.done(&response)
 }
 
-fn result(user: &str, times: usize) -> DescribeUserScramCredentialsResult {
-    let (error, why) = if times > 1 {
+fn result(user: &str, occurrences: usize) -> DescribeUserScramCredentialsResult {
+    let (error, why) = if occurrences > 1 {
         (ErrorCode::DuplicateResource, "Cannot describe SCRAM credentials for the same user twice in a single request")
     } else {
         (ErrorCode::ResourceNotFound, "Attempt to describe a user credential that does not exist")

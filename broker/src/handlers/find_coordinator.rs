@@ -2,8 +2,8 @@
 
 use super::{
     Services,
-    context::{Answer, Outcome, RequestContext},
-    view::{View, text},
+    context::{HandlerResult, RequestContext, ResponseAction},
+    view::{ClusterView, text},
 };
 use crate::coordinator::{OFFSETS_TOPIC, partition_for};
 use metadata::record::Endpoint;
@@ -16,9 +16,9 @@ use runtime::time;
 use std::{sync::Arc, time::Duration};
 
 /// The first version that asks for many.
-const MANY_SINCE: i16 = 4;
+const BATCHING_SINCE: i16 = 4;
 /// How long the first who asks for a group waits for the topic of the groups.
-const CREATED_WITHIN: Duration = Duration::from_secs(5);
+const CREATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The key type of groups.
 const GROUP: i8 = 0;
 
@@ -26,27 +26,31 @@ const GROUP: i8 = 0;
 /// (`KafkaApis.getCoordinator`). While its partition has no leader that this listener's clients can reach:
 /// `COORDINATOR_NOT_AVAILABLE`. For transactions and share groups `UNSUPPORTED_VERSION`: there is no coordinator of that kind
 /// (see `init_producer_id`).
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: FindCoordinatorRequest) -> Outcome {
-    let is_there = services.metadata.image().topic_by_name(OFFSETS_TOPIC).is_some();
-    if is_there || request.key_type != GROUP {
-        return Outcome::Done(answer(services, context, &request));
+pub(super) fn handle(
+    services: &Arc<Services>,
+    context: &RequestContext,
+    request: FindCoordinatorRequest,
+) -> HandlerResult {
+    let topic_exists = services.metadata.image().topic_by_name(OFFSETS_TOPIC).is_some();
+    if topic_exists || request.key_type != GROUP {
+        return HandlerResult::Done(respond(services, context, &request));
     }
     let (services, context) = (services.clone(), context.clone());
-    Outcome::Waiting(Box::pin(async move {
-        let deadline = (time::now() + CREATED_WITHIN).min(context.deadline);
+    HandlerResult::Waiting(Box::pin(async move {
+        let deadline = (time::now() + CREATION_TIMEOUT).min(context.deadline);
         services.auto_creation.create(&services, &context, vec![OFFSETS_TOPIC.to_owned()], deadline).await;
-        answer(&services, &context, &request)
+        respond(&services, &context, &request)
     }))
 }
 
-fn answer(services: &Services, context: &RequestContext, request: &FindCoordinatorRequest) -> Answer {
+fn respond(services: &Services, context: &RequestContext, request: &FindCoordinatorRequest) -> ResponseAction {
     let image = services.metadata.image();
-    let view = View { image: &image, listener: &context.connection.listener, node_id: services.config.node_id };
+    let view = ClusterView { image: &image, listener: &context.connection.listener, node_id: services.config.node_id };
     let find = |key: &StrBytes| find(view, request.key_type, key.as_str());
     let response = FindCoordinatorResponse::default().with_throttle_time_ms(context.throttle_time_ms());
-    if context.api_version >= MANY_SINCE {
+    if context.api_version >= BATCHING_SINCE {
         let found = request.coordinator_keys.iter().map(|key| describe(key, find(key))).collect();
-        return context.answer(&response.with_coordinators(found));
+        return context.respond(&response.with_coordinators(found));
     }
     let found = describe(&request.key, find(&request.key));
     let response = response
@@ -55,10 +59,10 @@ fn answer(services: &Services, context: &RequestContext, request: &FindCoordinat
         .with_node_id(found.node_id)
         .with_host(found.host)
         .with_port(found.port);
-    context.answer(&response)
+    context.respond(&response)
 }
 
-fn find<'a>(view: View<'a>, key_type: i8, key: &str) -> Result<(BrokerId, &'a Endpoint), ErrorCode> {
+fn find<'a>(view: ClusterView<'a>, key_type: i8, key: &str) -> Result<(BrokerId, &'a Endpoint), ErrorCode> {
     match key_type {
         GROUP => {}
         1 | 2 => return Err(ErrorCode::UnsupportedVersion),

@@ -13,7 +13,7 @@ use uuid::Uuid;
 pub(super) const LISTENER: &str = "PLAINTEXT";
 
 /// A cluster to be described.
-pub(super) struct Cluster {
+pub(super) struct MetadataFixture {
     image: Image,
 }
 
@@ -22,9 +22,9 @@ pub(super) fn topic_id(number: u128) -> TopicId {
     TopicId(Uuid::from_u128(number))
 }
 
-impl Cluster {
+impl MetadataFixture {
     /// Brokers 1 to `brokers`, unfenced, on ports 9001 and so on.
-    pub(super) fn of(brokers: i32) -> Self {
+    pub(super) fn with_brokers(brokers: i32) -> Self {
         let mut cluster = Self { image: Image::default() };
         for id in 1..=brokers {
             let endpoint = Endpoint {

@@ -38,11 +38,11 @@ pub(super) async fn to_controller<R: Request>(
             IpAddr::V4(ip) => Bytes::copy_from_slice(&ip.octets()),
             IpAddr::V6(ip) => Bytes::copy_from_slice(&ip.octets()),
         });
-    let answer = controllers.call_once(&envelope, deadline).await.map_err(|error| {
+    let forwarded = controllers.call_once(&envelope, deadline).await.map_err(|error| {
         tracing::info!(%error, "the controller did not answer a forwarded request");
         ErrorCode::RequestTimedOut
     })?;
-    match (ErrorCode::from_wire(answer.error_code), answer.response_data) {
+    match (ErrorCode::from_wire(forwarded.error_code), forwarded.response_data) {
         (ErrorCode::None, Some(response)) => decode_response::<R>(version, response).map_err(|error| {
             tracing::error!(%error, "the controller's answer cannot be read");
             ErrorCode::UnknownServerError

@@ -2,8 +2,8 @@
 
 use super::{
     Services,
-    context::{Answer, Outcome, RequestContext},
-    coordination::{committed, owned, shard_of_named},
+    context::{HandlerResult, RequestContext, ResponseAction},
+    coordination::{committed, owned, shard_for_nonempty},
 };
 use groups::ids::{Generation, GroupId, InstanceId, MemberId};
 use protocol::{
@@ -14,29 +14,29 @@ use std::sync::Arc;
 
 /// Answers at once, unless what the member would be told is not committed yet. While the coordinator loads nobody is missed,
 /// and so the member is told that all is well (`GroupCoordinatorService.heartbeat`).
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: HeartbeatRequest) -> Outcome {
-    let shard = match shard_of_named(services, request.group_id.as_str()) {
+pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: HeartbeatRequest) -> HandlerResult {
+    let shard = match shard_for_nonempty(services, request.group_id.as_str()) {
         Ok(shard) => shard,
-        Err(error) => return Outcome::Done(answer(context, error)),
+        Err(error) => return HandlerResult::Done(respond(context, error)),
     };
     let (group, member) = (GroupId::from(request.group_id.as_str()), MemberId::from(request.member_id.as_str()));
     let instance: Option<InstanceId> = owned(request.group_instance_id.as_ref());
     let generation = Generation(request.generation_id);
-    let decided = shard.decide(|groups, clock| {
-        let told = groups.heartbeat(&group, &member, instance.as_ref(), generation, clock);
-        (told, Default::default())
+    let pending = shard.execute(|groups, clock| {
+        let result = groups.heartbeat(&group, &member, instance.as_ref(), generation, clock);
+        (result, Default::default())
     });
     let (services, context) = (services.clone(), context.clone());
-    Outcome::Waiting(Box::pin(async move {
-        let error = match committed(&services, decided).await {
+    HandlerResult::Waiting(Box::pin(async move {
+        let error = match committed(&services, pending).await {
             Ok(Ok(())) | Err(ErrorCode::CoordinatorLoadInProgress) => ErrorCode::None,
             Ok(Err(error)) | Err(error) => error,
         };
-        answer(&context, error)
+        respond(&context, error)
     }))
 }
 
-fn answer(context: &RequestContext, error: ErrorCode) -> Answer {
+fn respond(context: &RequestContext, error: ErrorCode) -> ResponseAction {
     let response = HeartbeatResponse::default();
-    context.answer(&response.with_throttle_time_ms(context.throttle_time_ms()).with_error_code(error.code()))
+    context.respond(&response.with_throttle_time_ms(context.throttle_time_ms()).with_error_code(error.code()))
 }

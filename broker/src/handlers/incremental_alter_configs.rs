@@ -1,8 +1,8 @@
 //! IncrementalAlterConfigs (44): the controller decides; a resource that only its own broker may alter is refused here.
 
 use super::{
-    Services, alteration,
-    context::{Outcome, RequestContext},
+    Services, config_validation,
+    context::{HandlerResult, RequestContext},
     forward,
 };
 use protocol::{
@@ -23,51 +23,51 @@ pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
     request: IncrementalAlterConfigsRequest,
-) -> Outcome {
+) -> HandlerResult {
     let (services, context) = (services.clone(), context.clone());
-    Outcome::Waiting(Box::pin(async move {
-        let named: Vec<_> = request.resources.iter().map(name_of).collect();
-        let refusals = alteration::refusals(services.config.node_id, &named);
-        let mut results: Vec<_> = request.resources.iter().zip(refusals).map(result).collect();
-        let passed = request.resources.iter().zip(&results).filter(|(_, result)| result.is_none());
-        let passed: Vec<AlterConfigsResource> = passed.map(|(resource, _)| resource.clone()).collect();
-        if !passed.is_empty() {
+    HandlerResult::Waiting(Box::pin(async move {
+        let keys: Vec<_> = request.resources.iter().map(resource_key).collect();
+        let rejections = config_validation::rejections(services.config.node_id, &keys);
+        let mut results: Vec<_> = request.resources.iter().zip(rejections).map(result).collect();
+        let valid = request.resources.iter().zip(&results).filter(|(_, result)| result.is_none());
+        let valid: Vec<AlterConfigsResource> = valid.map(|(resource, _)| resource.clone()).collect();
+        if !valid.is_empty() {
             let version = context.api_version;
             let request = IncrementalAlterConfigsRequest::default()
-                .with_resources(passed)
+                .with_resources(valid)
                 .with_validate_only(request.validate_only);
-            let answer =
+            let forwarded =
                 forward::to_controller(&services.forwarding, &context, version, &request, context.deadline).await;
-            let mut answers = match answer {
+            let mut responses = match forwarded {
                 Ok(response) => response.responses,
                 Err(error) => {
-                    request.resources.iter().map(|resource| refused(resource, error, error.message())).collect()
+                    request.resources.iter().map(|resource| error_result(resource, error, error.message())).collect()
                 }
             }
             .into_iter();
-            results.iter_mut().filter(|result| result.is_none()).for_each(|result| *result = answers.next());
+            results.iter_mut().filter(|result| result.is_none()).for_each(|result| *result = responses.next());
         }
         let response = IncrementalAlterConfigsResponse::default()
             .with_throttle_time_ms(context.throttle_time_ms())
             .with_responses(results.into_iter().flatten().collect());
-        context.answer(&response)
+        context.respond(&response)
     }))
 }
 
-fn name_of(resource: &AlterConfigsResource) -> (i8, &str) {
+fn resource_key(resource: &AlterConfigsResource) -> (i8, &str) {
     (resource.resource_type, resource.resource_name.as_str())
 }
 
 fn result(
-    (resource, refusal): (&AlterConfigsResource, Option<(ErrorCode, String)>),
+    (resource, rejection): (&AlterConfigsResource, Option<(ErrorCode, String)>),
 ) -> Option<AlterConfigsResourceResponse> {
-    refusal.map(|(error, why)| refused(resource, error, &why))
+    rejection.map(|(error, message)| error_result(resource, error, &message))
 }
 
-fn refused(resource: &AlterConfigsResource, error: ErrorCode, why: &str) -> AlterConfigsResourceResponse {
+fn error_result(resource: &AlterConfigsResource, error: ErrorCode, message: &str) -> AlterConfigsResourceResponse {
     AlterConfigsResourceResponse::default()
         .with_error_code(error.code())
-        .with_error_message(Some(error_message::truncated(why)))
+        .with_error_message(Some(error_message::truncated(message)))
         .with_resource_type(resource.resource_type)
         .with_resource_name(resource.resource_name.clone())
 }

@@ -2,7 +2,7 @@
 
 use super::{
     Services,
-    context::{Answer, Outcome, RequestContext},
+    context::{HandlerResult, RequestContext, ResponseAction},
     producer_ids::ProducerIdError,
 };
 use protocol::{
@@ -14,7 +14,7 @@ use runtime::time;
 use std::{sync::Arc, time::Duration};
 
 /// How long an answer waits for a block of producer ids.
-const BLOCK_MAX: Duration = Duration::from_secs(5);
+const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An idempotent producer gets a new id at epoch 0, whatever id it had (`TransactionCoordinator.handleInitProducerId`, null
 /// transactional id). While there is none to give: `COORDINATOR_LOAD_IN_PROGRESS`, as in Kafka; clients ask again.
@@ -23,27 +23,31 @@ const BLOCK_MAX: Duration = Duration::from_secs(5);
 /// a coordinator that is not there to be found (`KafkaApis`, group protocols that are switched off). It is final and tells
 /// the user why at once, where `NOT_COORDINATOR` and `COORDINATOR_NOT_AVAILABLE` would have clients search for ever. An
 /// empty one, and an id without an epoch or the reverse, gets `INVALID_REQUEST`.
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: InitProducerIdRequest) -> Outcome {
-    if let Some(error) = refusal(&request) {
-        return Outcome::Done(answer(context, Err(error)));
+pub(super) fn handle(
+    services: &Arc<Services>,
+    context: &RequestContext,
+    request: InitProducerIdRequest,
+) -> HandlerResult {
+    if let Some(error) = validation_error(&request) {
+        return HandlerResult::Done(respond(context, Err(error)));
     }
     if let Some(id) = services.producer_ids.take() {
-        return Outcome::Done(answer(context, Ok(id)));
+        return HandlerResult::Done(respond(context, Ok(id)));
     }
     let (services, context) = (services.clone(), context.clone());
-    Outcome::Waiting(Box::pin(async move {
-        let deadline = (time::now() + BLOCK_MAX).min(context.deadline);
+    HandlerResult::Waiting(Box::pin(async move {
+        let deadline = (time::now() + ALLOCATION_TIMEOUT).min(context.deadline);
         let Some(broker_epoch) = services.lifecycle.broker_epoch() else {
-            return answer(&context, Err(ErrorCode::CoordinatorLoadInProgress));
+            return respond(&context, Err(ErrorCode::CoordinatorLoadInProgress));
         };
         let allocated_below = services.metadata.image().producer_ids.next_producer_id;
         let id = services.producer_ids.next(&services.controllers, broker_epoch, allocated_below, deadline).await;
-        answer(
+        respond(
             &context,
             id.map_err(|error| {
                 tracing::warn!(%error, "no producer id to give");
                 match error {
-                    ProducerIdError::NoController(_) | ProducerIdError::Refused(_) | ProducerIdError::Reused => {
+                    ProducerIdError::NoController(_) | ProducerIdError::Rejected(_) | ProducerIdError::Reused => {
                         ErrorCode::CoordinatorLoadInProgress
                     }
                 }
@@ -52,7 +56,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     }))
 }
 
-fn refusal(request: &InitProducerIdRequest) -> Option<ErrorCode> {
+fn validation_error(request: &InitProducerIdRequest) -> Option<ErrorCode> {
     match &request.transactional_id {
         Some(id) if id.is_empty() => return Some(ErrorCode::InvalidRequest),
         Some(_) => return Some(ErrorCode::UnsupportedVersion),
@@ -63,9 +67,9 @@ fn refusal(request: &InitProducerIdRequest) -> Option<ErrorCode> {
     (no_id != no_epoch).then_some(ErrorCode::InvalidRequest)
 }
 
-fn answer(context: &RequestContext, id: Result<ProducerId, ErrorCode>) -> Answer {
+fn respond(context: &RequestContext, id: Result<ProducerId, ErrorCode>) -> ResponseAction {
     let response = InitProducerIdResponse::default().with_throttle_time_ms(context.throttle_time_ms());
-    context.answer(&match id {
+    context.respond(&match id {
         Ok(id) => response.with_producer_id(id.into()).with_producer_epoch(0),
         Err(error) => response
             .with_error_code(error.code())
@@ -80,14 +84,14 @@ mod tests {
     use protocol::messages::{StrBytes, TransactionalId};
 
     #[test]
-    fn only_an_idempotent_producer_gets_an_id() {
+    fn validation_rejects_transactional_id_and_epoch_without_producer_id() {
         let transactional = |id: &'static str| {
             InitProducerIdRequest::default().with_transactional_id(Some(TransactionalId(StrBytes::from_static_str(id))))
         };
-        assert_eq!(refusal(&InitProducerIdRequest::default().with_transactional_id(None)), None);
-        assert_eq!(refusal(&transactional("payments")), Some(ErrorCode::UnsupportedVersion));
-        assert_eq!(refusal(&transactional("")), Some(ErrorCode::InvalidRequest));
-        let half = InitProducerIdRequest::default().with_transactional_id(None).with_producer_epoch(3);
-        assert_eq!(refusal(&half), Some(ErrorCode::InvalidRequest));
+        assert_eq!(validation_error(&InitProducerIdRequest::default().with_transactional_id(None)), None);
+        assert_eq!(validation_error(&transactional("payments")), Some(ErrorCode::UnsupportedVersion));
+        assert_eq!(validation_error(&transactional("")), Some(ErrorCode::InvalidRequest));
+        let epoch_only = InitProducerIdRequest::default().with_transactional_id(None).with_producer_epoch(3);
+        assert_eq!(validation_error(&epoch_only), Some(ErrorCode::InvalidRequest));
     }
 }

@@ -2,13 +2,13 @@
 
 use super::{
     Services,
-    context::{Answer, Outcome, RequestContext},
-    coordination::{client_host, client_id, owned, shard_of_named},
+    context::{HandlerResult, RequestContext, ResponseAction},
+    coordination::{client_host, client_id, owned, shard_for_nonempty},
     view::text,
 };
 use bytes::Bytes;
 use groups::{
-    classic::JoinAnswer,
+    classic::JoinResponse,
     ids::{GroupId, MemberId},
     shard::{self, JoinRequest},
 };
@@ -22,36 +22,36 @@ use std::sync::Arc;
 /// The first version in which a new member is given its id before it joins (KIP-394).
 const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
 /// The first version in which a leader can be told that there is nothing to assign (KIP-814).
-const MAY_SKIP_SINCE: i16 = 9;
+const SKIP_ASSIGNMENT_SINCE: i16 = 9;
 /// The first version in which there may be no protocol.
-const NO_PROTOCOL_SINCE: i16 = 7;
+const NULLABLE_PROTOCOL_SINCE: i16 = 7;
 
 /// The answer comes when the rebalance has all of its members, and at the latest after its timeout.
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: JoinGroupRequest) -> Outcome {
+pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: JoinGroupRequest) -> HandlerResult {
     let member = MemberId::from(request.member_id.as_str());
-    let shard = match shard_of_named(services, request.group_id.as_str()) {
+    let shard = match shard_for_nonempty(services, request.group_id.as_str()) {
         Ok(shard) => shard,
-        Err(error) => return Outcome::Done(answer(context, JoinAnswer::refused(member, error))),
+        Err(error) => return HandlerResult::Done(respond(context, JoinResponse::rejected(member, error))),
     };
-    let (context, commit_within) = (context.clone(), services.settings.offsets_commit_timeout);
+    let (context, commit_timeout) = (context.clone(), services.server_config.offsets_commit_timeout);
     let group = GroupId::from(request.group_id.as_str());
-    let asked = asked(&context, &request);
-    Outcome::Waiting(Box::pin(async move {
-        let (fresh, topics) = (rand::uuid(), shard.topics());
-        let joined = shard.decide_and_wait(commit_within, |groups, ticket, clock| {
-            groups.join(&group, asked, ticket, fresh, &topics, clock)
+    let join = to_join_request(&context, &request);
+    HandlerResult::Waiting(Box::pin(async move {
+        let (member_uuid, topics) = (rand::uuid(), shard.topics());
+        let joined = shard.execute_and_wait(commit_timeout, |groups, ticket, clock| {
+            groups.join(&group, join, ticket, member_uuid, &topics, clock)
         });
         let joined = match joined.await {
-            Ok(shard::Answer::Join(joined)) => joined,
-            Ok(shard::Answer::Sync(_)) => JoinAnswer::refused(member, ErrorCode::UnknownServerError),
-            Err(error) => JoinAnswer::refused(member, error),
+            Ok(shard::DelayedResponse::Join(joined)) => joined,
+            Ok(shard::DelayedResponse::Sync(_)) => JoinResponse::rejected(member, ErrorCode::UnknownServerError),
+            Err(error) => JoinResponse::rejected(member, error),
         };
-        answer(&context, joined)
+        respond(&context, joined)
     }))
 }
 
 /// The request without its own memory.
-fn asked(context: &RequestContext, request: &JoinGroupRequest) -> JoinRequest {
+fn to_join_request(context: &RequestContext, request: &JoinGroupRequest) -> JoinRequest {
     let protocols = request.protocols.iter();
     JoinRequest {
         member: request.member_id.as_str().into(),
@@ -65,14 +65,14 @@ fn asked(context: &RequestContext, request: &JoinGroupRequest) -> JoinRequest {
         session_timeout_ms: request.session_timeout_ms,
         rebalance_timeout_ms: request.rebalance_timeout_ms,
         member_id_required: context.api_version >= MEMBER_ID_REQUIRED_SINCE,
-        may_skip_assignment: context.api_version >= MAY_SKIP_SINCE,
+        may_skip_assignment: context.api_version >= SKIP_ASSIGNMENT_SINCE,
     }
 }
 
-fn answer(context: &RequestContext, joined: JoinAnswer) -> Answer {
+fn respond(context: &RequestContext, joined: JoinResponse) -> ResponseAction {
     let name = |name: Option<String>| name.map(StrBytes::from_string);
     let protocol = match name(joined.protocol) {
-        None if context.api_version < NO_PROTOCOL_SINCE => Some(StrBytes::default()),
+        None if context.api_version < NULLABLE_PROTOCOL_SINCE => Some(StrBytes::default()),
         protocol => protocol,
     };
     let members = joined.members.into_iter().map(|member| {
@@ -91,5 +91,5 @@ fn answer(context: &RequestContext, joined: JoinAnswer) -> Answer {
         .with_skip_assignment(joined.skip_assignment)
         .with_member_id(text(&joined.member))
         .with_members(members.collect());
-    context.answer(&response)
+    context.respond(&response)
 }

@@ -2,13 +2,13 @@
 
 use super::{
     Services,
-    context::{Answer, Outcome, RequestContext},
-    coordination::{committed, owned, shard_of_named},
+    context::{HandlerResult, RequestContext, ResponseAction},
+    coordination::{committed, owned, shard_for_nonempty},
     view::text,
 };
 use groups::{
     ids::GroupId,
-    shard::{Left, MemberIdentity},
+    shard::{LeaveResult, MemberIdentity},
 };
 use protocol::{
     error_code::ErrorCode,
@@ -17,16 +17,16 @@ use protocol::{
 use std::sync::Arc;
 
 /// The first version that names many members.
-const MANY_SINCE: i16 = 3;
+const BATCHING_SINCE: i16 = 3;
 
 /// Says of each member whether it is gone.
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: LeaveGroupRequest) -> Outcome {
-    let shard = match shard_of_named(services, request.group_id.as_str()) {
+pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: LeaveGroupRequest) -> HandlerResult {
+    let shard = match shard_for_nonempty(services, request.group_id.as_str()) {
         Ok(shard) => shard,
-        Err(error) => return Outcome::Done(answer(context, Err(error))),
+        Err(error) => return HandlerResult::Done(respond(context, Err(error))),
     };
     let group = GroupId::from(request.group_id.as_str());
-    let leaving = if context.api_version >= MANY_SINCE {
+    let leaving = if context.api_version >= BATCHING_SINCE {
         let identity = |member: &protocol::messages::leave_group_request::MemberIdentity| MemberIdentity {
             member: member.member_id.as_str().into(),
             instance: owned(member.group_instance_id.as_ref()),
@@ -36,28 +36,28 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         vec![MemberIdentity { member: request.member_id.as_str().into(), instance: None }]
     };
     let topics = shard.topics();
-    let decided = shard.decide_to_write(|groups, clock| groups.leave(&group, leaving, &topics, clock));
+    let pending = shard.execute_write(|groups, clock| groups.leave(&group, leaving, &topics, clock));
     let (services, context) = (services.clone(), context.clone());
-    Outcome::Waiting(Box::pin(async move {
-        let left = committed(&services, decided).await;
-        answer(&context, left.and_then(|left| left))
+    HandlerResult::Waiting(Box::pin(async move {
+        let left = committed(&services, pending).await;
+        respond(&context, left.and_then(|left| left))
     }))
 }
 
-fn answer(context: &RequestContext, left: Result<Vec<Left>, ErrorCode>) -> Answer {
+fn respond(context: &RequestContext, left: Result<Vec<LeaveResult>, ErrorCode>) -> ResponseAction {
     let response = LeaveGroupResponse::default().with_throttle_time_ms(context.throttle_time_ms());
     let response = match left {
         Err(error) => response.with_error_code(error.code()),
         // Before there could be many, the one member's error is the request's.
-        Ok(left) if context.api_version < MANY_SINCE => {
+        Ok(left) if context.api_version < BATCHING_SINCE => {
             response.with_error_code(left.first().map_or(ErrorCode::None, |left| left.error).code())
         }
         Ok(left) => response.with_members(left.iter().map(describe).collect()),
     };
-    context.answer(&response)
+    context.respond(&response)
 }
 
-fn describe(left: &Left) -> MemberResponse {
+fn describe(left: &LeaveResult) -> MemberResponse {
     MemberResponse::default()
         .with_member_id(text(&left.identity.member))
         .with_group_instance_id(left.identity.instance.as_deref().map(text))

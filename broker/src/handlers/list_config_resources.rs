@@ -2,8 +2,8 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
-    view::{View, text},
+    context::{HandlerResult, RequestContext},
+    view::{ClusterView, text},
 };
 use metadata::record;
 use protocol::{
@@ -22,7 +22,7 @@ const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
 /// The kinds that each version knows (`ListConfigResourcesRequest.supportedResourceTypes`).
-fn known_types(version: i16) -> &'static [i8] {
+fn supported_types(version: i16) -> &'static [i8] {
     if version == 0 { &[CLIENT_METRICS] } else { &[TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP] }
 }
 
@@ -33,20 +33,20 @@ pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
     request: ListConfigResourcesRequest,
-) -> Outcome {
+) -> HandlerResult {
     let image = services.metadata.image();
     let listener = &context.connection.listener;
-    let view = View { image: &image, listener, node_id: services.config.node_id };
-    let response = answer(view, context.api_version, &request.resource_types);
+    let view = ClusterView { image: &image, listener, node_id: services.config.node_id };
+    let response = build_response(view, context.api_version, &request.resource_types);
     context.done(&response.with_throttle_time_ms(context.throttle_time_ms()))
 }
 
-fn answer(view: View<'_>, version: i16, asked: &[i8]) -> ListConfigResourcesResponse {
-    let known = known_types(version);
-    if asked.iter().any(|kind| !known.contains(kind)) {
+fn build_response(view: ClusterView<'_>, version: i16, requested: &[i8]) -> ListConfigResourcesResponse {
+    let supported = supported_types(version);
+    if requested.iter().any(|kind| !supported.contains(kind)) {
         return ListConfigResourcesResponse::default().with_error_code(ErrorCode::UnsupportedVersion.code());
     }
-    let wanted = |kind: i8| known.contains(&kind) && (asked.is_empty() || asked.contains(&kind));
+    let is_requested = |kind: i8| supported.contains(&kind) && (requested.is_empty() || requested.contains(&kind));
     let resource =
         |kind: i8, name: &str| ConfigResource::default().with_resource_type(kind).with_resource_name(text(name));
     let mut resources = Vec::new();
@@ -56,16 +56,16 @@ fn answer(view: View<'_>, version: i16, asked: &[i8]) -> ListConfigResourcesResp
             record::ConfigResource::ClientMetrics(name) => (CLIENT_METRICS, name),
             record::ConfigResource::Topic(_) | record::ConfigResource::Broker(_) => continue,
         };
-        if wanted(kind) {
+        if is_requested(kind) {
             resources.push(resource(kind, name.as_str()));
         }
     }
     for kind in [BROKER_LOGGER, BROKER] {
-        if wanted(kind) {
+        if is_requested(kind) {
             resources.extend(view.brokers().map(|(id, ..)| resource(kind, &id.to_string())));
         }
     }
-    if wanted(TOPIC) {
+    if is_requested(TOPIC) {
         resources.extend(view.image.topics_by_name().map(|topic| resource(TOPIC, &topic.name)));
     }
     ListConfigResourcesResponse::default().with_config_resources(resources)
@@ -73,27 +73,29 @@ fn answer(view: View<'_>, version: i16, asked: &[i8]) -> ListConfigResourcesResp
 
 #[cfg(test)]
 mod tests {
-    use super::super::fixture::{Cluster, LISTENER};
+    use super::super::fixture::{LISTENER, MetadataFixture};
     use super::*;
     use protocol::ids::BrokerId;
 
-    fn listed(version: i16, asked: &[i8]) -> String {
+    fn listed(version: i16, requested: &[i8]) -> String {
         let set = |resource| record::Record::Config { resource, name: "key".into(), value: Some("value".into()) };
-        let cluster = Cluster::of(2)
+        let cluster = MetadataFixture::with_brokers(2)
             .topic(1, "orders", 1)
             .fenced(2)
             .with(set(record::ConfigResource::Group("g".into())))
             .with(set(record::ConfigResource::ClientMetrics("m".into())));
-        let view = View { image: cluster.image(), listener: LISTENER, node_id: BrokerId(1) };
-        let response = answer(view, version, asked);
-        let named =
-            response.config_resources.iter().map(|one| format!("{}:{}", one.resource_type, one.resource_name.as_str()));
+        let view = ClusterView { image: cluster.image(), listener: LISTENER, node_id: BrokerId(1) };
+        let response = build_response(view, version, requested);
+        let resources = response
+            .config_resources
+            .iter()
+            .map(|entry| format!("{}:{}", entry.resource_type, entry.resource_name.as_str()));
         let code = ErrorCode::from_code(response.error_code).expect("a code of Kafka's");
-        format!("{code} {}", named.collect::<Vec<_>>().join(" "))
+        format!("{code} {}", resources.collect::<Vec<_>>().join(" "))
     }
 
     #[test]
-    fn what_is_asked_for_is_listed_and_everything_if_nothing_is() {
+    fn response_lists_requested_types_or_all_when_filter_is_empty() {
         assert_eq!(listed(1, &[]), "NONE 32:g 16:m 8:1 8:2 4:1 4:2 2:orders");
         assert_eq!(listed(1, &[TOPIC, GROUP]), "NONE 32:g 2:orders");
         assert_eq!(listed(1, &[TOPIC, 7]), "UNSUPPORTED_VERSION ");

@@ -2,11 +2,11 @@
 
 use super::{
     Services,
-    context::{Answer, Outcome, RequestContext},
+    context::{HandlerResult, RequestContext, ResponseAction},
     coordination::committed,
     view::text,
 };
-use groups::shard::Listed;
+use groups::shard::GroupListing;
 use protocol::{
     error_code::ErrorCode,
     messages::{GroupId, ListGroupsRequest, ListGroupsResponse, list_groups_response::ListedGroup},
@@ -15,24 +15,24 @@ use std::{collections::BTreeSet, sync::Arc};
 
 /// Lists the groups of every partition that is loaded. While one is loading, the whole is `COORDINATOR_LOAD_IN_PROGRESS`; one
 /// that has gone to another broker meanwhile is left out (`GroupCoordinatorService.listGroups`).
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ListGroupsRequest) -> Outcome {
+pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ListGroupsRequest) -> HandlerResult {
     let (services, context) = (services.clone(), context.clone());
-    Outcome::Waiting(Box::pin(async move {
-        let (mut listed, is_wanted) = (Vec::new(), filter(&request));
+    HandlerResult::Waiting(Box::pin(async move {
+        let (mut listed, matches_filter) = (Vec::new(), filter(&request));
         for shard in services.coordinator.all() {
-            let decided = shard.decide(|groups, _| (groups.list(), Default::default()));
-            match committed(&services, decided).await {
-                Ok(groups) => listed.extend(groups.into_iter().filter(&is_wanted)),
+            let pending = shard.execute(|groups, _| (groups.list(), Default::default()));
+            match committed(&services, pending).await {
+                Ok(groups) => listed.extend(groups.into_iter().filter(&matches_filter)),
                 Err(ErrorCode::NotCoordinator) => {}
-                Err(error) => return answer(&context, error, Vec::new()),
+                Err(error) => return respond(&context, error, Vec::new()),
             }
         }
-        answer(&context, ErrorCode::None, listed)
+        respond(&context, ErrorCode::None, listed)
     }))
 }
 
 /// Whether a filter lets it through; names are compared without their case, and one that is unknown lets nothing through.
-fn filter(request: &ListGroupsRequest) -> impl Fn(&Listed) -> bool {
+fn filter(request: &ListGroupsRequest) -> impl Fn(&GroupListing) -> bool {
     let [states, types]: [BTreeSet<String>; 2] = [&request.states_filter, &request.types_filter]
         .map(|names| names.iter().map(|name| name.to_ascii_lowercase()).collect());
     let matches =
@@ -40,7 +40,7 @@ fn filter(request: &ListGroupsRequest) -> impl Fn(&Listed) -> bool {
     move |group| matches(&states, group.state) && matches(&types, group.group_type.name())
 }
 
-fn answer(context: &RequestContext, error: ErrorCode, groups: Vec<Listed>) -> Answer {
+fn respond(context: &RequestContext, error: ErrorCode, groups: Vec<GroupListing>) -> ResponseAction {
     let listed = groups.into_iter().map(|group| {
         ListedGroup::default()
             .with_group_id(GroupId(text(&group.group)))
@@ -52,5 +52,5 @@ fn answer(context: &RequestContext, error: ErrorCode, groups: Vec<Listed>) -> An
         .with_throttle_time_ms(context.throttle_time_ms())
         .with_error_code(error.code())
         .with_groups(listed.collect());
-    context.answer(&response)
+    context.respond(&response)
 }

@@ -2,13 +2,13 @@
 
 use super::{
     Services,
-    context::{Answer, Outcome, RequestContext},
-    locate::{self, Named},
-    new_partitions::{self, ForLeaders},
+    context::{HandlerResult, RequestContext, ResponseAction},
+    locate::{self, TopicRef},
+    new_partitions::{self, LeaderRequest},
 };
 use crate::partition::{
-    fetching::{Asker, ListedOffset, OffsetSpec},
-    state::Isolation,
+    fetching::{ListedOffset, LookupOrigin, OffsetSpec},
+    state::IsolationLevel,
 };
 use metadata::image::Image;
 use protocol::{
@@ -30,8 +30,8 @@ const NO_TIMESTAMP: i64 = -1;
 
 /// What is wanted, from the timestamp of the request (`ListOffsetsRequest.java`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Wanted {
-    Look(OffsetSpec),
+enum OffsetQuery {
+    Local(OffsetSpec),
     /// The last offset in tiered storage, of which there is none.
     Tiered,
     /// A special timestamp that this version does not know.
@@ -42,19 +42,19 @@ enum Wanted {
 ///
 /// A partition that is named twice gets `INVALID_REQUEST`. Only a follower, on the brokers' listener, sees
 /// past the high watermark.
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ListOffsetsRequest) -> Outcome {
+pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ListOffsetsRequest) -> HandlerResult {
     new_partitions::when_ready(services, context, request, |services, context, request| {
-        Outcome::done_or_running(respond(services.clone(), context.clone(), request))
+        HandlerResult::done_or_running(respond(services.clone(), context.clone(), request))
     })
 }
 
-impl ForLeaders for ListOffsetsRequest {
+impl LeaderRequest for ListOffsetsRequest {
     const WAITS_FOR_METADATA: bool = true;
 
-    fn partitions(&self, _version: i16) -> impl Iterator<Item = (Named<'_>, PartitionIndex)> {
+    fn partitions(&self, _version: i16) -> impl Iterator<Item = (TopicRef<'_>, PartitionIndex)> {
         self.topics.iter().flat_map(|topic| {
-            let named = Named::Name(topic.name.as_str());
-            topic.partitions.iter().map(move |asked| (named, PartitionIndex(asked.partition_index)))
+            let topic_ref = TopicRef::Name(topic.name.as_str());
+            topic.partitions.iter().map(move |requested| (topic_ref, PartitionIndex(requested.partition_index)))
         })
     }
 
@@ -64,83 +64,84 @@ impl ForLeaders for ListOffsetsRequest {
     }
 }
 
-async fn respond(services: Arc<Services>, context: RequestContext, request: ListOffsetsRequest) -> Answer {
+async fn respond(services: Arc<Services>, context: RequestContext, request: ListOffsetsRequest) -> ResponseAction {
     let image = services.metadata.image();
     let follower = context.connection.plane == Plane::InterBroker && request.replica_id.0 >= 0;
-    let asker = match request.isolation_level {
-        _ if follower => Asker::Replica,
-        1 => Asker::Client(Isolation::ReadCommitted),
-        _ => Asker::Client(Isolation::ReadUncommitted),
+    let requester = match request.isolation_level {
+        _ if follower => LookupOrigin::Replica,
+        1 => LookupOrigin::Client(IsolationLevel::ReadCommitted),
+        _ => LookupOrigin::Client(IsolationLevel::ReadUncommitted),
     };
-    let named = how_often(&request);
+    let counts = count_occurrences(&request);
     let mut response = ListOffsetsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
-            let found = if named[&(topic.name.as_str(), partition.partition_index)] > 1 {
+            let found = if counts[&(topic.name.as_str(), partition.partition_index)] > 1 {
                 Err(ErrorCode::InvalidRequest)
             } else {
-                look(&services, &image, topic.name.as_str(), partition, asker, context.api_version).await
+                lookup(&services, &image, topic.name.as_str(), partition, requester, context.api_version).await
             };
-            partitions.push(answer(partition, found, context.api_version));
+            partitions.push(partition_result(partition, found, context.api_version));
         }
         response
             .topics
             .push(ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions));
     }
-    context.answer(&response)
+    context.respond(&response)
 }
 
-fn how_often(request: &ListOffsetsRequest) -> BTreeMap<(&str, i32), usize> {
-    let mut named = BTreeMap::new();
+fn count_occurrences(request: &ListOffsetsRequest) -> BTreeMap<(&str, i32), usize> {
+    let mut counts = BTreeMap::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
-            *named.entry((topic.name.as_str(), partition.partition_index)).or_default() += 1;
+            *counts.entry((topic.name.as_str(), partition.partition_index)).or_default() += 1;
         }
     }
-    named
+    counts
 }
 
-fn wanted(timestamp: i64, version: i16) -> Wanted {
+fn parse_query(timestamp: i64, version: i16) -> OffsetQuery {
     match timestamp {
-        0.. => Wanted::Look(OffsetSpec::AtTimestamp(WallMillis(timestamp))),
-        -1 => Wanted::Look(OffsetSpec::Latest),
-        -2 => Wanted::Look(OffsetSpec::Earliest),
-        -3 if version >= 7 => Wanted::Look(OffsetSpec::MaxTimestamp),
+        0.. => OffsetQuery::Local(OffsetSpec::AtTimestamp(WallMillis(timestamp))),
+        -1 => OffsetQuery::Local(OffsetSpec::Latest),
+        -2 => OffsetQuery::Local(OffsetSpec::Earliest),
+        -3 if version >= 7 => OffsetQuery::Local(OffsetSpec::MaxTimestamp),
         // The first offset on this broker's own disk: nothing is tiered, so the first of all (KIP-405).
-        -4 if version >= 8 => Wanted::Look(OffsetSpec::Earliest),
-        -5 if version >= 9 => Wanted::Tiered,
-        _ => Wanted::Unsupported,
+        -4 if version >= 8 => OffsetQuery::Local(OffsetSpec::Earliest),
+        -5 if version >= 9 => OffsetQuery::Tiered,
+        _ => OffsetQuery::Unsupported,
     }
 }
 
-async fn look(
+async fn lookup(
     services: &Services,
     image: &Image,
     topic: &str,
-    asked: &ListOffsetsPartition,
-    asker: Asker,
+    requested: &ListOffsetsPartition,
+    requester: LookupOrigin,
     version: i16,
 ) -> Result<Option<ListedOffset>, ErrorCode> {
-    let topic = Named::Name(topic).find(image)?;
-    let replica = locate::replica(services, topic, PartitionIndex(asked.partition_index))?;
-    let current_leader_epoch = (asked.current_leader_epoch >= 0).then_some(LeaderEpoch(asked.current_leader_epoch));
-    match wanted(asked.timestamp, version) {
-        Wanted::Look(spec) => {
-            replica.list_offset(current_leader_epoch, spec, asker).await.map_err(|error| error.error_code())
+    let topic = TopicRef::Name(topic).find(image)?;
+    let replica = locate::replica(services, topic, PartitionIndex(requested.partition_index))?;
+    let current_leader_epoch =
+        (requested.current_leader_epoch >= 0).then_some(LeaderEpoch(requested.current_leader_epoch));
+    match parse_query(requested.timestamp, version) {
+        OffsetQuery::Local(spec) => {
+            replica.list_offset(current_leader_epoch, spec, requester).await.map_err(|error| error.error_code())
         }
-        Wanted::Tiered => Ok(None),
-        Wanted::Unsupported => Err(ErrorCode::UnsupportedVersion),
+        OffsetQuery::Tiered => Ok(None),
+        OffsetQuery::Unsupported => Err(ErrorCode::UnsupportedVersion),
     }
 }
 
-fn answer(
-    asked: &ListOffsetsPartition,
+fn partition_result(
+    requested: &ListOffsetsPartition,
     found: Result<Option<ListedOffset>, ErrorCode>,
     version: i16,
 ) -> ListOffsetsPartitionResponse {
     let response = ListOffsetsPartitionResponse::default()
-        .with_partition_index(asked.partition_index)
+        .with_partition_index(requested.partition_index)
         .with_offset(Offset::UNKNOWN.0)
         .with_timestamp(NO_TIMESTAMP)
         .with_leader_epoch(LeaderEpoch::UNKNOWN.0);
@@ -166,23 +167,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn special_timestamps_are_known_from_the_version_that_brought_them() {
-        assert_eq!(wanted(-1, 1), Wanted::Look(OffsetSpec::Latest));
-        assert_eq!(wanted(-2, 1), Wanted::Look(OffsetSpec::Earliest));
-        assert_eq!((wanted(-3, 6), wanted(-3, 7)), (Wanted::Unsupported, Wanted::Look(OffsetSpec::MaxTimestamp)));
-        assert_eq!((wanted(-4, 7), wanted(-4, 8)), (Wanted::Unsupported, Wanted::Look(OffsetSpec::Earliest)));
-        assert_eq!((wanted(-5, 8), wanted(-5, 9)), (Wanted::Unsupported, Wanted::Tiered));
-        assert_eq!(wanted(-6, 10), Wanted::Unsupported);
-        assert_eq!(wanted(0, 1), Wanted::Look(OffsetSpec::AtTimestamp(WallMillis(0))));
+    fn special_timestamps_are_supported_from_version_that_introduced_them() {
+        assert_eq!(parse_query(-1, 1), OffsetQuery::Local(OffsetSpec::Latest));
+        assert_eq!(parse_query(-2, 1), OffsetQuery::Local(OffsetSpec::Earliest));
+        assert_eq!(
+            (parse_query(-3, 6), parse_query(-3, 7)),
+            (OffsetQuery::Unsupported, OffsetQuery::Local(OffsetSpec::MaxTimestamp))
+        );
+        assert_eq!(
+            (parse_query(-4, 7), parse_query(-4, 8)),
+            (OffsetQuery::Unsupported, OffsetQuery::Local(OffsetSpec::Earliest))
+        );
+        assert_eq!((parse_query(-5, 8), parse_query(-5, 9)), (OffsetQuery::Unsupported, OffsetQuery::Tiered));
+        assert_eq!(parse_query(-6, 10), OffsetQuery::Unsupported);
+        assert_eq!(parse_query(0, 1), OffsetQuery::Local(OffsetSpec::AtTimestamp(WallMillis(0))));
     }
 
     #[test]
-    fn old_versions_are_told_what_they_can_read() {
-        let asked = ListOffsetsPartition::default();
+    fn response_omits_leader_epoch_and_maps_error_for_old_versions() {
+        let requested = ListOffsetsPartition::default();
         let found = ListedOffset { offset: Offset(7), timestamp: None, leader_epoch: Some(LeaderEpoch(3)) };
-        assert_eq!(answer(&asked, Ok(Some(found)), 3).leader_epoch, -1);
-        assert_eq!(answer(&asked, Ok(Some(found)), 4).leader_epoch, 3);
-        let not_available = |version| answer(&asked, Err(ErrorCode::OffsetNotAvailable), version).error_code;
+        assert_eq!(partition_result(&requested, Ok(Some(found)), 3).leader_epoch, -1);
+        assert_eq!(partition_result(&requested, Ok(Some(found)), 4).leader_epoch, 3);
+        let not_available =
+            |version| partition_result(&requested, Err(ErrorCode::OffsetNotAvailable), version).error_code;
         assert_eq!(not_available(4), ErrorCode::LeaderNotAvailable.code());
         assert_eq!(not_available(5), ErrorCode::OffsetNotAvailable.code());
     }

@@ -2,7 +2,7 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
+    context::{HandlerResult, RequestContext},
 };
 use protocol::{
     error_code::ErrorCode,
@@ -25,7 +25,11 @@ const STATES: &[&str] = &[
 
 /// Returns an empty list and the state filters that name no state, or `INVALID_REGULAR_EXPRESSION` for an invalid pattern
 /// (`TransactionStateManager.listTransactionStates`, KIP-1152).
-pub(super) fn handle(_services: &Arc<Services>, context: &RequestContext, request: ListTransactionsRequest) -> Outcome {
+pub(super) fn handle(
+    _services: &Arc<Services>,
+    context: &RequestContext,
+    request: ListTransactionsRequest,
+) -> HandlerResult {
     let response = ListTransactionsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
     // Parsing takes linear time. Compiling can take seconds, and there is nothing to match.
     if let Some(pattern) = &request.transactional_id_pattern

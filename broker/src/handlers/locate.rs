@@ -1,6 +1,6 @@
 //! From what a request names to the replica on this broker, or to the error that says why there is none.
 
-use super::{Services, view::View};
+use super::{Services, view::ClusterView};
 use crate::partition::Partition;
 use metadata::image::{Image, TopicImage};
 use protocol::{
@@ -11,14 +11,14 @@ use std::{collections::BTreeSet, sync::Arc};
 
 /// A topic as a request names it.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Named<'a> {
+pub(super) enum TopicRef<'a> {
     /// By its name, in older versions.
     Name(&'a str),
     /// By its identity (KIP-516).
     Id(TopicId),
 }
 
-impl Named<'_> {
+impl TopicRef<'_> {
     /// The topic, if the metadata has it.
     ///
     /// # Errors
@@ -41,8 +41,8 @@ pub(super) fn replica(
     topic: &TopicImage,
     partition: PartitionIndex,
 ) -> Result<Arc<Partition>, ErrorCode> {
-    let of = TopicPartition { topic_id: topic.id, partition };
-    match services.partitions.get(of) {
+    let tp = TopicPartition { topic_id: topic.id, partition };
+    match services.partitions.get(tp) {
         Some(replica) => Ok(replica),
         None if topic.partition(partition).is_some() => Err(ErrorCode::NotLeaderOrFollower),
         None => Err(ErrorCode::UnknownTopicOrPartition),
@@ -51,24 +51,24 @@ pub(super) fn replica(
 
 /// Who leads, for clients that asked somebody else (KIP-951), and where these leaders are found.
 pub(super) struct CurrentLeaders<'a> {
-    view: View<'a>,
-    named: BTreeSet<BrokerId>,
+    view: ClusterView<'a>,
+    hinted: BTreeSet<BrokerId>,
 }
 
 impl<'a> CurrentLeaders<'a> {
     /// Nobody named yet.
-    pub(super) fn new(view: View<'a>) -> Self {
-        Self { view, named: BTreeSet::new() }
+    pub(super) fn new(view: ClusterView<'a>) -> Self {
+        Self { view, hinted: BTreeSet::new() }
     }
 
     /// Whom to ask instead after this error, if another broker leads and clients can reach it.
-    pub(super) fn after(&mut self, error: ErrorCode, of: TopicPartition) -> Option<(BrokerId, LeaderEpoch)> {
+    pub(super) fn hint_for(&mut self, error: ErrorCode, tp: TopicPartition) -> Option<(BrokerId, LeaderEpoch)> {
         if !matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch) {
             return None;
         }
-        let state = self.view.image.partition(of)?;
+        let state = self.view.image.partition(tp)?;
         let leader = self.view.leader(state).filter(|leader| *leader != self.view.node_id)?;
-        self.named.insert(leader);
+        self.hinted.insert(leader);
         Some((leader, state.leader_epoch))
     }
 
@@ -76,7 +76,7 @@ impl<'a> CurrentLeaders<'a> {
     pub(super) fn endpoints(&self) -> impl Iterator<Item = (BrokerId, &'a str, u16, Option<&'a str>)> {
         let view = self.view;
         view.alive()
-            .filter(|(id, ..)| self.named.contains(id))
+            .filter(|(id, ..)| self.hinted.contains(id))
             .map(|(id, broker, endpoint)| (id, endpoint.host.as_str(), endpoint.port, broker.rack.as_deref()))
     }
 }

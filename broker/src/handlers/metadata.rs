@@ -1,42 +1,42 @@
 //! Metadata (3): brokers, topics, and who leads what; creates topics that are asked for where that is configured.
 
-mod shape;
+mod response;
 
 use super::{
     Services,
-    context::{Answer, Outcome, RequestContext},
-    view::View,
+    context::{HandlerResult, RequestContext, ResponseAction},
+    view::ClusterView,
 };
 use protocol::messages::MetadataRequest;
-use shape::Shaped;
+use response::MetadataResult;
 use std::{sync::Arc, time::Duration};
 
 /// How long an answer waits for topics that are being created for it. Kafka does not wait: its clients see
 /// `UNKNOWN_TOPIC_OR_PARTITION` and ask again.
-const CREATION_MAX: Duration = Duration::from_millis(1_500);
+const CREATION_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Answers at once from the metadata at hand, unless topics are to be created: then once they are there, or with
 /// `UNKNOWN_TOPIC_OR_PARTITION` after [`CREATION_MAX`].
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: MetadataRequest) -> Outcome {
-    let now = shaped(services, context, &request);
-    let create = services.settings.auto_create_topics && request.allow_auto_topic_creation;
-    if now.missing.is_empty() || !create {
-        return Outcome::Done(answer(context, now));
+pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: MetadataRequest) -> HandlerResult {
+    let current = lookup(services, context, &request);
+    let create = services.server_config.auto_create_topics && request.allow_auto_topic_creation;
+    if current.missing.is_empty() || !create {
+        return HandlerResult::Done(respond(context, current));
     }
-    let (services, context, missing) = (services.clone(), context.clone(), now.missing);
-    Outcome::Waiting(Box::pin(async move {
-        let deadline = (runtime::time::now() + CREATION_MAX).min(context.deadline);
+    let (services, context, missing) = (services.clone(), context.clone(), current.missing);
+    HandlerResult::Waiting(Box::pin(async move {
+        let deadline = (runtime::time::now() + CREATION_TIMEOUT).min(context.deadline);
         services.auto_creation.create(&services, &context, missing, deadline).await;
-        answer(&context, shaped(&services, &context, &request))
+        respond(&context, lookup(&services, &context, &request))
     }))
 }
 
-fn shaped(services: &Services, context: &RequestContext, request: &MetadataRequest) -> Shaped {
+fn lookup(services: &Services, context: &RequestContext, request: &MetadataRequest) -> MetadataResult {
     let image = services.metadata.image();
-    let view = View { image: &image, listener: &context.connection.listener, node_id: services.config.node_id };
-    shape::shape(view, &services.config.cluster_id, request, context.api_version)
+    let view = ClusterView { image: &image, listener: &context.connection.listener, node_id: services.config.node_id };
+    response::build(view, &services.config.cluster_id, request, context.api_version)
 }
 
-fn answer(context: &RequestContext, shaped: Shaped) -> Answer {
-    context.answer(&shaped.response.with_throttle_time_ms(context.throttle_time_ms()))
+fn respond(context: &RequestContext, result: MetadataResult) -> ResponseAction {
+    context.respond(&result.response.with_throttle_time_ms(context.throttle_time_ms()))
 }

@@ -5,8 +5,8 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
-    locate::Named,
+    context::{HandlerResult, RequestContext},
+    locate::TopicRef,
 };
 use metadata::image::Image;
 use protocol::ids::{LeaderEpoch, PartitionIndex, TopicPartition};
@@ -24,27 +24,27 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 const BACKOFF: Duration = Duration::from_secs(5);
 
 /// A request that names partitions for their leader.
-pub(super) trait ForLeaders: Send + Sync + 'static {
+pub(super) trait LeaderRequest: Send + Sync + 'static {
     /// Whether it also waits for partitions that the metadata does not have.
     const WAITS_FOR_METADATA: bool;
 
     /// The partitions that it names in this version.
-    fn partitions(&self, version: i16) -> impl Iterator<Item = (Named<'_>, PartitionIndex)>;
+    fn partitions(&self, version: i16) -> impl Iterator<Item = (TopicRef<'_>, PartitionIndex)>;
 
     /// How long the client lets it wait, in milliseconds.
     fn timeout_ms(&self) -> i32;
 }
 
 /// Calls `handle`: at once, unless the request names a new partition that this broker cannot serve yet.
-pub(super) fn when_ready<R: ForLeaders>(
+pub(super) fn when_ready<R: LeaderRequest>(
     services: &Arc<Services>,
     context: &RequestContext,
     request: R,
-    handle: fn(&Arc<Services>, &RequestContext, R) -> Outcome,
-) -> Outcome {
+    handle: fn(&Arc<Services>, &RequestContext, R) -> HandlerResult,
+) -> HandlerResult {
     let (image, version) = (services.metadata.image(), context.api_version);
     let is_known = move |request: &R, image: &Image| {
-        !R::WAITS_FOR_METADATA || request.partitions(version).all(|named| find(image, named).is_some())
+        !R::WAITS_FOR_METADATA || request.partitions(version).all(|requested| find(image, requested).is_some())
     };
     if is_known(&request, &image) && starting(services, &image, &request, version).next().is_none() {
         return handle(services, context, request);
@@ -55,7 +55,7 @@ pub(super) fn when_ready<R: ForLeaders>(
     }
     let deadline = context.deadline_within(request.timeout_ms()).min(now + WAIT_MAX);
     let (services, context) = (services.clone(), context.clone());
-    Outcome::Running(Box::pin(async move {
+    HandlerResult::Running(Box::pin(async move {
         let metadata_deadline = deadline.min(now + METADATA_WAIT_MAX);
         let was_found = services.metadata.wait_until(metadata_deadline, |image| is_known(&request, image)).await;
         let starting: Vec<_> = starting(&services, &services.metadata.image(), &request, version).collect();
@@ -68,14 +68,14 @@ pub(super) fn when_ready<R: ForLeaders>(
         }
         match handle(&services, &context, request) {
             // Only this task holds the request's share of the memory budget.
-            Outcome::Running(work) => work.await,
+            HandlerResult::Running(work) => work.await,
             outcome => outcome,
         }
     }))
 }
 
-fn find(image: &Image, (named, partition): (Named<'_>, PartitionIndex)) -> Option<TopicPartition> {
-    let topic = named.find(image).ok()?;
+fn find(image: &Image, (topic_ref, partition): (TopicRef<'_>, PartitionIndex)) -> Option<TopicPartition> {
+    let topic = topic_ref.find(image).ok()?;
     topic.partition(partition).map(|_| TopicPartition { topic_id: topic.id, partition })
 }
 
@@ -84,10 +84,10 @@ fn find(image: &Image, (named, partition): (Named<'_>, PartitionIndex)) -> Optio
 fn starting<'a>(
     services: &'a Services,
     image: &'a Image,
-    request: &'a impl ForLeaders,
+    request: &'a impl LeaderRequest,
     version: i16,
 ) -> impl Iterator<Item = TopicPartition> {
-    request.partitions(version).filter_map(|named| find(image, named)).filter(|tp| {
+    request.partitions(version).filter_map(|requested| find(image, requested)).filter(|tp| {
         let first = (Some(services.config.node_id), LeaderEpoch(0));
         image.partition(*tp).is_some_and(|state| (state.leader, state.leader_epoch) == first)
             && services.partitions.is_starting(*tp)

@@ -2,12 +2,12 @@
 
 use super::{
     Services,
-    context::{Answer, Outcome, RequestContext},
-    coordination::{committed, owned, shard_of},
+    context::{HandlerResult, RequestContext, ResponseAction},
+    coordination::{committed, owned, shard_for},
 };
 use groups::{
     ids::GroupId,
-    shard::{Commit, Committer},
+    shard::{Committer, PartitionCommit},
 };
 use metadata::image::Image;
 use protocol::{
@@ -22,57 +22,65 @@ use protocol::{
 use std::sync::Arc;
 
 /// The versions in which a client may say for how long its offsets are kept.
-const RETENTION: std::ops::RangeInclusive<i16> = 2..=4;
+const RETENTION_VERSIONS: std::ops::RangeInclusive<i16> = 2..=4;
 /// "As the broker says" on the wire.
 const RETENTION_DEFAULT: i64 = -1;
 
 /// Commits what may be committed, all in one batch, and says so for each partition once it is on all replicas in sync. A
 /// partition that is not there gets `UNKNOWN_TOPIC_OR_PARTITION` by itself; whoever may not commit gets one error for all.
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: OffsetCommitRequest) -> Outcome {
+pub(super) fn handle(
+    services: &Arc<Services>,
+    context: &RequestContext,
+    request: OffsetCommitRequest,
+) -> HandlerResult {
     let image = services.metadata.image();
-    let shard = match shard_of(services, request.group_id.as_str()) {
+    let shard = match shard_for(services, request.group_id.as_str()) {
         Ok(shard) => shard,
-        Err(error) => return Outcome::Done(answer(context, &request, &image, &mut std::iter::repeat(error))),
+        Err(error) => return HandlerResult::Done(respond(context, &request, &image, &mut std::iter::repeat(error))),
     };
     let group = GroupId::from(request.group_id.as_str());
-    let who = Committer {
+    let committer = Committer {
         member: request.member_id.as_str().into(),
         instance: owned(request.group_instance_id.as_ref()),
         generation_or_member_epoch: request.generation_id_or_member_epoch,
         api_version: context.api_version,
     };
-    let asks = RETENTION.contains(&context.api_version) && request.retention_time_ms != RETENTION_DEFAULT;
-    let retention_ms = asks.then_some(request.retention_time_ms);
+    let has_retention =
+        RETENTION_VERSIONS.contains(&context.api_version) && request.retention_time_ms != RETENTION_DEFAULT;
+    let retention_ms = has_retention.then_some(request.retention_time_ms);
     let commits = request.topics.iter().flat_map(|topic| commits(&image, topic)).collect();
     // The topics are read under the lock: a deletion either refuses the commit or removes it afterwards.
-    let decided = shard
-        .decide_to_write(|groups, clock| groups.commit(&group, &who, commits, retention_ms, &shard.topics(), clock));
+    let pending = shard.execute_write(|groups, clock| {
+        groups.commit(&group, &committer, commits, retention_ms, &shard.topics(), clock)
+    });
     let (services, context) = (services.clone(), context.clone());
-    Outcome::Waiting(Box::pin(async move {
-        match committed(&services, decided).await {
-            Ok(Ok(codes)) => answer(&context, &request, &image, &mut codes.into_iter()),
-            Ok(Err(refusal)) => answer(&context, &request, &image, &mut std::iter::repeat(refusal)),
-            Err(error) => answer(&context, &request, &image, &mut std::iter::repeat(commit_error(error))),
+    HandlerResult::Waiting(Box::pin(async move {
+        match committed(&services, pending).await {
+            Ok(Ok(codes)) => respond(&context, &request, &image, &mut codes.into_iter()),
+            Ok(Err(rejection)) => respond(&context, &request, &image, &mut std::iter::repeat(rejection)),
+            Err(error) => respond(&context, &request, &image, &mut std::iter::repeat(commit_error(error))),
         }
     }))
 }
 
 /// What of a topic can be committed: its partitions that are there.
-fn commits(image: &Image, topic: &OffsetCommitRequestTopic) -> Vec<Commit> {
+fn commits(image: &Image, topic: &OffsetCommitRequestTopic) -> Vec<PartitionCommit> {
     let Some(topic_id) = image.topic_by_name(topic.name.as_str()).map(|found| found.id) else { return Vec::new() };
-    let there = topic.partitions.iter().filter(|partition| is_there(image, topic, partition.partition_index));
-    let commit = |partition: &protocol::messages::offset_commit_request::OffsetCommitRequestPartition| Commit {
-        topic: topic.name.as_str().into(),
-        topic_id,
-        partition: PartitionIndex(partition.partition_index),
-        offset: Offset(partition.committed_offset),
-        leader_epoch: (partition.committed_leader_epoch >= 0).then_some(LeaderEpoch(partition.committed_leader_epoch)),
-        metadata: owned(partition.committed_metadata.as_ref()).unwrap_or_default(),
-    };
-    there.map(commit).collect()
+    let existing = topic.partitions.iter().filter(|partition| exists(image, topic, partition.partition_index));
+    let commit =
+        |partition: &protocol::messages::offset_commit_request::OffsetCommitRequestPartition| PartitionCommit {
+            topic: topic.name.as_str().into(),
+            topic_id,
+            partition: PartitionIndex(partition.partition_index),
+            offset: Offset(partition.committed_offset),
+            leader_epoch: (partition.committed_leader_epoch >= 0)
+                .then_some(LeaderEpoch(partition.committed_leader_epoch)),
+            metadata: owned(partition.committed_metadata.as_ref()).unwrap_or_default(),
+        };
+    existing.map(commit).collect()
 }
 
-fn is_there(image: &Image, topic: &OffsetCommitRequestTopic, partition: i32) -> bool {
+fn exists(image: &Image, topic: &OffsetCommitRequestTopic, partition: i32) -> bool {
     let found = image.topic_by_name(topic.name.as_str());
     found.is_some_and(|found| found.partition(PartitionIndex(partition)).is_some())
 }
@@ -86,17 +94,17 @@ fn commit_error(error: ErrorCode) -> ErrorCode {
 }
 
 /// The answer: `codes` are those of the partitions that are there, in order.
-fn answer(
+fn respond(
     context: &RequestContext,
     request: &OffsetCommitRequest,
     image: &Image,
     codes: &mut dyn Iterator<Item = ErrorCode>,
-) -> Answer {
+) -> ResponseAction {
     let mut response = OffsetCommitResponse::default().with_throttle_time_ms(context.throttle_time_ms());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
-            let code = match is_there(image, topic, partition.partition_index) {
+            let code = match exists(image, topic, partition.partition_index) {
                 true => codes.next().expect("one for each partition that is there"),
                 false => ErrorCode::UnknownTopicOrPartition,
             };
@@ -108,5 +116,5 @@ fn answer(
         let topic = OffsetCommitResponseTopic::default().with_name(topic.name.clone()).with_partitions(partitions);
         response.topics.push(topic);
     }
-    context.answer(&response)
+    context.respond(&response)
 }

@@ -2,8 +2,8 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
-    coordination::{committed, shard_of},
+    context::{HandlerResult, RequestContext},
+    coordination::{committed, shard_for},
     view::text,
 };
 use groups::{
@@ -31,16 +31,16 @@ const GROUPS_SINCE: i16 = 8;
 const GROUP_ERROR_SINCE: i16 = 2;
 
 /// The partitions that are asked about, by topic; all that there are, if none are named.
-type Wanted = Option<Vec<(TopicName, Vec<i32>)>>;
+type PartitionFilter = Option<Vec<(TopicName, Vec<i32>)>>;
 
 /// What a group has committed, as it is told: by topic and partition.
-type Told = Vec<(TopicName, Vec<(i32, Result<Option<CommittedOffset>, ErrorCode>)>)>;
+type FetchedOffsets = Vec<(TopicName, Vec<(i32, Result<Option<CommittedOffset>, ErrorCode>)>)>;
 
 /// Answers once everything that it says is committed. What a group has not committed has offset -1 and no error. Without
 /// transactions no offset is undecided, and `require_stable` asks for nothing more.
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: OffsetFetchRequest) -> Outcome {
+pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: OffsetFetchRequest) -> HandlerResult {
     let (services, context) = (services.clone(), context.clone());
-    Outcome::Waiting(Box::pin(async move {
+    HandlerResult::Waiting(Box::pin(async move {
         let response = OffsetFetchResponse::default().with_throttle_time_ms(context.throttle_time_ms());
         if context.api_version >= GROUPS_SINCE {
             let mut groups = Vec::with_capacity(request.groups.len());
@@ -49,55 +49,55 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
                     topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect::<Vec<_>>()
                 });
                 let member = group.member_id.as_ref().map(|member| MemberId::from(member.as_str()));
-                let who = (member, MemberEpoch(group.member_epoch));
-                let told = fetch(&services, &group.group_id, &topics, who).await;
-                groups.push(group_answer(group.group_id, told));
+                let member_and_epoch = (member, MemberEpoch(group.member_epoch));
+                let fetched = fetch(&services, &group.group_id, &topics, member_and_epoch).await;
+                groups.push(group_result(group.group_id, fetched));
             }
-            return context.answer(&response.with_groups(groups));
+            return context.respond(&response.with_groups(groups));
         }
         let topics = request
             .topics
             .map(|topics| topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect::<Vec<_>>());
-        let (told, error) = match fetch(&services, &request.group_id, &topics, (None, MemberEpoch(-1))).await {
-            Ok(told) => (told, ErrorCode::None),
+        let (fetched, error) = match fetch(&services, &request.group_id, &topics, (None, MemberEpoch(-1))).await {
+            Ok(fetched) => (fetched, ErrorCode::None),
             // Before a group could have an error, each of its partitions has it.
-            Err(error) if context.api_version < GROUP_ERROR_SINCE => (refused(&topics, error), ErrorCode::None),
-            Err(error) => (refused(&topics, error), error),
+            Err(error) if context.api_version < GROUP_ERROR_SINCE => (with_error(&topics, error), ErrorCode::None),
+            Err(error) => (with_error(&topics, error), error),
         };
-        let topics = told.into_iter().map(|(name, partitions)| {
-            let partitions = partitions.into_iter().map(|(index, told)| single(index, told)).collect();
+        let topics = fetched.into_iter().map(|(name, partitions)| {
+            let partitions = partitions.into_iter().map(|(index, fetched)| partition_result(index, fetched)).collect();
             OffsetFetchResponseTopic::default().with_name(name).with_partitions(partitions)
         });
-        context.answer(&response.with_error_code(error.code()).with_topics(topics.collect()))
+        context.respond(&response.with_error_code(error.code()).with_topics(topics.collect()))
     }))
 }
 
 async fn fetch(
     services: &Services,
     group: &GroupId,
-    wanted: &Wanted,
+    requested: &PartitionFilter,
     (member, epoch): (Option<MemberId>, MemberEpoch),
-) -> Result<Told, ErrorCode> {
-    let shard = shard_of(services, group.as_str())?;
-    let decided = shard.decide(|groups, _| {
+) -> Result<FetchedOffsets, ErrorCode> {
+    let shard = shard_for(services, group.as_str())?;
+    let pending = shard.execute(|groups, _| {
         let checked = groups.check_fetch(group.as_str(), member.as_ref(), epoch);
-        (checked.map(|()| tell(groups.offsets_of(group.as_str()), wanted)), Default::default())
+        (checked.map(|()| collect_offsets(groups.offsets_of(group.as_str()), requested)), Default::default())
     });
-    committed(services, decided).await?
+    committed(services, pending).await?
 }
 
-fn tell(offsets: Option<&GroupOffsets>, wanted: &Wanted) -> Told {
-    let nothing = BTreeMap::new();
-    let of_topic = |name: &str| offsets.and_then(|topics| topics.get(name)).unwrap_or(&nothing);
-    match wanted {
+fn collect_offsets(offsets: Option<&GroupOffsets>, requested: &PartitionFilter) -> FetchedOffsets {
+    let empty = BTreeMap::new();
+    let topic_offsets = |name: &str| offsets.and_then(|topics| topics.get(name)).unwrap_or(&empty);
+    match requested {
         Some(topics) => {
             let mut seen = std::collections::BTreeSet::new();
             let topic = |(name, partitions): &(TopicName, Vec<i32>)| {
-                let committed = of_topic(name.as_str());
-                let told = |index: &i32| (*index, Ok(committed.get(&PartitionIndex(*index)).cloned()));
+                let committed = topic_offsets(name.as_str());
+                let fetched = |index: &i32| (*index, Ok(committed.get(&PartitionIndex(*index)).cloned()));
                 // A repeat would copy the metadata of its commit again.
                 let is_new = |index: &&i32| committed.is_empty() || seen.insert((name.clone(), **index));
-                (name.clone(), partitions.iter().filter(is_new).map(told).collect())
+                (name.clone(), partitions.iter().filter(is_new).map(fetched).collect())
             };
             topics.iter().map(topic).collect()
         }
@@ -105,25 +105,25 @@ fn tell(offsets: Option<&GroupOffsets>, wanted: &Wanted) -> Told {
             let topics = offsets.into_iter().flatten();
             topics
                 .map(|(name, committed)| {
-                    let told = committed.iter().map(|(index, value)| (index.0, Ok(Some(value.clone()))));
-                    (topic_name(name), told.collect())
+                    let fetched = committed.iter().map(|(index, value)| (index.0, Ok(Some(value.clone()))));
+                    (topic_name(name), fetched.collect())
                 })
                 .collect()
         }
     }
 }
 
-fn refused(wanted: &Wanted, error: ErrorCode) -> Told {
+fn with_error(requested: &PartitionFilter, error: ErrorCode) -> FetchedOffsets {
     let topic = |(name, partitions): &(TopicName, Vec<i32>)| {
         (name.clone(), partitions.iter().map(|index| (*index, Err(error))).collect())
     };
-    wanted.iter().flatten().map(topic).collect()
+    requested.iter().flatten().map(topic).collect()
 }
 
 /// Offset, leader epoch, text and error, as the wire has them.
-fn shown(told: Result<Option<CommittedOffset>, ErrorCode>) -> (i64, i32, StrBytes, i16) {
-    let error = told.as_ref().err().map_or(ErrorCode::None, |error| *error);
-    match told.ok().flatten() {
+fn to_wire(fetched: Result<Option<CommittedOffset>, ErrorCode>) -> (i64, i32, StrBytes, i16) {
+    let error = fetched.as_ref().err().map_or(ErrorCode::None, |error| *error);
+    match fetched.ok().flatten() {
         Some(committed) => (
             committed.offset.0,
             committed.leader_epoch.unwrap_or(LeaderEpoch::UNKNOWN).0,
@@ -134,8 +134,8 @@ fn shown(told: Result<Option<CommittedOffset>, ErrorCode>) -> (i64, i32, StrByte
     }
 }
 
-fn single(index: i32, told: Result<Option<CommittedOffset>, ErrorCode>) -> OffsetFetchResponsePartition {
-    let (offset, leader_epoch, metadata, error) = shown(told);
+fn partition_result(index: i32, fetched: Result<Option<CommittedOffset>, ErrorCode>) -> OffsetFetchResponsePartition {
+    let (offset, leader_epoch, metadata, error) = to_wire(fetched);
     OffsetFetchResponsePartition::default()
         .with_partition_index(index)
         .with_committed_offset(offset)
@@ -144,15 +144,15 @@ fn single(index: i32, told: Result<Option<CommittedOffset>, ErrorCode>) -> Offse
         .with_error_code(error)
 }
 
-fn group_answer(group: GroupId, told: Result<Told, ErrorCode>) -> OffsetFetchResponseGroup {
-    let answer = OffsetFetchResponseGroup::default().with_group_id(group);
-    let told = match told {
-        Ok(told) => told,
-        Err(error) => return answer.with_error_code(error.code()),
+fn group_result(group: GroupId, fetched: Result<FetchedOffsets, ErrorCode>) -> OffsetFetchResponseGroup {
+    let result = OffsetFetchResponseGroup::default().with_group_id(group);
+    let fetched = match fetched {
+        Ok(fetched) => fetched,
+        Err(error) => return result.with_error_code(error.code()),
     };
-    let topics = told.into_iter().map(|(name, partitions)| {
-        let partition = |(index, told)| {
-            let (offset, leader_epoch, metadata, error) = shown(told);
+    let topics = fetched.into_iter().map(|(name, partitions)| {
+        let partition = |(index, fetched)| {
+            let (offset, leader_epoch, metadata, error) = to_wire(fetched);
             OffsetFetchResponsePartitions::default()
                 .with_partition_index(index)
                 .with_committed_offset(offset)
@@ -163,5 +163,5 @@ fn group_answer(group: GroupId, told: Result<Told, ErrorCode>) -> OffsetFetchRes
         let partitions = partitions.into_iter().map(partition).collect();
         OffsetFetchResponseTopics::default().with_name(name).with_partitions(partitions)
     });
-    answer.with_topics(topics.collect())
+    result.with_topics(topics.collect())
 }

@@ -2,8 +2,8 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
-    locate::{self, Named},
+    context::{HandlerResult, RequestContext},
+    locate::{self, TopicRef},
 };
 use crate::partition::state::EpochEnd;
 use metadata::image::Image;
@@ -23,11 +23,12 @@ pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
     request: OffsetForLeaderEpochRequest,
-) -> Outcome {
+) -> HandlerResult {
     let image = services.metadata.image();
     let topic = |topic: &OffsetForLeaderTopic| {
-        let partition =
-            |asked: &OffsetForLeaderPartition| answer(asked, look(services, &image, topic.topic.as_str(), asked));
+        let partition = |requested: &OffsetForLeaderPartition| {
+            partition_result(requested, lookup(services, &image, topic.topic.as_str(), requested))
+        };
         OffsetForLeaderTopicResult::default()
             .with_topic(topic.topic.clone())
             .with_partitions(topic.partitions.iter().map(partition).collect())
@@ -38,22 +39,23 @@ pub(super) fn handle(
     context.done(&response)
 }
 
-fn look(
+fn lookup(
     services: &Services,
     image: &Image,
     topic: &str,
-    asked: &OffsetForLeaderPartition,
+    requested: &OffsetForLeaderPartition,
 ) -> Result<Option<EpochEnd>, ErrorCode> {
-    let topic = Named::Name(topic).find(image)?;
-    let replica = locate::replica(services, topic, PartitionIndex(asked.partition))?;
-    let current_leader_epoch = (asked.current_leader_epoch >= 0).then_some(LeaderEpoch(asked.current_leader_epoch));
-    let end = replica.end_offset_for_epoch(current_leader_epoch, LeaderEpoch(asked.leader_epoch));
-    end.map_err(|refusal| refusal.error_code())
+    let topic = TopicRef::Name(topic).find(image)?;
+    let replica = locate::replica(services, topic, PartitionIndex(requested.partition))?;
+    let current_leader_epoch =
+        (requested.current_leader_epoch >= 0).then_some(LeaderEpoch(requested.current_leader_epoch));
+    let end = replica.end_offset_for_epoch(current_leader_epoch, LeaderEpoch(requested.leader_epoch));
+    end.map_err(|error| error.error_code())
 }
 
-fn answer(asked: &OffsetForLeaderPartition, end: Result<Option<EpochEnd>, ErrorCode>) -> EpochEndOffset {
+fn partition_result(requested: &OffsetForLeaderPartition, end: Result<Option<EpochEnd>, ErrorCode>) -> EpochEndOffset {
     let unknown = EpochEndOffset::default()
-        .with_partition(asked.partition)
+        .with_partition(requested.partition)
         .with_leader_epoch(LeaderEpoch::UNKNOWN.0)
         .with_end_offset(Offset::UNKNOWN.0);
     match end {

@@ -18,11 +18,11 @@ use runtime::{
 const RANK: u8 = 56;
 
 /// Ids that are this broker's to give away.
-pub struct ProducerIds {
+pub struct ProducerIdManager {
     node_id: BrokerId,
     block: Lock<Block>,
     /// Held by whoever asks the controller for the next block.
-    asking: AsyncMutex<()>,
+    allocating: AsyncMutex<()>,
 }
 
 /// Why there is no id to give.
@@ -33,7 +33,7 @@ pub enum ProducerIdError {
     NoController(#[from] ControllerLinkError),
     /// The controller refused.
     #[error("the controller gives no producer ids: {0}")]
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
     /// The controller was restored from a backup, and no broker has reported that yet.
     #[error("the controller gives producer ids that were given before")]
     Reused,
@@ -55,10 +55,10 @@ impl Block {
     }
 }
 
-impl ProducerIds {
+impl ProducerIdManager {
     /// No block yet: the first id waits for one.
     pub fn new(node_id: BrokerId) -> Self {
-        Self { node_id, block: Lock::new(RANK, Block::default()), asking: AsyncMutex::new(()) }
+        Self { node_id, block: Lock::new(RANK, Block::default()), allocating: AsyncMutex::new(()) }
     }
 
     /// An id from the block at hand; `None` when it is used up.
@@ -78,7 +78,7 @@ impl ProducerIds {
         allocated_below: ProducerId,
         deadline: Instant,
     ) -> Result<ProducerId, ProducerIdError> {
-        let _asking = self.asking.lock().await;
+        let _allocating = self.allocating.lock().await;
         loop {
             // Somebody else may have brought a block while we waited for our turn.
             if let Some(id) = self.take() {
@@ -87,16 +87,16 @@ impl ProducerIds {
             let request = AllocateProducerIdsRequest::default()
                 .with_broker_id(self.node_id.into())
                 .with_broker_epoch(broker_epoch.0);
-            let answer = controllers.call(&request, deadline).await?;
-            match ErrorCode::from_wire(answer.error_code) {
-                ErrorCode::None if answer.producer_id_start.0 < allocated_below.0 => {
+            let response = controllers.call(&request, deadline).await?;
+            match ErrorCode::from_wire(response.error_code) {
+                ErrorCode::None if response.producer_id_start.0 < allocated_below.0 => {
                     return Err(ProducerIdError::Reused);
                 }
                 ErrorCode::None => {
-                    let start = answer.producer_id_start.0;
-                    *self.block.lock() = Block { next: start, end: start + i64::from(answer.producer_id_len) };
+                    let start = response.producer_id_start.0;
+                    *self.block.lock() = Block { next: start, end: start + i64::from(response.producer_id_len) };
                 }
-                error => return Err(ProducerIdError::Refused(error)),
+                error => return Err(ProducerIdError::Rejected(error)),
             }
         }
     }
@@ -107,12 +107,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_block_gives_each_of_its_ids_once() {
-        let ids = ProducerIds::new(BrokerId(1));
+    fn block_assigns_each_id_once() {
+        let ids = ProducerIdManager::new(BrokerId(1));
         assert_eq!(ids.take(), None);
         *ids.block.lock() = Block { next: 1_000, end: 1_003 };
-        let given: Vec<_> = std::iter::from_fn(|| ids.take()).map(|id| id.0).collect();
-        assert_eq!(given, [1_000, 1_001, 1_002]);
+        let assigned: Vec<_> = std::iter::from_fn(|| ids.take()).map(|id| id.0).collect();
+        assert_eq!(assigned, [1_000, 1_001, 1_002]);
         assert_eq!(ids.take(), None);
     }
 }

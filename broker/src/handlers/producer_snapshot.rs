@@ -2,8 +2,8 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
-    locate::{self, Named},
+    context::{HandlerResult, RequestContext},
+    locate::{self, TopicRef},
 };
 use protocol::{
     error_code::ErrorCode,
@@ -13,7 +13,11 @@ use std::sync::Arc;
 use storage::ProducerState;
 
 /// Responds at once, from memory. The errors are those of a Fetch.
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ProducerSnapshotRequest) -> Outcome {
+pub(super) fn handle(
+    services: &Arc<Services>,
+    context: &RequestContext,
+    request: ProducerSnapshotRequest,
+) -> HandlerResult {
     context.done(&match producers(services, &request) {
         Ok(producers) => ProducerSnapshotResponse {
             error_code: ErrorCode::None.code(),
@@ -25,7 +29,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
 
 fn producers(services: &Services, request: &ProducerSnapshotRequest) -> Result<ProducerState, ErrorCode> {
     let image = services.metadata.image();
-    let topic = Named::Id(request.partition.topic_id).find(&image)?;
+    let topic = TopicRef::Id(request.partition.topic_id).find(&image)?;
     let replica = locate::replica(services, topic, request.partition.partition)?;
     replica.committed_producers_below(request.current_leader_epoch, request.offset).map_err(|error| error.error_code())
 }

@@ -2,12 +2,12 @@
 
 use super::{
     Services,
-    context::{Answer, Outcome, RequestContext},
-    coordination::{owned, shard_of_named},
+    context::{HandlerResult, RequestContext, ResponseAction},
+    coordination::{owned, shard_for_nonempty},
 };
 use bytes::Bytes;
 use groups::{
-    classic::SyncAnswer,
+    classic::SyncResponse,
     ids::{Generation, GroupId},
     shard::{self, SyncRequest},
 };
@@ -21,37 +21,38 @@ use std::sync::Arc;
 const PROTOCOL_SINCE: i16 = 5;
 
 /// The answer comes once the leader's assignment is committed, whenever that is.
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: SyncGroupRequest) -> Outcome {
+pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: SyncGroupRequest) -> HandlerResult {
     if context.api_version >= PROTOCOL_SINCE && (request.protocol_type.is_none() || request.protocol_name.is_none()) {
-        return Outcome::Done(answer(context, SyncAnswer::refused(ErrorCode::InconsistentGroupProtocol)));
+        return HandlerResult::Done(respond(context, SyncResponse::rejected(ErrorCode::InconsistentGroupProtocol)));
     }
-    let shard = match shard_of_named(services, request.group_id.as_str()) {
+    let shard = match shard_for_nonempty(services, request.group_id.as_str()) {
         Ok(shard) => shard,
-        Err(error) => return Outcome::Done(answer(context, SyncAnswer::refused(sync_error(error)))),
+        Err(error) => return HandlerResult::Done(respond(context, SyncResponse::rejected(sync_error(error)))),
     };
-    let (context, commit_within) = (context.clone(), services.settings.offsets_commit_timeout);
+    let (context, commit_timeout) = (context.clone(), services.server_config.offsets_commit_timeout);
     let group = GroupId::from(request.group_id.as_str());
     let assignments = request.assignments.iter();
-    let asked = SyncRequest {
+    let sync = SyncRequest {
         member: request.member_id.as_str().into(),
         instance: owned(request.group_instance_id.as_ref()),
         generation: Generation(request.generation_id),
         protocol_type: owned(request.protocol_type.as_ref()),
         protocol: owned(request.protocol_name.as_ref()),
         assignments: assignments
-            .map(|given| (given.member_id.as_str().into(), Bytes::copy_from_slice(&given.assignment)))
+            .map(|entry| (entry.member_id.as_str().into(), Bytes::copy_from_slice(&entry.assignment)))
             .collect(),
     };
-    Outcome::Waiting(Box::pin(async move {
+    HandlerResult::Waiting(Box::pin(async move {
         let topics = shard.topics();
-        let synced = shard
-            .decide_and_wait(commit_within, |groups, ticket, clock| groups.sync(&group, asked, ticket, &topics, clock));
+        let synced = shard.execute_and_wait(commit_timeout, |groups, ticket, clock| {
+            groups.sync(&group, sync, ticket, &topics, clock)
+        });
         let synced = match synced.await {
-            Ok(shard::Answer::Sync(synced)) => synced,
-            Ok(shard::Answer::Join(_)) => SyncAnswer::refused(ErrorCode::UnknownServerError),
-            Err(error) => SyncAnswer::refused(sync_error(error)),
+            Ok(shard::DelayedResponse::Sync(synced)) => synced,
+            Ok(shard::DelayedResponse::Join(_)) => SyncResponse::rejected(ErrorCode::UnknownServerError),
+            Err(error) => SyncResponse::rejected(sync_error(error)),
         };
-        answer(&context, synced)
+        respond(&context, synced)
     }))
 }
 
@@ -63,12 +64,12 @@ fn sync_error(error: ErrorCode) -> ErrorCode {
     }
 }
 
-fn answer(context: &RequestContext, synced: SyncAnswer) -> Answer {
+fn respond(context: &RequestContext, synced: SyncResponse) -> ResponseAction {
     let response = SyncGroupResponse::default()
         .with_throttle_time_ms(context.throttle_time_ms())
         .with_error_code(synced.error.code())
         .with_protocol_type(synced.protocol_type.map(StrBytes::from_string))
         .with_protocol_name(synced.protocol.map(StrBytes::from_string))
         .with_assignment(synced.assignment);
-    context.answer(&response)
+    context.respond(&response)
 }

@@ -15,7 +15,7 @@ use std::{collections::BTreeMap, sync::Arc};
 const RANK: u8 = 57;
 
 /// The settings of the topics that were asked for since the metadata last changed.
-pub struct TopicConfigs {
+pub struct TopicConfigCache {
     properties: Arc<Properties>,
     resolved: Lock<Resolved>,
 }
@@ -26,7 +26,7 @@ struct Resolved {
     by_topic: BTreeMap<TopicId, Arc<TopicConfig>>,
 }
 
-impl TopicConfigs {
+impl TopicConfigCache {
     /// Nothing resolved yet.
     pub fn new(properties: Arc<Properties>) -> Self {
         Self { properties, resolved: Lock::new(RANK, Resolved::default()) }

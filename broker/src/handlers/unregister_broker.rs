@@ -2,7 +2,7 @@
 
 use super::{
     Services,
-    context::{Outcome, RequestContext},
+    context::{HandlerResult, RequestContext},
     forward,
     view::text,
 };
@@ -12,9 +12,13 @@ use std::sync::Arc;
 /// Passes the request on to the active controller. A broker that lives registers again only when it starts again.
 ///
 /// Without an answer from the controller: `REQUEST_TIMED_OUT`.
-pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: UnregisterBrokerRequest) -> Outcome {
+pub(super) fn handle(
+    services: &Arc<Services>,
+    context: &RequestContext,
+    request: UnregisterBrokerRequest,
+) -> HandlerResult {
     let (services, context) = (services.clone(), context.clone());
-    Outcome::Waiting(Box::pin(async move {
+    HandlerResult::Waiting(Box::pin(async move {
         let deadline = context.deadline;
         let version = context.api_version;
         let response = match forward::to_controller(&services.forwarding, &context, version, &request, deadline).await {
@@ -23,6 +27,6 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
                 .with_error_code(error.code())
                 .with_error_message(Some(text(error.message()))),
         };
-        context.answer(&response.with_throttle_time_ms(context.throttle_time_ms()))
+        context.respond(&response.with_throttle_time_ms(context.throttle_time_ms()))
     }))
 }

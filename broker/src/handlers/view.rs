@@ -23,7 +23,7 @@ pub(super) const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 
 /// The cluster at one metadata offset, seen through one listener.
 #[derive(Clone, Copy)]
-pub(super) struct View<'a> {
+pub(super) struct ClusterView<'a> {
     /// The metadata.
     pub image: &'a Image,
     /// The listener's name.
@@ -32,7 +32,7 @@ pub(super) struct View<'a> {
     pub node_id: BrokerId,
 }
 
-impl<'a> View<'a> {
+impl<'a> ClusterView<'a> {
     /// Every registered broker that has this listener, fenced or not, with the listener's endpoint.
     pub fn brokers(self) -> impl Iterator<Item = (BrokerId, &'a BrokerImage, &'a Endpoint)> {
         self.image.brokers().filter_map(move |(id, broker)| Some((id, broker, broker.listener(self.listener)?)))

@@ -8,59 +8,59 @@ use protocol::{error_code::ErrorCode, ids::BrokerEpoch};
 use std::time::Duration;
 
 /// The wait before the next heartbeat while the controller is about to change its mind: to unfence, or to let go.
-const EAGER: Duration = Duration::from_millis(20);
+const FAST_INTERVAL: Duration = Duration::from_millis(20);
 /// The wait before a refused registration is tried again, at first and at most.
 const REGISTRATION_RETRY: Duration = Duration::from_millis(50);
 const REGISTRATION_RETRY_MAX: Duration = Duration::from_millis(500);
 
 /// How far a broker has come. It goes forward only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Phase {
+pub(super) enum LifecyclePhase {
     /// Recovering its logs and catching up with the metadata: wants to stay fenced.
     Starting,
     /// Able to lead and follow: wants to be unfenced.
     Running,
     /// Wants to shut down, once the controller has moved its leaderships.
-    Leaving,
+    ControlledShutdown,
     /// The controller let it go, or it gave up asking.
-    Left,
+    ShuttingDown,
 }
 
 /// What a broker says to the controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum LifecycleStep {
     /// That it is there, and which registration it had when it last stopped in good order, if it did.
     Register { previous_broker_epoch: BrokerEpoch },
     /// That it is still there, and what it wants.
     Heartbeat { broker_epoch: BrokerEpoch, want_fence: bool, want_shut_down: bool },
     /// Nothing more.
-    Rest,
+    Done,
 }
 
 /// A broker's registration and phase.
 #[derive(Clone, Debug)]
 pub(super) struct LifecycleState {
-    phase: Phase,
+    phase: LifecyclePhase,
     broker_epoch: Option<BrokerEpoch>,
     /// The registration that this broker's logs are known to be whole since.
-    previous: BrokerEpoch,
+    previous_epoch: BrokerEpoch,
     /// Whether the controller knows the registration; false again once it refused it as stale.
     registered: bool,
     fenced: bool,
     /// The waits between the refused registrations in a row, added up.
-    refused_for: Duration,
+    total_backoff: Duration,
 }
 
 impl LifecycleState {
     /// A broker that just started; `previous` is what the clean shutdown file holds, [`BrokerEpoch::UNKNOWN`] without one.
-    pub(super) fn new(previous: BrokerEpoch) -> Self {
+    pub(super) fn new(previous_epoch: BrokerEpoch) -> Self {
         Self {
-            phase: Phase::Starting,
+            phase: LifecyclePhase::Starting,
             broker_epoch: None,
-            previous,
+            previous_epoch,
             registered: false,
             fenced: true,
-            refused_for: Duration::ZERO,
+            total_backoff: Duration::ZERO,
         }
     }
 
@@ -70,40 +70,40 @@ impl LifecycleState {
     }
 
     /// Moves on to a later phase; an earlier one is ignored.
-    pub(super) fn advance(&mut self, phase: Phase) {
+    pub(super) fn advance(&mut self, phase: LifecyclePhase) {
         self.phase = self.phase.max(phase);
     }
 
     /// What to say next.
-    pub(super) fn next(&self) -> Step {
+    pub(super) fn next(&self) -> LifecycleStep {
         match (self.phase, self.broker_epoch) {
-            (Phase::Left, _) => Step::Rest,
-            (phase, Some(broker_epoch)) if self.registered => Step::Heartbeat {
+            (LifecyclePhase::ShuttingDown, _) => LifecycleStep::Done,
+            (phase, Some(broker_epoch)) if self.registered => LifecycleStep::Heartbeat {
                 broker_epoch,
-                want_fence: phase == Phase::Starting,
-                want_shut_down: phase == Phase::Leaving,
+                want_fence: phase == LifecyclePhase::Starting,
+                want_shut_down: phase == LifecyclePhase::ControlledShutdown,
             },
             // One that was never registered has nothing to leave.
-            (Phase::Leaving, None) => Step::Rest,
-            _ => Step::Register { previous_broker_epoch: self.previous },
+            (LifecyclePhase::ControlledShutdown, None) => LifecycleStep::Done,
+            _ => LifecycleStep::Register { previous_broker_epoch: self.previous_epoch },
         }
     }
 
     /// The registration was accepted. Controllers that were restored from a backup may give a lower epoch than before.
     pub(super) fn on_registered(&mut self, broker_epoch: BrokerEpoch) -> Duration {
-        self.refused_for = Duration::ZERO;
+        self.total_backoff = Duration::ZERO;
         self.registered = true;
         self.broker_epoch = Some(broker_epoch);
         // The process has not stopped since: should it register again, its logs are whole.
-        self.previous = broker_epoch;
+        self.previous_epoch = broker_epoch;
         Duration::ZERO
     }
 
     /// The registration was refused: with `DUPLICATE_BROKER_REGISTRATION` until the session of an earlier incarnation
     /// ends, with anything else until somebody mends the configuration. Returns the wait before it is tried again.
-    pub(super) fn on_registration_refused(&mut self) -> Duration {
-        let wait = (self.refused_for / 2).clamp(REGISTRATION_RETRY, REGISTRATION_RETRY_MAX);
-        self.refused_for += wait;
+    pub(super) fn on_registration_rejected(&mut self) -> Duration {
+        let wait = (self.total_backoff / 2).clamp(REGISTRATION_RETRY, REGISTRATION_RETRY_MAX);
+        self.total_backoff += wait;
         wait
     }
 
@@ -113,43 +113,43 @@ impl LifecycleState {
     }
 
     /// Whether the registration is refused for the first time.
-    pub(super) fn is_first_refusal(&self) -> bool {
-        self.refused_for.is_zero()
+    pub(super) fn is_first_rejection(&self) -> bool {
+        self.total_backoff.is_zero()
     }
 
     /// Whether a refusal ends the broker: it has lasted for two session timeouts, and waiting does not help. `heartbeat_age` is that
     /// of the process which holds the id; a predecessor has sent no heartbeat since this process started.
-    pub(super) fn gives_up(&self, code: ErrorCode, heartbeat_age: Option<Duration>, session_timeout: Duration) -> bool {
-        let is_lasting = match code {
+    pub(super) fn is_fatal(&self, code: ErrorCode, heartbeat_age: Option<Duration>, session_timeout: Duration) -> bool {
+        let is_permanent = match code {
             ErrorCode::DuplicateBrokerRegistration => heartbeat_age.is_some_and(|age| age < session_timeout),
             ErrorCode::InconsistentClusterId | ErrorCode::UnsupportedVersion | ErrorCode::InvalidRegistration => true,
             _ => false,
         };
-        is_lasting && self.refused_for >= 2 * session_timeout
+        is_permanent && self.total_backoff >= 2 * session_timeout
     }
 
     /// A heartbeat was accepted. Returns the wait before the next one.
     pub(super) fn on_heartbeat(&mut self, is_fenced: bool, should_shut_down: bool, interval: Duration) -> Duration {
         self.fenced = is_fenced;
         match self.phase {
-            Phase::Leaving if should_shut_down => {
-                self.phase = Phase::Left;
+            LifecyclePhase::ControlledShutdown if should_shut_down => {
+                self.phase = LifecyclePhase::ShuttingDown;
                 Duration::ZERO
             }
-            Phase::Leaving => EAGER.min(interval),
-            Phase::Running if is_fenced => EAGER.min(interval),
-            Phase::Starting | Phase::Running | Phase::Left => interval,
+            LifecyclePhase::ControlledShutdown => FAST_INTERVAL.min(interval),
+            LifecyclePhase::Running if is_fenced => FAST_INTERVAL.min(interval),
+            LifecyclePhase::Starting | LifecyclePhase::Running | LifecyclePhase::ShuttingDown => interval,
         }
     }
 
     /// A heartbeat was refused. Returns the wait before the next step.
-    pub(super) fn on_heartbeat_refused(&mut self, code: ErrorCode, interval: Duration) -> Duration {
+    pub(super) fn on_heartbeat_rejected(&mut self, code: ErrorCode, interval: Duration) -> Duration {
         if matches!(code, ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered) {
             self.registered = false;
             self.fenced = true;
             return Duration::ZERO;
         }
-        EAGER.min(interval)
+        FAST_INTERVAL.min(interval)
     }
 }
 
@@ -166,77 +166,78 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_registers_first_and_names_its_last_clean_stop() {
+    fn broker_registers_first_with_epoch_of_last_clean_shutdown() {
         let mut state = LifecycleState::new(BrokerEpoch(3));
-        assert_eq!(state.next(), Step::Register { previous_broker_epoch: BrokerEpoch(3) });
-        assert!(state.on_registration_refused() > Duration::ZERO);
-        assert_eq!(state.next(), Step::Register { previous_broker_epoch: BrokerEpoch(3) });
+        assert_eq!(state.next(), LifecycleStep::Register { previous_broker_epoch: BrokerEpoch(3) });
+        assert!(state.on_registration_rejected() > Duration::ZERO);
+        assert_eq!(state.next(), LifecycleStep::Register { previous_broker_epoch: BrokerEpoch(3) });
         assert_eq!(state.broker_epoch(), None);
     }
 
     #[test]
-    fn it_asks_to_be_unfenced_only_once_it_is_ready_and_then_often() {
+    fn broker_requests_unfencing_at_short_interval_only_when_ready() {
         let mut state = registered(9);
         let broker_epoch = BrokerEpoch(9);
-        assert_eq!(state.next(), Step::Heartbeat { broker_epoch, want_fence: true, want_shut_down: false });
+        assert_eq!(state.next(), LifecycleStep::Heartbeat { broker_epoch, want_fence: true, want_shut_down: false });
         assert_eq!(state.on_heartbeat(true, false, INTERVAL), INTERVAL);
-        state.advance(Phase::Running);
-        assert_eq!(state.next(), Step::Heartbeat { broker_epoch, want_fence: false, want_shut_down: false });
+        state.advance(LifecyclePhase::Running);
+        assert_eq!(state.next(), LifecycleStep::Heartbeat { broker_epoch, want_fence: false, want_shut_down: false });
         assert!(state.on_heartbeat(true, false, INTERVAL) < INTERVAL);
         assert_eq!(state.on_heartbeat(false, false, INTERVAL), INTERVAL);
         assert!(!state.fenced);
     }
 
     #[test]
-    fn a_stale_registration_is_made_again_under_the_epoch_that_its_logs_are_whole_since() {
+    fn broker_registers_again_with_last_epoch_after_stale_broker_epoch() {
         let mut state = registered(9);
-        state.advance(Phase::Running);
-        assert_eq!(state.on_heartbeat_refused(ErrorCode::StaleBrokerEpoch, INTERVAL), Duration::ZERO);
-        assert_eq!(state.next(), Step::Register { previous_broker_epoch: BrokerEpoch(9) });
+        state.advance(LifecyclePhase::Running);
+        assert_eq!(state.on_heartbeat_rejected(ErrorCode::StaleBrokerEpoch, INTERVAL), Duration::ZERO);
+        assert_eq!(state.next(), LifecycleStep::Register { previous_broker_epoch: BrokerEpoch(9) });
         assert_eq!(state.broker_epoch(), Some(BrokerEpoch(9)));
         let _ = state.on_registered(BrokerEpoch(12));
-        let expected = Step::Heartbeat { broker_epoch: BrokerEpoch(12), want_fence: false, want_shut_down: false };
+        let expected =
+            LifecycleStep::Heartbeat { broker_epoch: BrokerEpoch(12), want_fence: false, want_shut_down: false };
         assert_eq!(state.next(), expected);
     }
 
     #[test]
-    fn refused_broker_backs_off_and_gives_up_only_if_the_other_process_lives() {
+    fn duplicate_registration_is_fatal_only_when_other_process_is_alive() {
         let (duplicate, session) = (ErrorCode::DuplicateBrokerRegistration, Duration::from_secs(3));
         let (mut state, mut waits) = (LifecycleState::new(BrokerEpoch::UNKNOWN), Vec::new());
-        while !state.gives_up(duplicate, Some(INTERVAL), session) {
-            waits.push(state.on_registration_refused());
+        while !state.is_fatal(duplicate, Some(INTERVAL), session) {
+            waits.push(state.on_registration_rejected());
         }
         assert!(waits.len() < 20 && waits.iter().sum::<Duration>() >= 2 * session, "{waits:?}");
-        assert!(!state.gives_up(duplicate, None, session) && !state.gives_up(duplicate, Some(2 * session), session));
-        assert!(!state.gives_up(ErrorCode::RequestTimedOut, None, session));
+        assert!(!state.is_fatal(duplicate, None, session) && !state.is_fatal(duplicate, Some(2 * session), session));
+        assert!(!state.is_fatal(ErrorCode::RequestTimedOut, None, session));
     }
 
     #[test]
-    fn other_refusals_keep_the_registration() {
+    fn broker_keeps_registration_when_heartbeat_gets_not_controller() {
         let mut state = registered(9);
-        assert!(state.on_heartbeat_refused(ErrorCode::NotController, INTERVAL) > Duration::ZERO);
-        assert!(matches!(state.next(), Step::Heartbeat { .. }));
+        assert!(state.on_heartbeat_rejected(ErrorCode::NotController, INTERVAL) > Duration::ZERO);
+        assert!(matches!(state.next(), LifecycleStep::Heartbeat { .. }));
     }
 
     #[test]
-    fn it_leaves_when_the_controller_says_so_and_not_before() {
+    fn controlled_shutdown_completes_only_when_controller_approves() {
         let mut state = registered(9);
-        state.advance(Phase::Leaving);
+        state.advance(LifecyclePhase::ControlledShutdown);
         let broker_epoch = BrokerEpoch(9);
-        assert_eq!(state.next(), Step::Heartbeat { broker_epoch, want_fence: false, want_shut_down: true });
+        assert_eq!(state.next(), LifecycleStep::Heartbeat { broker_epoch, want_fence: false, want_shut_down: true });
         assert!(state.on_heartbeat(false, false, INTERVAL) > Duration::ZERO);
-        assert_eq!(state.phase, Phase::Leaving);
+        assert_eq!(state.phase, LifecyclePhase::ControlledShutdown);
         let _ = state.on_heartbeat(false, true, INTERVAL);
-        assert_eq!(state.phase, Phase::Left);
-        assert_eq!(state.next(), Step::Rest);
-        state.advance(Phase::Running);
-        assert_eq!(state.phase, Phase::Left);
+        assert_eq!(state.phase, LifecyclePhase::ShuttingDown);
+        assert_eq!(state.next(), LifecycleStep::Done);
+        state.advance(LifecyclePhase::Running);
+        assert_eq!(state.phase, LifecyclePhase::ShuttingDown);
     }
 
     #[test]
-    fn one_that_was_never_registered_has_nothing_to_leave() {
+    fn broker_skips_controlled_shutdown_when_never_registered() {
         let mut state = LifecycleState::new(BrokerEpoch::UNKNOWN);
-        state.advance(Phase::Leaving);
-        assert_eq!(state.next(), Step::Rest);
+        state.advance(LifecyclePhase::ControlledShutdown);
+        assert_eq!(state.next(), LifecycleStep::Done);
     }
 }

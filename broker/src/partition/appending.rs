@@ -4,16 +4,16 @@
 //! the lock. Driven by the handler of Produce, and by coordinators.
 
 use super::context::{monotonic_now, wall_now};
-use super::flushing::Flushing;
-use super::refusal::AppendRefusal;
-use super::state::Role;
-use super::waiting::{Place, Waiting};
+use super::flushing::PendingFlush;
+use super::purgatory::{ProduceKey, ProduceQueue};
+use super::rejection::AppendRejection;
+use super::state::ReplicaRole;
 use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{LeaderEpoch, Offset, TopicPartition, WallMillis};
 use protocol::record_batch::BatchHeader;
-use runtime::sync::Guard;
+use runtime::sync::LockGuard;
 use runtime::time::{self, Instant};
 use runtime::{mutant, mutant_diverged, observe, sometimes};
 use std::collections::BTreeMap;
@@ -50,7 +50,7 @@ impl Acks {
 pub enum AppendError {
     /// This replica may not.
     #[error(transparent)]
-    Refused(#[from] AppendRefusal),
+    Rejected(#[from] AppendRejection),
     /// The log refuses, or failed.
     #[error(transparent)]
     Log(#[from] storage::AppendError),
@@ -60,7 +60,7 @@ impl AppendError {
     /// The code that Kafka answers with.
     pub fn error_code(&self) -> ErrorCode {
         match self {
-            Self::Refused(refusal) => refusal.error_code(),
+            Self::Rejected(rejection) => rejection.error_code(),
             Self::Log(error) => error.error_code(),
         }
     }
@@ -97,7 +97,7 @@ impl AckError {
 
 /// What was appended.
 #[derive(Debug)]
-pub struct Appended {
+pub struct LogAppendResult {
     /// The offset of the first record.
     pub base_offset: Offset,
     /// The offset of the last record.
@@ -111,17 +111,17 @@ pub struct Appended {
     /// Whether this is a batch that was appended before, and was not appended again.
     pub duplicate: bool,
     /// With acks=1: what must end before the batch counts as written, if the topic asks for a flush (`flush.messages`).
-    pub flush: Option<Flushing>,
+    pub flush: Option<PendingFlush>,
     /// With acks=all: what to wait for. Nothing if the batch is acknowledged already.
-    pub ticket: Option<Ticket>,
+    pub delayed: Option<DelayedProduce>,
 }
 
 /// A produce with acks=all that waits. Dropping it gives up waiting; the batch stays appended.
 #[derive(Debug)]
-pub struct Ticket {
+pub struct DelayedProduce {
     partition: Arc<Partition>,
-    place: Place,
-    told: bool,
+    key: ProduceKey,
+    is_complete: bool,
     is_awaited: bool,
 }
 
@@ -134,62 +134,67 @@ struct Waiter {
 
 /// The produces that wait, and those that were told and have not looked yet.
 #[derive(Default)]
-pub(super) struct Acknowledgements {
-    waiting: Waiting<Waiter>,
+pub(super) struct DelayedProduces {
+    queue: ProduceQueue<Waiter>,
     leader_epoch: LeaderEpoch,
-    outcomes: BTreeMap<Place, Result<(), AckError>>,
+    outcomes: BTreeMap<ProduceKey, Result<(), AckError>>,
 }
 
-impl Acknowledgements {
+impl DelayedProduces {
     pub(super) fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
+        self.queue.is_empty()
     }
 
-    fn park(&mut self, leader_epoch: LeaderEpoch, required: Offset, waiter: Waiter) -> Place {
+    fn enqueue(&mut self, leader_epoch: LeaderEpoch, required: Offset, waiter: Waiter) -> ProduceKey {
         self.leader_epoch = leader_epoch;
-        self.waiting.park(leader_epoch, required, waiter)
+        self.queue.insert(leader_epoch, required, waiter)
     }
 
     /// Tells those whose records are below the high watermark, in order: success, if enough replicas are in sync still.
-    pub(super) fn report_log_ended(&mut self, partition: TopicPartition, high_watermark: Offset, enough_in_sync: bool) {
-        while let Some((place, waiter)) = self.waiting.next_reached(high_watermark) {
+    pub(super) fn complete_committed(
+        &mut self,
+        partition: TopicPartition,
+        high_watermark: Offset,
+        enough_in_sync: bool,
+    ) {
+        while let Some((key, waiter)) = self.queue.pop_committed(high_watermark) {
             if enough_in_sync {
-                self.acknowledge(partition, place, waiter, high_watermark);
+                self.acknowledge(partition, key, waiter, high_watermark);
             } else {
-                self.tell(place, waiter, Err(AckError::NotEnoughReplicasAfterAppend));
+                self.complete(key, waiter, Err(AckError::NotEnoughReplicasAfterAppend));
             }
         }
     }
 
     /// Tells everybody the same.
-    pub(super) fn tell_all(&mut self, outcome: Result<(), AckError>) {
-        while let Some((place, waiter)) = self.waiting.take_first() {
-            self.tell(place, waiter, outcome);
+    pub(super) fn complete_all(&mut self, outcome: Result<(), AckError>) {
+        while let Some((key, waiter)) = self.queue.pop_first() {
+            self.complete(key, waiter, outcome);
         }
     }
 
     /// Tells everybody success, whatever the high watermark: what the bug zoo's Z10 does.
-    pub(super) fn tell_all_acknowledged(&mut self, partition: TopicPartition, high_watermark: Offset) {
-        while let Some((place, waiter)) = self.waiting.take_first() {
-            self.acknowledge(partition, place, waiter, high_watermark);
+    pub(super) fn acknowledge_all(&mut self, partition: TopicPartition, high_watermark: Offset) {
+        while let Some((key, waiter)) = self.queue.pop_first() {
+            self.acknowledge(partition, key, waiter, high_watermark);
         }
     }
 
-    fn acknowledge(&mut self, partition: TopicPartition, place: Place, waiter: Waiter, high_watermark: Offset) {
+    fn acknowledge(&mut self, partition: TopicPartition, key: ProduceKey, waiter: Waiter, high_watermark: Offset) {
         observe::emit(|| ReplicaEvent::Acknowledged {
             partition,
             leader_epoch: self.leader_epoch,
             base_offset: waiter.base_offset,
-            last_offset: place.required.plus(-1),
+            last_offset: key.required.plus(-1),
             acks: -1,
             high_watermark,
             duplicate: waiter.duplicate,
         });
-        self.tell(place, waiter, Ok(()));
+        self.complete(key, waiter, Ok(()));
     }
 
-    fn tell(&mut self, place: Place, waiter: Waiter, outcome: Result<(), AckError>) {
-        self.outcomes.insert(place, outcome);
+    fn complete(&mut self, key: ProduceKey, waiter: Waiter, outcome: Result<(), AckError>) {
+        self.outcomes.insert(key, outcome);
         if let Some(waker) = waiter.waker {
             waker.wake();
         }
@@ -200,7 +205,8 @@ impl Partition {
     /// Whether the replica has no role yet, or is becoming leader in the first leader epoch.
     pub fn awaits_first_leadership(&self) -> bool {
         let state = &self.replica.lock().state;
-        matches!(state.role(), Role::Follower | Role::Becoming(_)) && state.leader_epoch() <= LeaderEpoch(0)
+        matches!(state.role(), ReplicaRole::Follower | ReplicaRole::BecomingLeader(_))
+            && state.leader_epoch() <= LeaderEpoch(0)
     }
 
     /// Appends batches from a producer, which have been validated, at the end of the log, and stamps them with the leader
@@ -216,46 +222,46 @@ impl Partition {
         batches: &mut [u8],
         headers: &[BatchHeader],
         acks: Acks,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<LogAppendResult, AppendError> {
         let mut replica = self.replica.lock();
-        let (leader_epoch, refused_late) = check_append(&replica, acks)?;
+        let (leader_epoch, late_rejection) = check_append(&replica, acks)?;
         let acknowledged_early = acks == Acks::All && mutant!("S01");
         if acknowledged_early {
             self.acknowledge_before_append(&replica, headers, leader_epoch);
         }
-        replica.check_not_held().map_err(storage::AppendError::from)?;
+        replica.check_not_frozen().map_err(storage::AppendError::from)?;
         let before = replica.state.log_end_offset();
         let appended = match replica.log.append_as_leader(batches, headers, leader_epoch, wall_now()) {
             Ok(appended) => appended,
             Err(error) => {
                 if let storage::AppendError::Log(error) = &error {
-                    self.refused(&mut replica, error);
+                    self.on_append_error(&mut replica, error);
                 }
                 return Err(error.into());
             }
         };
-        let flush = self.flush_if_asked(&mut replica, appended.base_offset);
+        let flush = self.flush_if_needed(&mut replica, appended.base_offset);
         if !appended.duplicate {
             let records: i64 = headers.iter().map(|header| i64::from(header.record_count)).sum();
             self.traffic.messages_in.add(u64::try_from(records).unwrap_or(0));
             self.traffic.bytes_in.add(batches.len() as u64);
             let log_end_offset = replica.log.log_end_offset();
             let high_watermark = replica.state.on_leader_append(log_end_offset, monotonic_now(), &self.context.image);
-            replica.parked.take_followers().for_each(|follower| follower.ring());
+            replica.delayed_fetches.take_followers().for_each(|follower| follower.notify());
             if high_watermark.is_some() {
-                self.high_watermark_rose(&mut replica);
+                self.on_high_watermark_raised(&mut replica);
             }
         }
-        if let Some(refusal) = refused_late {
-            return Err(refusal.into());
+        if let Some(rejection) = late_rejection {
+            return Err(rejection.into());
         }
         sometimes!(
             appended.duplicate && appended.last_offset < before,
             "a producer sent a batch again that was appended"
         );
-        let ticket = match acks {
+        let delayed = match acks {
             Acks::All if acknowledged_early => None,
-            Acks::All => self.wait_for_all(&mut replica, leader_epoch, &appended),
+            Acks::All => self.delay_produce(&mut replica, leader_epoch, &appended),
             Acks::Leader => {
                 observe::emit(|| ReplicaEvent::Acknowledged {
                     partition: self.id,
@@ -270,7 +276,7 @@ impl Partition {
             }
             Acks::None => None,
         };
-        Ok(Appended {
+        Ok(LogAppendResult {
             base_offset: appended.base_offset,
             last_offset: appended.last_offset,
             leader_epoch,
@@ -278,39 +284,39 @@ impl Partition {
             log_start_offset: replica.state.log_start_offset(),
             duplicate: appended.duplicate,
             flush: flush.filter(|_| acks == Acks::Leader),
-            ticket,
+            delayed,
         })
     }
 
     /// A place in the queue; one that the high watermark has reached already is told there and then.
-    fn wait_for_all(
+    fn delay_produce(
         self: &Arc<Self>,
-        replica: &mut Guard<'_, Replica>,
+        replica: &mut LockGuard<'_, Replica>,
         leader_epoch: LeaderEpoch,
-        appended: &storage::Appended,
-    ) -> Option<Ticket> {
+        appended: &storage::LogAppendInfo,
+    ) -> Option<DelayedProduce> {
         let waiter = Waiter { waker: None, base_offset: appended.base_offset, duplicate: appended.duplicate };
         let required = appended.last_offset.plus(1);
         let (high_watermark, may_acknowledge) = (replica.state.high_watermark(), replica.state.may_acknowledge());
-        let place = replica.acknowledgements.park(leader_epoch, required, waiter);
-        replica.acknowledgements.report_log_ended(self.id, high_watermark, may_acknowledge);
-        if replica.acknowledgements.outcomes.get(&place) == Some(&Ok(())) {
-            replica.acknowledgements.outcomes.remove(&place);
+        let key = replica.delayed_produces.enqueue(leader_epoch, required, waiter);
+        replica.delayed_produces.complete_committed(self.id, high_watermark, may_acknowledge);
+        if replica.delayed_produces.outcomes.get(&key) == Some(&Ok(())) {
+            replica.delayed_produces.outcomes.remove(&key);
             return None;
         }
-        Some(Ticket { partition: self.clone(), place, told: false, is_awaited: false })
+        Some(DelayedProduce { partition: self.clone(), key, is_complete: false, is_awaited: false })
     }
 
     /// A place in the queue of whoever appended nothing and waits all the same: for what it has seen.
-    pub(super) fn wait_for(
+    pub(super) fn wait_for_commit(
         self: &Arc<Self>,
-        replica: &mut Guard<'_, Replica>,
+        replica: &mut LockGuard<'_, Replica>,
         leader_epoch: LeaderEpoch,
         end: Offset,
-    ) -> Ticket {
+    ) -> DelayedProduce {
         let waiter = Waiter { waker: None, base_offset: end.plus(-1), duplicate: true };
-        let place = replica.acknowledgements.park(leader_epoch, end, waiter);
-        Ticket { partition: self.clone(), place, told: false, is_awaited: false }
+        let key = replica.delayed_produces.enqueue(leader_epoch, end, waiter);
+        DelayedProduce { partition: self.clone(), key, is_complete: false, is_awaited: false }
     }
 
     /// S01 of the bug zoo: the producer hears of success before anything is in the log.
@@ -332,27 +338,27 @@ impl Partition {
 
 /// Whether a produce may be appended, and in which leader epoch. S05 of the bug zoo refuses for too few in sync only after
 /// the append.
-fn check_append(replica: &Replica, acks: Acks) -> Result<(LeaderEpoch, Option<AppendRefusal>), AppendRefusal> {
+fn check_append(replica: &Replica, acks: Acks) -> Result<(LeaderEpoch, Option<AppendRejection>), AppendRejection> {
     match replica.state.check_append(acks == Acks::All) {
-        Err(refusal @ AppendRefusal::NotEnoughReplicas { .. }) if mutant!("S05") => {
+        Err(rejection @ AppendRejection::NotEnoughReplicas { .. }) if mutant!("S05") => {
             mutant_diverged!("S05");
-            Ok((replica.state.leader_epoch(), Some(refusal)))
+            Ok((replica.state.leader_epoch(), Some(rejection)))
         }
         checked => Ok((checked?, None)),
     }
 }
 
-impl Ticket {
+impl DelayedProduce {
     /// Waits until the batch is committed, or the deadline has passed.
     ///
     /// # Errors
     /// See [`AckError`].
     pub async fn wait_until(mut self, deadline: Instant) -> Result<(), AckError> {
-        let (partition, required) = (self.partition.id, self.place.required);
+        let (partition, required) = (self.partition.id, self.key.required);
         self.is_awaited = true;
         observe::emit(|| {
             let within_ms = u64::try_from((deadline - time::now()).as_millis()).unwrap_or(u64::MAX);
-            ReplicaEvent::ProduceWaits { partition, required, within_ms }
+            ReplicaEvent::ProduceDelayed { partition, required, within_ms }
         });
         if mutant!("S12") {
             mutant_diverged!("S12");
@@ -364,15 +370,15 @@ impl Ticket {
     }
 }
 
-impl Future for Ticket {
+impl Future for DelayedProduce {
     type Output = Result<(), AckError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let place = self.place;
+        let key = self.key;
         let outcome = {
             let mut replica = self.partition.replica.lock();
-            let acknowledgements = &mut replica.acknowledgements;
-            match acknowledgements.waiting.get_mut(place) {
+            let acknowledgements = &mut replica.delayed_produces;
+            match acknowledgements.queue.get_mut(key) {
                 Some(waiter) => {
                     match &mut waiter.waker {
                         Some(waker) => waker.clone_from(context.waker()),
@@ -380,14 +386,14 @@ impl Future for Ticket {
                     }
                     None
                 }
-                None => acknowledgements.outcomes.remove(&place),
+                None => acknowledgements.outcomes.remove(&key),
             }
         };
         let is_waiting = outcome.is_none();
-        assert!(!(is_waiting && self.told), "a ticket is awaited once");
+        assert!(!(is_waiting && self.is_complete), "a ticket is awaited once");
         match outcome {
             Some(outcome) => {
-                self.told = true;
+                self.is_complete = true;
                 Poll::Ready(outcome)
             }
             None => Poll::Pending,
@@ -395,16 +401,16 @@ impl Future for Ticket {
     }
 }
 
-impl Drop for Ticket {
+impl Drop for DelayedProduce {
     fn drop(&mut self) {
         if self.is_awaited {
-            let (partition, required) = (self.partition.id, self.place.required);
-            observe::emit(|| ReplicaEvent::ProduceWaited { partition, required });
+            let (partition, required) = (self.partition.id, self.key.required);
+            observe::emit(|| ReplicaEvent::ProduceDelayEnded { partition, required });
         }
-        if !self.told {
+        if !self.is_complete {
             let mut replica = self.partition.replica.lock();
-            replica.acknowledgements.waiting.give_up(self.place);
-            replica.acknowledgements.outcomes.remove(&self.place);
+            replica.delayed_produces.queue.remove(self.key);
+            replica.delayed_produces.outcomes.remove(&self.key);
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! It never decides anything. Made by [`crate::partitions`], read under a partition's lock.
 
-use super::isr::{Brokers, IsrProposal};
+use super::isr::{BrokerLookup, IsrProposal};
 use crate::expiry::ExpiryClock;
 use crate::throttle::Throttles;
 use metadata::image::Image;
@@ -37,7 +37,7 @@ impl CurrentImage {
     }
 }
 
-impl Brokers for CurrentImage {
+impl BrokerLookup for CurrentImage {
     fn broker_epoch(&self, broker_id: BrokerId) -> Option<BrokerEpoch> {
         self.0.lock().broker(broker_id).map(|broker| broker.epoch)
     }
@@ -49,7 +49,7 @@ impl Brokers for CurrentImage {
 
 /// A proposal on its way to the controller.
 #[derive(Clone, Debug)]
-pub struct Proposed {
+pub struct QueuedIsrProposal {
     /// Whose in-sync replicas.
     pub partition: TopicPartition,
     /// Which ones.
@@ -58,7 +58,7 @@ pub struct Proposed {
 
 /// Where a replica is, to be told to the controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Assignment {
+pub struct DirAssignment {
     /// Which replica of this broker.
     pub partition: TopicPartition,
     /// In which directory.
@@ -74,21 +74,21 @@ pub struct ReplicaContext {
     /// The newest metadata.
     pub image: CurrentImage,
     /// Where proposals go.
-    pub proposals: mpsc::UnboundedSender<Proposed>,
+    pub proposals: mpsc::UnboundedSender<QueuedIsrProposal>,
     /// Where the number of a log directory goes whose disk failed.
     pub failures: mpsc::UnboundedSender<usize>,
     /// Where it goes that a replica is in another directory than the controller thinks, or damaged.
-    pub assignments: mpsc::UnboundedSender<Assignment>,
+    pub assignments: mpsc::UnboundedSender<DirAssignment>,
     /// How fast named replicas may be copied.
     pub throttles: Throttles,
     /// What time it is for whatever expires.
     pub expiry: SharedExpiryClock,
     /// For each log directory the right to set records aside: a few replicas at a time do.
-    pub copies: Vec<Semaphore>,
+    pub quarantine_permits: Vec<Semaphore>,
 }
 
 /// How many replicas of a log directory set records aside at a time.
-pub const COPIES_AT_ONCE: usize = 4;
+pub const QUARANTINE_COPIES_MAX: usize = 4;
 
 /// The time by which records, producers and offsets expire: the wall clock, but for jumps that nothing else confirms.
 pub struct SharedExpiryClock(Lock<ExpiryClock>);

@@ -4,8 +4,8 @@
 //! down between the two steps, and by the handler of DeleteRecords.
 
 use super::Partition;
-use super::refusal::DeletionRefusal;
-use super::state::Role;
+use super::rejection::DeleteRecordsError;
+use super::state::ReplicaRole;
 use protocol::ids::Offset;
 use runtime::time::{self, Instant};
 use std::sync::Arc;
@@ -13,12 +13,12 @@ use storage::DeletedFiles;
 
 /// Records that are being deleted: here they are.
 #[derive(Debug)]
-pub struct Deletion {
+pub struct DelayedDeleteRecords {
     partition: Arc<Partition>,
     before: Offset,
 }
 
-impl Deletion {
+impl DelayedDeleteRecords {
     /// The replica.
     pub fn partition(&self) -> &Arc<Partition> {
         &self.partition
@@ -28,7 +28,7 @@ impl Deletion {
     ///
     /// # Errors
     /// See [`DeletionRefusal`]. The records are deleted here all the same.
-    pub async fn everywhere(&self, deadline: Instant) -> Result<Offset, DeletionRefusal> {
+    pub async fn wait_for_replicas(&self, deadline: Instant) -> Result<Offset, DeleteRecordsError> {
         loop {
             let moved = self.partition.replica.lock().low_watermark_moved.clone();
             let moved = moved.notified();
@@ -40,7 +40,7 @@ impl Deletion {
                 }
             }
             if time::timeout_at(deadline, moved).await.is_err() {
-                return Err(DeletionRefusal::TimedOut);
+                return Err(DeleteRecordsError::TimedOut);
             }
         }
     }
@@ -52,33 +52,36 @@ impl Partition {
     ///
     /// # Errors
     /// See [`DeletionRefusal`]; then nothing is deleted.
-    pub fn delete_records(self: &Arc<Self>, before: Option<Offset>) -> Result<Deletion, DeletionRefusal> {
+    pub fn delete_records(
+        self: &Arc<Self>,
+        before: Option<Offset>,
+    ) -> Result<DelayedDeleteRecords, DeleteRecordsError> {
         let mut replica = self.replica.lock();
         let before = replica.state.check_deletion(before)?;
         if !replica.log.config().deletes {
-            return Err(DeletionRefusal::Compacted);
+            return Err(DeleteRecordsError::Compacted);
         }
         if let Err(error) = replica.log.set_log_start_offset(before) {
             self.fail(&mut replica, &error);
-            return Err(DeletionRefusal::Offline);
+            return Err(DeleteRecordsError::Offline);
         }
         let start = replica.log.log_start_offset();
         replica.state.on_log_start(start);
-        Ok(Deletion { partition: self.clone(), before })
+        Ok(DelayedDeleteRecords { partition: self.clone(), before })
     }
 
     /// Raises the log start past what the topic does not retain, and forgets producers that were silent for long
     /// (`UnifiedLog.deleteOldSegments`). Answers whether there are segments below the log start, to be deleted by
     /// [`Self::delete_segments_below`].
-    pub fn retire_old_segments(&self) -> bool {
+    pub fn apply_retention(&self) -> bool {
         let now = self.context.expiry.now();
         let mut replica = self.replica.lock();
-        if matches!(replica.state.role(), Role::Offline) {
+        if matches!(replica.state.role(), ReplicaRole::Offline) {
             return false;
         }
         replica.log.expire_producers(now);
         let high_watermark = replica.state.high_watermark();
-        match replica.log.retire_old_segments(now, high_watermark) {
+        match replica.log.apply_retention(now, high_watermark) {
             Ok(retired) => {
                 let start = replica.log.log_start_offset();
                 replica.state.on_log_start(start);
@@ -95,7 +98,7 @@ impl Partition {
     /// after [`Partition::file_delete_delay`].
     pub fn delete_segments_below(&self, stored: Offset) -> DeletedFiles {
         let mut replica = self.replica.lock();
-        if matches!(replica.state.role(), Role::Offline) {
+        if matches!(replica.state.role(), ReplicaRole::Offline) {
             return DeletedFiles::default();
         }
         replica.log.delete_segments_below(stored).unwrap_or_else(|error| {

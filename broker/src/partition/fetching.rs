@@ -4,20 +4,20 @@
 //! handlers of Fetch, ListOffsets and OffsetForLeaderEpoch.
 
 use super::context::monotonic_now;
-use super::fetch_wait::FetchWait;
+use super::delayed_fetch::DelayedFetch;
 use super::isr::FollowerFetch;
-use super::prefetching::FollowerLoad;
-use super::refusal::FetchRefusal;
-use super::state::{EpochEnd, FetchPlan, FetchPosition, Isolation, Reader};
+use super::prefetching::FollowerPrefetch;
+use super::rejection::FetchRejection;
+use super::state::{EpochEnd, FetchOrigin, FetchPlan, FetchPosition, IsolationLevel};
 use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{LeaderEpoch, Offset, ProducerId, WallMillis};
 use runtime::disk::{self, CacheMiss, DiskWork};
-use runtime::sync::Guard;
+use runtime::sync::LockGuard;
 use runtime::{buggify, mutant, mutant_diverged, observe, sometimes};
 use std::{ops::ControlFlow, sync::Arc};
-use storage::log::{FoundOffset, UnsoundSlice};
+use storage::log::{InvalidSlice, TimestampAndOffset};
 use storage::producer_state::ProducerEntry;
 use storage::{LogError, LogSlice, ReadError};
 
@@ -35,11 +35,11 @@ pub struct FetchLimits {
 
 /// Whether a fetch is seen for the first time. A follower's progress is counted then only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Arrival {
+pub enum FetchAttempt {
     /// It has just arrived.
     First,
     /// It was parked, and looks again.
-    Again,
+    Delayed,
     /// It looks again after it has waited for the page cache.
     Prefetched,
     /// It looks again after prefetching did not help, and may wait for the device.
@@ -48,7 +48,7 @@ pub enum Arrival {
 
 /// What a fetch got of one partition.
 #[derive(Clone, Debug)]
-pub struct Fetched {
+pub struct LogReadResult {
     /// Whole batches, if there are any.
     pub records: Option<LogSlice>,
     /// Where the sender's log parts from this one; then there are no records (KIP-595).
@@ -72,7 +72,7 @@ pub struct Fetched {
 pub enum FetchError {
     /// The replica refuses.
     #[error(transparent)]
-    Refused(#[from] FetchRefusal),
+    Rejected(#[from] FetchRejection),
     /// The log cannot be read.
     #[error(transparent)]
     Read(#[from] ReadError),
@@ -82,7 +82,7 @@ impl FetchError {
     /// The code that Kafka answers with.
     pub fn error_code(&self) -> ErrorCode {
         match self {
-            Self::Refused(refusal) => refusal.error_code(),
+            Self::Rejected(rejection) => rejection.error_code(),
             Self::Read(error) => error.error_code(),
         }
     }
@@ -103,11 +103,11 @@ pub enum OffsetSpec {
 
 /// Who looks an offset up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Asker {
+pub enum LookupOrigin {
     /// Another replica, which sees all.
     Replica,
     /// A client.
-    Client(Isolation),
+    Client(IsolationLevel),
 }
 
 /// An offset that was looked up.
@@ -127,7 +127,7 @@ impl Partition {
     ///
     /// # Errors
     /// `Read` when the first batch is corrupt or the disk fails.
-    pub async fn verify(&self, kind: DiskWork, fetched: &mut Fetched) -> Result<(), FetchError> {
+    pub async fn verify(&self, kind: DiskWork, fetched: &mut LogReadResult) -> Result<(), FetchError> {
         let Some(records) = &fetched.records else { return Ok(()) };
         let is_small = records.bytes_to_check() <= INLINE_CHECK_BYTES_MAX;
         let checked = match is_small.then(|| disk::cached_only(|| records.check_prefix())) {
@@ -137,20 +137,20 @@ impl Partition {
                 self.on_disk_thread(kind, move || records.check_prefix()).await?
             }
         };
-        let Err(unsound) = checked else { return Ok(()) };
+        let Err(corrupt) = checked else { return Ok(()) };
         // Mutant S16 is what Kafka does.
         if mutant!("S16") {
             mutant_diverged!("S16");
             return Ok(());
         }
-        let UnsoundSlice { error, prefix } = *unsound;
-        let is_current = self.on_unreadable(&error, fetched.generation);
+        let InvalidSlice { error, prefix } = *corrupt;
+        let is_current = self.on_read_error(&error, fetched.generation);
         fetched.records = Some(prefix.filter(|_| is_current).ok_or(ReadError::Log(error))?);
         Ok(())
     }
 
     /// Whether the log was truncated or moved since these records were located: others may be in their place.
-    pub fn is_stale(&self, fetched: &Fetched) -> bool {
+    pub fn is_stale(&self, fetched: &LogReadResult) -> bool {
         fetched.records.is_some() && self.replica.lock().log_generation() != fetched.generation
     }
 
@@ -171,40 +171,43 @@ impl Partition {
     pub fn fetch(
         self: &Arc<Self>,
         position: &FetchPosition,
-        reader: &Reader,
+        reader: &FetchOrigin,
         limits: FetchLimits,
-        arrival: Arrival,
-    ) -> Result<Fetched, FetchError> {
+        attempt: FetchAttempt,
+    ) -> Result<LogReadResult, FetchError> {
         let mut replica = self.replica.lock();
-        let follower = if let Reader::Follower(fetch) = reader { Some(fetch.follower) } else { None };
-        let load = follower.and_then(|follower| replica.take_load(follower));
+        let follower = if let FetchOrigin::Follower(fetch) = reader { Some(fetch.follower) } else { None };
+        let load = follower.and_then(|follower| replica.take_prefetch(follower));
         let last_stable_offset = replica.log.last_stable_offset(replica.state.high_watermark());
         let plan = {
             let Replica { state, log, .. } = &*replica;
-            let end_of = |asked| end_of(log, asked).map(|end| without_epoch_if_mutant(asked, end));
-            state.plan_fetch(position, reader, last_stable_offset, end_of, &self.context.image)
+            let epoch_end = |requested| epoch_end(log, requested).map(|end| without_epoch_if_mutant(requested, end));
+            state.plan_fetch(position, reader, last_stable_offset, epoch_end, &self.context.image)
         };
-        let plan = plan.inspect_err(|refusal| self.emit_out_of_range(&replica, refusal, reader))?;
+        let plan = plan.inspect_err(|rejection| self.emit_out_of_range(&replica, rejection, reader))?;
         let (upto, diverging) = match plan {
             FetchPlan::Read { upto } => (upto, None),
             FetchPlan::Diverges(end) => (position.fetch_offset, Some(end)),
         };
-        sometimes!(diverging.is_some() && matches!(reader, Reader::Follower(_)), "a follower's fetch diverges");
+        sometimes!(diverging.is_some() && matches!(reader, FetchOrigin::Follower(_)), "a follower's fetch diverges");
         let (mut records, mut uncached_bytes) = (None, None);
-        if position.fetch_offset < upto && load != Some(FollowerLoad::Running) && !self.is_throttled(&replica, reader) {
-            match self.read(&mut replica, position.fetch_offset, upto, limits, arrival) {
+        if position.fetch_offset < upto
+            && load != Some(FollowerPrefetch::Running)
+            && !self.is_throttled(&replica, reader)
+        {
+            match self.read(&mut replica, position.fetch_offset, upto, limits, attempt) {
                 Ok(found) => records = found?,
                 Err(CacheMiss { .. }) => uncached_bytes = Some(limits.bytes_max),
             }
             let is_cold = |records: &LogSlice| records.bytes_to_check() > 0 && !records.slice.seems_cached();
-            if let (Some(follower), None, Arrival::First | Arrival::Again) = (follower, load, arrival)
+            if let (Some(follower), None, FetchAttempt::First | FetchAttempt::Delayed) = (follower, load, attempt)
                 && (uncached_bytes.is_some() || records.as_ref().is_some_and(is_cold))
             {
-                self.load_for(&mut replica, follower, position.fetch_offset..upto, limits.bytes_max);
+                self.prefetch_for(&mut replica, follower, position.fetch_offset..upto, limits.bytes_max);
                 (records, uncached_bytes) = (None, None);
             }
         }
-        if let (Reader::Follower(fetch), Arrival::First, None) = (reader, arrival, diverging) {
+        if let (FetchOrigin::Follower(fetch), FetchAttempt::First, None) = (reader, attempt, diverging) {
             observe::emit(|| ReplicaEvent::FollowerFetched {
                 partition: self.id,
                 leader_epoch: replica.state.leader_epoch(),
@@ -212,14 +215,15 @@ impl Partition {
                 broker_epoch: fetch.broker_epoch,
                 fetch_offset: fetch.fetch_offset,
             });
-            let start = replica.state.in_sync().and_then(|in_sync| in_sync.log_start_offset_of(fetch.follower));
+            let start =
+                replica.state.follower_progress().and_then(|progress| progress.log_start_offset_of(fetch.follower));
             let effects = replica.state.on_follower_fetch(fetch, monotonic_now(), &self.context.image);
             if start != Some(fetch.log_start_offset) {
                 replica.low_watermark_moved.notify_waiters();
             }
-            self.carry_out(&mut replica, effects);
+            self.apply_effects(&mut replica, effects);
         }
-        Ok(Fetched {
+        Ok(LogReadResult {
             records,
             diverging,
             high_watermark: replica.state.high_watermark(),
@@ -233,9 +237,9 @@ impl Partition {
 
     /// Whether a follower is left without records: the topic names this leader, the throttle is used up, and the follower
     /// is not in sync (`ReplicaManager.shouldLeaderThrottle`). One that is in sync stays so.
-    fn is_throttled(&self, replica: &Replica, reader: &Reader) -> bool {
-        let Reader::Follower(FollowerFetch { follower, .. }) = reader else { return false };
-        let in_sync = || replica.state.in_sync().is_some_and(|in_sync| in_sync.isr().contains(follower));
+    fn is_throttled(&self, replica: &Replica, reader: &FetchOrigin) -> bool {
+        let FetchOrigin::Follower(FollowerFetch { follower, .. }) = reader else { return false };
+        let in_sync = || replica.state.follower_progress().is_some_and(|in_sync| in_sync.isr().contains(follower));
         let throttled =
             replica.throttled.leader && !in_sync() && self.context.throttles.leaders.is_exceeded(monotonic_now());
         sometimes!(throttled, "a leader throttles a follower");
@@ -255,8 +259,8 @@ impl Partition {
         self.replica.lock().throttled.follower
     }
 
-    fn emit_out_of_range(&self, replica: &Replica, refusal: &FetchRefusal, reader: &Reader) {
-        if let (FetchRefusal::OffsetOutOfRange { offset, .. }, Reader::Consumer { .. }) = (refusal, reader) {
+    fn emit_out_of_range(&self, replica: &Replica, rejection: &FetchRejection, reader: &FetchOrigin) {
+        if let (FetchRejection::OffsetOutOfRange { offset, .. }, FetchOrigin::Consumer { .. }) = (rejection, reader) {
             let (partition, offset, leading) = (self.id, *offset, replica.state.is_leader());
             observe::emit(|| ReplicaEvent::OutOfRange { partition, offset, leading });
         }
@@ -264,21 +268,21 @@ impl Partition {
 
     fn read(
         &self,
-        replica: &mut Guard<'_, Replica>,
+        replica: &mut LockGuard<'_, Replica>,
         from: Offset,
         upto: Offset,
         limits: FetchLimits,
-        arrival: Arrival,
+        attempt: FetchAttempt,
     ) -> Result<Result<Option<LogSlice>, ReadError>, CacheMiss> {
         let bytes_max =
             if buggify!("a fetch gets one batch at most") { limits.bytes_max.min(1) } else { limits.bytes_max };
         let read = || replica.log.read(from, upto, bytes_max, limits.at_least_one);
-        Ok(match if arrival == Arrival::Blocking { read() } else { disk::cached_only(read)? } {
+        Ok(match if attempt == FetchAttempt::Blocking { read() } else { disk::cached_only(read)? } {
             Ok(found) => Ok((!found.slice.is_empty()).then_some(found)),
             Err(ReadError::Log(cause)) => {
                 self.fail(replica, &cause);
                 // The corrupt header may be that of a later batch.
-                match cause.is_damage().then(|| replica.log.read_one(from, upto)) {
+                match cause.is_corruption().then(|| replica.log.read_one(from, upto)) {
                     Some(Ok(Some(first))) => {
                         Ok((limits.at_least_one || first.slice.length <= bytes_max as u64).then_some(first))
                     }
@@ -291,25 +295,32 @@ impl Partition {
 
     /// Lets a fetch wait here until there is more than it could read when it got `upto`. It is rung at once if there is
     /// already, or if it would be refused now.
-    pub fn park(&self, wait: &FetchWait, position: &FetchPosition, reader: &Reader, upto: Offset) {
-        let ringer = wait.ringer();
+    pub fn delay_fetch(&self, wait: &DelayedFetch, position: &FetchPosition, reader: &FetchOrigin, upto: Offset) {
+        let notifier = wait.notifier();
         let mut replica = self.replica.lock();
         let high_watermark = replica.state.high_watermark();
         let last_stable_offset = replica.log.last_stable_offset(high_watermark);
-        let stands = replica.state.check_position(position, reader).is_ok();
-        if !stands || replica.state.upper_bound(reader, last_stable_offset) != upto {
-            ringer.ring();
+        let is_valid = replica.state.check_position(position, reader).is_ok();
+        if !is_valid || replica.state.upper_bound(reader, last_stable_offset) != upto {
+            notifier.notify();
             return;
         }
         match reader {
-            Reader::Consumer { .. } => replica.parked.park_consumer(ringer, |earlier| earlier.is_over()),
-            Reader::Follower(fetch) if replica.loads.get(&fetch.follower) == Some(&FollowerLoad::Ended) => {
-                ringer.ring()
+            FetchOrigin::Consumer { .. } => {
+                replica.delayed_fetches.add_consumer(notifier, |earlier| earlier.is_cancelled())
             }
-            Reader::Follower(fetch) => {
+            FetchOrigin::Follower(fetch)
+                if replica.loads.get(&fetch.follower) == Some(&FollowerPrefetch::Completed) =>
+            {
+                notifier.notify()
+            }
+            FetchOrigin::Follower(fetch) => {
                 let known = fetch.high_watermark;
-                replica.parked.park_follower(ringer, known, |earlier| earlier.is_over());
-                replica.parked.followers_behind(high_watermark).for_each(super::Ringer::tell_high_watermark);
+                replica.delayed_fetches.add_follower(notifier, known, |earlier| earlier.is_cancelled());
+                replica
+                    .delayed_fetches
+                    .followers_behind(high_watermark)
+                    .for_each(super::FetchNotifier::notify_high_watermark);
             }
         }
     }
@@ -325,7 +336,7 @@ impl Partition {
         &self,
         current_leader_epoch: Option<LeaderEpoch>,
         spec: OffsetSpec,
-        asker: Asker,
+        origin: LookupOrigin,
     ) -> Result<Option<ListedOffset>, FetchError> {
         let found = match spec {
             OffsetSpec::Earliest | OffsetSpec::Latest => None,
@@ -336,14 +347,14 @@ impl Partition {
         replica.state.check_epoch(current_leader_epoch, true)?;
         let high_watermark = replica.state.high_watermark();
         let log_end_offset = replica.state.log_end_offset();
-        let last_fetchable = match asker {
-            Asker::Replica => log_end_offset,
-            Asker::Client(Isolation::ReadUncommitted) => high_watermark,
-            Asker::Client(Isolation::ReadCommitted) => {
+        let last_fetchable = match origin {
+            LookupOrigin::Replica => log_end_offset,
+            LookupOrigin::Client(IsolationLevel::ReadUncommitted) => high_watermark,
+            LookupOrigin::Client(IsolationLevel::ReadCommitted) => {
                 replica.log.last_stable_offset(high_watermark).min(high_watermark)
             }
         };
-        let stale = matches!(asker, Asker::Client(_)) && replica.state.has_stale_high_watermark();
+        let stale = matches!(origin, LookupOrigin::Client(_)) && replica.state.has_stale_high_watermark();
         sometimes!(stale, "a client asked a leader with a stale high watermark for an offset");
         match spec {
             OffsetSpec::Earliest => {
@@ -352,7 +363,7 @@ impl Partition {
                 return Ok(Some(ListedOffset { offset, timestamp: None, leader_epoch }));
             }
             OffsetSpec::Latest if stale => {
-                return Err(FetchRefusal::OffsetNotAvailable { offset: log_end_offset, high_watermark }.into());
+                return Err(FetchRejection::OffsetNotAvailable { offset: log_end_offset, high_watermark }.into());
             }
             OffsetSpec::Latest => {
                 let leader_epoch = Some(replica.state.leader_epoch());
@@ -360,11 +371,11 @@ impl Partition {
             }
             OffsetSpec::MaxTimestamp | OffsetSpec::AtTimestamp(_) => {}
         }
-        let Some(FoundOffset { offset, timestamp, leader_epoch }) = found else { return Ok(None) };
+        let Some(TimestampAndOffset { offset, timestamp, leader_epoch }) = found else { return Ok(None) };
         if offset < last_fetchable {
             return Ok(Some(ListedOffset { offset, timestamp: Some(timestamp), leader_epoch: Some(leader_epoch) }));
         }
-        if stale { Err(FetchRefusal::OffsetNotAvailable { offset, high_watermark }.into()) } else { Ok(None) }
+        if stale { Err(FetchRejection::OffsetNotAvailable { offset, high_watermark }.into()) } else { Ok(None) }
     }
 
     /// Finds the first record with this timestamp or a later one, or else with the largest, on a thread of the disk.
@@ -372,7 +383,7 @@ impl Partition {
         &self,
         current_leader_epoch: Option<LeaderEpoch>,
         timestamp: Option<WallMillis>,
-    ) -> Result<Option<FoundOffset>, FetchError> {
+    ) -> Result<Option<TimestampAndOffset>, FetchError> {
         let prepare = || {
             let replica @ Replica { state, log, .. } = &*self.replica.lock();
             state.check_epoch(current_leader_epoch, true)?;
@@ -380,7 +391,7 @@ impl Partition {
                 Some(timestamp) => Ok(log.timestamp_lookup(timestamp, state.log_end_offset())),
                 None => log.max_timestamp_lookup(state.log_end_offset()),
             };
-            Ok::<_, FetchRefusal>((lookup, replica.log_generation()))
+            Ok::<_, FetchRejection>((lookup, replica.log_generation()))
         };
         let (lookup, generation) = disk::prefetch(DiskWork::Read, prepare).await.unwrap_or_else(prepare)?;
         let mut step = lookup.map(ControlFlow::Continue);
@@ -396,9 +407,9 @@ impl Partition {
         };
         match found {
             Ok(found) if self.replica.lock().log_generation() == generation => Ok(found),
-            Err(error) if self.on_unreadable(&error, generation) => Err(ReadError::Log(error).into()),
+            Err(error) if self.on_read_error(&error, generation) => Err(ReadError::Log(error).into()),
             // The log was truncated or moved; clients retry after this error.
-            _ => Err(FetchRefusal::NotLeader.into()),
+            _ => Err(FetchRejection::NotLeader.into()),
         }
     }
 
@@ -406,7 +417,7 @@ impl Partition {
     ///
     /// # Errors
     /// When the log failed.
-    pub fn producers(&self) -> Result<Vec<(ProducerId, ProducerEntry)>, FetchRefusal> {
+    pub fn producers(&self) -> Result<Vec<(ProducerId, ProducerEntry)>, FetchRejection> {
         let replica = self.replica.lock();
         replica.state.check_epoch(None, false)?;
         Ok(replica.log.producers().iter().map(|(producer_id, entry)| (producer_id, *entry)).collect())
@@ -421,24 +432,24 @@ impl Partition {
         &self,
         current_leader_epoch: Option<LeaderEpoch>,
         leader_epoch: LeaderEpoch,
-    ) -> Result<Option<EpochEnd>, FetchRefusal> {
+    ) -> Result<Option<EpochEnd>, FetchRejection> {
         let replica = self.replica.lock();
         replica.state.check_epoch(current_leader_epoch, true)?;
-        Ok(end_of(&replica.log, leader_epoch))
+        Ok(epoch_end(&replica.log, leader_epoch))
     }
 }
 
 /// Z02 of the bug zoo: the rule before KIP-279. An end offset is told without the epoch that it belongs to, so that a
 /// follower takes the end of a smaller epoch for that of its own.
-fn without_epoch_if_mutant(asked: LeaderEpoch, end: EpochEnd) -> EpochEnd {
-    if !mutant!("Z02") || end.leader_epoch == asked {
+fn without_epoch_if_mutant(requested: LeaderEpoch, end: EpochEnd) -> EpochEnd {
+    if !mutant!("Z02") || end.leader_epoch == requested {
         return end;
     }
     mutant_diverged!("Z02");
-    EpochEnd { leader_epoch: asked, ..end }
+    EpochEnd { leader_epoch: requested, ..end }
 }
 
 /// Where an epoch ends in a log.
-pub(super) fn end_of(log: &storage::Log, leader_epoch: LeaderEpoch) -> Option<EpochEnd> {
+pub(super) fn epoch_end(log: &storage::Log, leader_epoch: LeaderEpoch) -> Option<EpochEnd> {
     log.end_offset_for(leader_epoch).map(|end| EpochEnd { leader_epoch: end.leader_epoch, end_offset: end.end_offset })
 }

@@ -6,10 +6,10 @@
 //! held back.
 
 use super::appending::AckError;
-use super::state::Role;
+use super::state::ReplicaRole;
 use super::{Partition, Replica};
 use protocol::ids::Offset;
-use runtime::sync::Guard;
+use runtime::sync::LockGuard;
 use runtime::{mutant, mutant_diverged, rand, task, time};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,15 +17,15 @@ use storage::{LogError, SyncTask};
 
 /// Records that are being brought to the device.
 #[derive(Debug)]
-pub struct Flushing {
+pub struct PendingFlush {
     partition: Arc<Partition>,
     /// One past the last of them.
     end: Offset,
     /// How often the log had been cut when they were appended.
-    cuts: u64,
+    truncations: u64,
 }
 
-impl Flushing {
+impl PendingFlush {
     /// Waits until they are on the device.
     ///
     /// # Errors
@@ -36,10 +36,10 @@ impl Flushing {
             let ended = ended.notified();
             {
                 let replica = self.partition.replica.lock();
-                if matches!(replica.state.role(), Role::Offline) {
+                if matches!(replica.state.role(), ReplicaRole::Offline) {
                     return Err(AckError::Offline);
                 }
-                if replica.cuts != self.cuts {
+                if replica.truncations != self.truncations {
                     return Err(AckError::NotLeader);
                 }
                 // Where too few came after the last flush for another, they count as they are.
@@ -54,10 +54,10 @@ impl Flushing {
 
 /// S43 of the bug zoo: every second asker soon goes away, and the flush with it.
 async fn flush_while_awaited(flush: SyncTask) -> Result<(), LogError> {
-    let stays = if rand::range(0..2) == 0 { rand::range(0..3) } else { 60_000 };
+    let cancel_after_ms = if rand::range(0..2) == 0 { rand::range(0..3) } else { 60_000 };
     runtime::select! {
         flushed = flush => flushed,
-        () = time::sleep(Duration::from_millis(stays)) => {
+        () = time::sleep(Duration::from_millis(cancel_after_ms)) => {
             mutant_diverged!("S43");
             Ok(())
         }
@@ -66,7 +66,7 @@ async fn flush_while_awaited(flush: SyncTask) -> Result<(), LogError> {
 
 impl Replica {
     /// Whether the topic asks for a flush of what has been appended by now.
-    pub(super) fn asks_for_flush(&self) -> bool {
+    pub(super) fn needs_flush(&self) -> bool {
         let unflushed = self.log.log_end_offset().0 - self.log.recovery_point().0;
         u64::try_from(unflushed).is_ok_and(|unflushed| unflushed >= self.log.config().flush_messages)
     }
@@ -74,17 +74,25 @@ impl Replica {
 
 impl Partition {
     /// Begins a flush, if the topic asks for one now, and answers what to wait for. What begins at `from` is committed only after it.
-    pub(super) fn flush_if_asked(self: &Arc<Self>, replica: &mut Guard<'_, Replica>, from: Offset) -> Option<Flushing> {
-        if !replica.asks_for_flush() {
+    pub(super) fn flush_if_needed(
+        self: &Arc<Self>,
+        replica: &mut LockGuard<'_, Replica>,
+        from: Offset,
+    ) -> Option<PendingFlush> {
+        if !replica.needs_flush() {
             return None;
         }
         replica.state.await_flush(from);
         self.begin_flush(replica);
-        Some(Flushing { partition: self.clone(), end: replica.log.log_end_offset(), cuts: replica.cuts })
+        Some(PendingFlush {
+            partition: self.clone(),
+            end: replica.log.log_end_offset(),
+            truncations: replica.truncations,
+        })
     }
 
     /// Begins a flush of all that there is, unless one is running: the next one follows it where it is asked for.
-    pub(super) fn begin_flush(self: &Arc<Self>, replica: &mut Guard<'_, Replica>) {
+    pub(super) fn begin_flush(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>) {
         if !replica.is_flushing {
             replica.is_flushing = true;
             task::spawn_critical(self.clone().flush(replica.log.flush(), self.directory()));
@@ -103,12 +111,12 @@ impl Partition {
                 replica.flush_ended.notify_waiters();
                 return;
             }
-            let is_asked = replica.asks_for_flush();
+            let needs_flush = replica.needs_flush();
             let flushed_to = replica.log.recovery_point();
-            replica.state.on_flushed(is_asked.then_some(flushed_to));
-            self.reconsider(&mut replica);
+            replica.state.on_flushed(needs_flush.then_some(flushed_to));
+            self.reevaluate(&mut replica);
             replica.flush_ended.notify_waiters();
-            if !is_asked || matches!(replica.state.role(), Role::Offline) {
+            if !needs_flush || matches!(replica.state.role(), ReplicaRole::Offline) {
                 replica.is_flushing = false;
                 return;
             }

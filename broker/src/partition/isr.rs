@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// How long the leader waits before it proposes a replica again that the controller has just called ineligible.
-const EXPAND_PAUSE: Duration = Duration::from_millis(100);
+const EXPAND_BACKOFF: Duration = Duration::from_millis(100);
 
 /// What the cluster's metadata says of brokers, as far as being in sync depends on it (KIP-841, KIP-903).
-pub trait Brokers {
+pub trait BrokerLookup {
     /// The epoch of the broker's registration, fenced or not.
     fn broker_epoch(&self, broker_id: BrokerId) -> Option<BrokerEpoch>;
 
@@ -66,7 +66,7 @@ impl IsrProposal {
 
 /// What the controller answered to a proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum IsrAnswer {
+pub enum IsrResponse {
     /// These are the committed in-sync replicas now.
     Committed {
         /// In which leader epoch.
@@ -77,37 +77,37 @@ pub enum IsrAnswer {
         isr: BTreeSet<BrokerId>,
     },
     /// It refused, or it could not be asked.
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
 }
 
 /// What a refusal means for the proposal (`Partition.handleAlterPartitionError`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum IsrErrorAction {
     /// It was certainly not applied, now or ever: back to what is committed.
-    NotApplied,
+    RollBack,
     /// It may have been applied, and our metadata is behind: it stays in flight until newer metadata arrives.
-    MetadataBehind,
+    AwaitMetadata,
     /// It may have been applied or not: the same proposal is sent again.
-    Repeat,
+    Retry,
 }
 
 /// What the controller's error code says of a proposal.
-pub fn refusal(error: ErrorCode) -> Refusal {
+pub fn error_action(error: ErrorCode) -> IsrErrorAction {
     match error {
-        ErrorCode::OperationNotAttempted | ErrorCode::IneligibleReplica => Refusal::NotApplied,
+        ErrorCode::OperationNotAttempted | ErrorCode::IneligibleReplica => IsrErrorAction::RollBack,
         ErrorCode::UnknownTopicOrPartition
         | ErrorCode::UnknownTopicId
         | ErrorCode::FencedLeaderEpoch
         | ErrorCode::InvalidUpdateVersion
         | ErrorCode::InvalidRequest
-        | ErrorCode::NewLeaderElected => Refusal::MetadataBehind,
-        _ => Refusal::Repeat,
+        | ErrorCode::NewLeaderElected => IsrErrorAction::AwaitMetadata,
+        _ => IsrErrorAction::Retry,
     }
 }
 
 /// What a follower must have reached before it may join the ISR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum JoinFloor {
+pub enum IsrJoinRule {
     /// The high watermark and the first offset of the leader epoch: the rule.
     EpochStart,
     /// The high watermark only: the rule before KAFKA-7128, kept so that the checkers can be shown to notice.
@@ -116,7 +116,7 @@ pub enum JoinFloor {
 
 /// How far a follower has come in this leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Progress {
+struct FetchState {
     log_end_offset: Offset,
     log_start_offset: Offset,
     broker_epoch: BrokerEpoch,
@@ -129,7 +129,7 @@ struct Progress {
 struct Follower {
     broker_id: BrokerId,
     /// Nothing until it has fetched in this leader epoch.
-    progress: Option<Progress>,
+    progress: Option<FetchState>,
     /// The last moment at which it had, or was about to have, all that the leader had.
     caught_up_at: Option<MonotonicMillis>,
 }
@@ -153,12 +153,12 @@ impl Follower {
 
 /// The followers of one partition in one leader epoch, as their leader sees them.
 #[derive(Clone, Debug)]
-pub struct InSync {
+pub struct FollowerProgress {
     local: BrokerId,
     lag_max: Duration,
     /// The first offset of the leader epoch.
     epoch_start: Offset,
-    join_floor: JoinFloor,
+    join_rule: IsrJoinRule,
     followers: Vec<Follower>,
     /// The committed in-sync replicas.
     isr: BTreeSet<BrokerId>,
@@ -168,14 +168,14 @@ pub struct InSync {
     expand_from: MonotonicMillis,
 }
 
-impl InSync {
+impl FollowerProgress {
     /// The account at the start of a leader epoch, whose first offset is `epoch_start`: nobody has fetched yet.
-    pub fn new(local: BrokerId, lag_max: Duration, epoch_start: Offset, join_floor: JoinFloor) -> Self {
+    pub fn new(local: BrokerId, lag_max: Duration, epoch_start: Offset, join_rule: IsrJoinRule) -> Self {
         Self {
             local,
             lag_max,
             epoch_start,
-            join_floor,
+            join_rule,
             followers: Vec::new(),
             isr: BTreeSet::new(),
             in_flight: None,
@@ -204,7 +204,7 @@ impl InSync {
 
     /// Forgets the proposal in flight, for newer metadata has arrived: the proposal built on an older partition epoch, so
     /// it was applied before, or never will be.
-    pub fn forget_in_flight(&mut self) {
+    pub fn clear_in_flight(&mut self) {
         self.in_flight = None;
     }
 
@@ -254,7 +254,7 @@ impl InSync {
 
     /// The lowest log start offset among the leader's and those of followers that are in touch
     /// (`Partition.lowWatermarkIfLeader`).
-    pub fn low_watermark(&self, log_start_offset: Offset, brokers: &impl Brokers) -> Offset {
+    pub fn low_watermark(&self, log_start_offset: Offset, brokers: &impl BrokerLookup) -> Offset {
         // S08 of the bug zoo: records count as deleted once the leader has deleted them.
         if runtime::mutant!("S08") {
             runtime::mutant_diverged!("S08");
@@ -273,7 +273,7 @@ impl InSync {
 
     /// Whether this registration of the follower is older than one already known, from metadata or from its own fetches:
     /// then a later life of it may have lost what this fetch claims to have (KIP-903).
-    pub fn is_stale(&self, follower: BrokerId, broker_epoch: BrokerEpoch, brokers: &impl Brokers) -> bool {
+    pub fn is_stale(&self, follower: BrokerId, broker_epoch: BrokerEpoch, brokers: &impl BrokerLookup) -> bool {
         let registered = brokers.broker_epoch(follower);
         let seen = self.follower(follower).and_then(|follower| follower.progress).map(|progress| progress.broker_epoch);
         let is_stale = registered.max(seen).is_some_and(|known| broker_epoch < known);
@@ -301,7 +301,7 @@ impl InSync {
         };
         follower.caught_up_at = follower.caught_up_at.max(caught_up_at);
         let leader_end_before = follower.progress.map_or(leader_end, |progress| progress.leader_end_at_fetch);
-        follower.progress = Some(Progress {
+        follower.progress = Some(FetchState {
             log_end_offset: fetch.fetch_offset,
             log_start_offset: fetch.log_start_offset,
             broker_epoch: fetch.broker_epoch,
@@ -314,7 +314,7 @@ impl InSync {
     /// without our knowing, or is about to be (`Partition.maybeIncrementLeaderHW`).
     ///
     /// The last kind is waited for so that a follower can catch up at all with a leader that is alone in sync.
-    pub fn replicated_to(&self, log_end_offset: Offset, now: MonotonicMillis, brokers: &impl Brokers) -> Offset {
+    pub fn replicated_to(&self, log_end_offset: Offset, now: MonotonicMillis, brokers: &impl BrokerLookup) -> Offset {
         let mut lowest = log_end_offset;
         for follower in &self.followers {
             let reached = follower.log_end_offset();
@@ -350,19 +350,19 @@ impl InSync {
         partition_epoch: PartitionEpoch,
         high_watermark: Offset,
         now: MonotonicMillis,
-        brokers: &impl Brokers,
+        brokers: &impl BrokerLookup,
     ) -> Option<IsrProposal> {
         if self.in_flight.is_some() || now < self.expand_from || self.isr.len() > self.followers.len() {
             return None;
         }
-        let floor = match self.join_floor {
-            JoinFloor::EpochStart => high_watermark.max(self.epoch_start),
-            JoinFloor::HighWatermark => high_watermark,
+        let floor = match self.join_rule {
+            IsrJoinRule::EpochStart => high_watermark.max(self.epoch_start),
+            IsrJoinRule::HighWatermark => high_watermark,
         };
         let joins = |follower: &&Follower| {
             !self.isr.contains(&follower.broker_id)
                 && follower.log_end_offset() >= floor
-                && self.still_fetches(follower, now)
+                && self.has_fetched_recently(follower, now)
                 && self.is_eligible(follower, brokers)
         };
         let joining: Vec<BrokerId> = self.followers.iter().filter(joins).map(|follower| follower.broker_id).collect();
@@ -410,7 +410,7 @@ impl InSync {
     /// The proposal in flight was not applied and never will be: back to what is committed.
     pub fn roll_back(&mut self, now: MonotonicMillis) {
         self.in_flight = None;
-        self.expand_from = now.plus(EXPAND_PAUSE.as_millis() as u64);
+        self.expand_from = now.plus(EXPAND_BACKOFF.as_millis() as u64);
     }
 
     fn propose(
@@ -443,8 +443,8 @@ impl InSync {
     }
 
     /// Whether it has fetched within `replica.lag.time.max.ms`.
-    fn still_fetches(&self, follower: &Follower, now: MonotonicMillis) -> bool {
-        let is_recent = |progress: Progress| Duration::from_millis(now.since(progress.fetched_at)) <= self.lag_max;
+    fn has_fetched_recently(&self, follower: &Follower, now: MonotonicMillis) -> bool {
+        let is_recent = |progress: FetchState| Duration::from_millis(now.since(progress.fetched_at)) <= self.lag_max;
         let fetches = follower.progress.is_some_and(is_recent);
         if !fetches && runtime::mutant!("S34") {
             runtime::mutant_diverged!("S34");
@@ -458,18 +458,19 @@ impl InSync {
         follower: &Follower,
         leader_end: Offset,
         now: MonotonicMillis,
-        brokers: &impl Brokers,
+        brokers: &impl BrokerLookup,
     ) -> bool {
         follower.is_caught_up(leader_end, now, self.lag_max) && self.is_eligible(follower, brokers)
     }
 
     /// Whether the controller would take the follower into the ISR: it has fetched in this leader epoch, under the
     /// registration that the metadata holds, and that one is active (`Partition.isReplicaIsrEligible`).
-    fn is_eligible(&self, follower: &Follower, brokers: &impl Brokers) -> bool {
+    fn is_eligible(&self, follower: &Follower, brokers: &impl BrokerLookup) -> bool {
         let registered = brokers.broker_epoch(follower.broker_id);
         let is_active = brokers.is_active(follower.broker_id);
-        let same_life = |progress: Progress| registered == Some(progress.broker_epoch) || runtime::mutant!("Z08");
+        let same_incarnation =
+            |progress: FetchState| registered == Some(progress.broker_epoch) || runtime::mutant!("Z08");
         // Z09 of the bug zoo is the rule before KIP-841, here and in the controller.
-        (is_active || runtime::mutant!("Z09")) && follower.progress.is_some_and(same_life)
+        (is_active || runtime::mutant!("Z09")) && follower.progress.is_some_and(same_incarnation)
     }
 }

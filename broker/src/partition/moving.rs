@@ -4,19 +4,19 @@
 //! It never copies: `partitions::moving` does, and comes back here. While the last of it is copied, nothing is appended and
 //! nothing cut: producers and the fetcher are told to come again.
 
-use super::state::Role;
+use super::state::ReplicaRole;
 use super::{Partition, Replica};
 use protocol::ids::Offset;
-use runtime::sync::Guard;
+use runtime::sync::LockGuard;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use storage::{EpochEntry, Log, LogConfig, LogError, LogSlice};
 
 /// What is copied, as it was when it was looked at.
 #[derive(Clone, Debug)]
-pub struct CopyView {
+pub struct MoveSource {
     /// How often the log was cut. A copy that began under another number is worth nothing.
-    pub cuts: u64,
+    pub truncations: u64,
     /// For [`Partition::on_unreadable`].
     pub generation: u64,
     /// The first offset kept.
@@ -32,11 +32,11 @@ pub struct CopyView {
 }
 
 /// The log stands still until this is dropped.
-pub struct Held(Arc<Partition>);
+pub struct FreezeGuard(Arc<Partition>);
 
-impl Drop for Held {
+impl Drop for FreezeGuard {
     fn drop(&mut self) {
-        self.0.replica.lock().held = false;
+        self.0.replica.lock().is_frozen = false;
     }
 }
 
@@ -45,17 +45,17 @@ impl Replica {
     ///
     /// # Errors
     /// `Unsettled` while it is held.
-    pub(super) fn check_not_held(&self) -> Result<(), LogError> {
-        if self.held { Err(LogError::Unsettled { directory: self.log.directory().to_owned() }) } else { Ok(()) }
+    pub(super) fn check_not_frozen(&self) -> Result<(), LogError> {
+        if self.is_frozen { Err(LogError::SyncPending { directory: self.log.directory().to_owned() }) } else { Ok(()) }
     }
 }
 
 impl Partition {
     /// What there is to copy; nothing once the replica is offline.
-    pub fn copy_view(&self) -> Option<CopyView> {
+    pub fn move_source(&self) -> Option<MoveSource> {
         let replica = self.replica.lock();
-        is_online(&replica).then(|| CopyView {
-            cuts: replica.cuts,
+        is_online(&replica).then(|| MoveSource {
+            truncations: replica.truncations,
             generation: replica.log_generation(),
             log_start_offset: replica.log.log_start_offset(),
             log_end_offset: replica.log.log_end_offset(),
@@ -72,11 +72,11 @@ impl Partition {
     pub fn read_to_copy(
         &self,
         from: Offset,
-        view: &CopyView,
+        view: &MoveSource,
         bytes_max: usize,
     ) -> Result<Option<LogSlice>, storage::ReadError> {
         let replica = self.replica.lock();
-        if !is_online(&replica) || replica.cuts != view.cuts {
+        if !is_online(&replica) || replica.truncations != view.truncations {
             return Ok(None);
         }
         let end = replica.log.log_end_offset();
@@ -84,13 +84,13 @@ impl Partition {
     }
 
     /// Lets the log stand still; nothing if a copy must begin anew.
-    pub fn hold(self: &Arc<Self>, view: &CopyView) -> Option<Held> {
+    pub fn freeze(self: &Arc<Self>, view: &MoveSource) -> Option<FreezeGuard> {
         let mut replica = self.replica.lock();
-        if !is_online(&replica) || replica.cuts != view.cuts || replica.held {
+        if !is_online(&replica) || replica.truncations != view.truncations || replica.is_frozen {
             return None;
         }
-        replica.held = true;
-        Some(Held(self.clone()))
+        replica.is_frozen = true;
+        Some(FreezeGuard(self.clone()))
     }
 
     /// Puts the copy in the log's place, and returns the log that was there; or returns the copy, if it is not the same any
@@ -98,7 +98,7 @@ impl Partition {
     ///
     /// # Errors
     /// The copy, when the replica is offline, was elected meanwhile, or begins elsewhere.
-    pub fn switch(&self, copy: Log, directory: usize, _held: &Held) -> Result<Log, Box<Log>> {
+    pub fn replace_log(&self, copy: Log, directory: usize, _guard: &FreezeGuard) -> Result<Log, Box<Log>> {
         let mut replica = self.replica.lock();
         let same = replica.log.log_end_offset() == copy.log_end_offset()
             && replica.log.log_start_offset() == copy.log_start_offset()
@@ -115,6 +115,6 @@ impl Partition {
     }
 }
 
-fn is_online(replica: &Guard<'_, Replica>) -> bool {
-    !matches!(replica.state.role(), Role::Offline)
+fn is_online(replica: &LockGuard<'_, Replica>) -> bool {
+    !matches!(replica.state.role(), ReplicaRole::Offline)
 }

@@ -7,7 +7,7 @@ use protocol::ids::{LeaderEpoch, Offset};
 
 /// Which records a reader may see.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Isolation {
+pub enum IsolationLevel {
     /// All below the high watermark.
     #[default]
     ReadUncommitted,
@@ -17,13 +17,13 @@ pub enum Isolation {
 
 /// Who fetches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reader {
+pub enum FetchOrigin {
     /// A replica of the partition.
     Follower(FollowerFetch),
     /// A client.
     Consumer {
         /// What it may see.
-        isolation: Isolation,
+        isolation: IsolationLevel,
         /// Whether only the leader may answer: requests before version 11, which know no follower reads (KIP-392).
         leader_only: bool,
     },
@@ -57,13 +57,13 @@ pub struct FollowerPosition {
 
 /// Where a follower cuts its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cut {
+pub enum Truncation {
     /// It ends here from now on.
     To(Offset),
     /// It is emptied, and begins and ends here.
     RestartAt(Offset),
     /// It stays as it is.
-    Nowhere,
+    None,
 }
 
 /// A leader epoch and the offset after its last record.

@@ -12,10 +12,10 @@ use storage::LogSlice;
 
 /// The state of a load for one follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FollowerLoad {
+pub(super) enum FollowerPrefetch {
     Running,
     /// The next fetch waits for the device if it must, so that it makes progress or meets the disk's error.
-    Ended,
+    Completed,
 }
 
 impl Partition {
@@ -34,7 +34,7 @@ impl Partition {
     }
 
     /// Begins to load these records for a follower.
-    pub(super) fn load_for(
+    pub(super) fn prefetch_for(
         self: &Arc<Self>,
         replica: &mut Replica,
         follower: BrokerId,
@@ -42,7 +42,7 @@ impl Partition {
         bytes_max: usize,
     ) {
         runtime::reachable!("a follower's fetch goes on without a partition that is not cached");
-        replica.loads.insert(follower, FollowerLoad::Running);
+        replica.loads.insert(follower, FollowerPrefetch::Running);
         let partition = self.clone();
         task::spawn_critical(async move {
             if let Some(records) = partition.prefetch(DiskWork::InternalRead, offsets, bytes_max).await {
@@ -53,23 +53,23 @@ impl Partition {
                 }
             }
             let mut replica = partition.replica.lock();
-            replica.loads.insert(follower, FollowerLoad::Ended);
-            replica.parked.take_followers().for_each(|fetch| fetch.ring());
+            replica.loads.insert(follower, FollowerPrefetch::Completed);
+            replica.delayed_fetches.take_followers().for_each(|fetch| fetch.notify());
         });
     }
 }
 
 impl Replica {
     /// The state of a follower's load; one that has ended is returned once.
-    pub(super) fn take_load(&mut self, follower: BrokerId) -> Option<FollowerLoad> {
+    pub(super) fn take_prefetch(&mut self, follower: BrokerId) -> Option<FollowerPrefetch> {
         match self.loads.get(&follower)? {
-            FollowerLoad::Running => Some(FollowerLoad::Running),
-            FollowerLoad::Ended => self.loads.remove(&follower),
+            FollowerPrefetch::Running => Some(FollowerPrefetch::Running),
+            FollowerPrefetch::Completed => self.loads.remove(&follower),
         }
     }
 
     /// Changes when what was read without the lock stops saying anything about this log and its disk.
     pub(super) fn log_generation(&self) -> u64 {
-        self.cuts + self.moves
+        self.truncations + self.moves
     }
 }

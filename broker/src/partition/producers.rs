@@ -5,8 +5,8 @@
 //! follower of a tiered partition does (KIP-405). Driven by `replication::fetcher`; watched by `one_offset_per_value`.
 
 use super::Partition;
-use super::copying::is_current;
-use super::refusal::FetchRefusal;
+use super::rejection::FetchRejection;
+use super::replicating::is_current;
 use super::state::FollowerPosition;
 use protocol::ids::{LeaderEpoch, Offset};
 use runtime::task::JoinHandle;
@@ -23,11 +23,11 @@ impl Partition {
         &self,
         current_leader_epoch: LeaderEpoch,
         offset: Offset,
-    ) -> Result<ProducerState, FetchRefusal> {
+    ) -> Result<ProducerState, FetchRejection> {
         let replica = self.replica.lock();
         replica.state.check_epoch(Some(current_leader_epoch), true)?;
         // A follower's log start was below an earlier high watermark, which a new leader's may not have reached yet.
-        let epoch_start = replica.state.in_sync().map_or(Offset::ZERO, |in_sync| in_sync.epoch_start());
+        let epoch_start = replica.state.follower_progress().map_or(Offset::ZERO, |progress| progress.epoch_start());
         let is_committed = offset <= replica.state.high_watermark().max(epoch_start);
         Ok(if is_committed { replica.log.producers().below(offset) } else { ProducerState::new(offset) })
     }
@@ -38,9 +38,9 @@ impl Partition {
     }
 
     /// Whether the log is empty, knows no producers, and has not asked a leader for them since it was last truncated.
-    pub fn lacks_producers(&self) -> bool {
+    pub fn needs_producer_state(&self) -> bool {
         let replica = self.replica.lock();
-        replica.producers_seeded != Some(replica.cuts) && replica.log.lacks_producers()
+        replica.producers_seeded != Some(replica.truncations) && replica.log.needs_producer_state()
     }
 
     /// Gives the empty log the producers before it, unless the replica has moved on from `asked`. Returns what must end before the
@@ -50,21 +50,21 @@ impl Partition {
     /// While the log moves to another directory; or when the disk fails, which takes the replica offline.
     pub fn seed_producers(
         self: &Arc<Self>,
-        asked: &FollowerPosition,
+        position: &FollowerPosition,
         producers: ProducerState,
     ) -> Result<Option<JoinHandle<()>>, LogError> {
         let mut replica = self.replica.lock();
-        if !is_current(&replica, asked) {
+        if !is_current(&replica, position) {
             return Ok(None);
         }
         if !producers.is_empty() {
-            replica.check_not_held()?;
+            replica.check_not_frozen()?;
             // A copy in another log directory lacks them, and must start again.
-            replica.cuts += 1;
+            replica.truncations += 1;
         }
         let durable = replica.log.seed_producers(producers).inspect_err(|error| self.fail(&mut replica, error))?;
-        replica.producers_seeded = Some(replica.cuts);
+        replica.producers_seeded = Some(replica.truncations);
         runtime::sometimes!(!durable.is_done(), "an empty log took over the producers of deleted records");
-        Ok((!durable.is_done()).then(|| self.settle(&mut replica, durable)))
+        Ok((!durable.is_done()).then(|| self.spawn_sync(&mut replica, durable)))
     }
 }

@@ -7,23 +7,28 @@
 mod deletion;
 mod flushed;
 
-use super::isr::{Brokers, FollowerFetch, InSync, IsrAnswer, IsrProposal, JoinFloor, ProposalId, Refusal, refusal};
-use super::refusal::{AppendRefusal, FetchRefusal};
+use super::isr::{
+    BrokerLookup, FollowerFetch, FollowerProgress, IsrErrorAction, IsrJoinRule, IsrProposal, IsrResponse, ProposalId,
+    error_action,
+};
+use super::rejection::{AppendRejection, FetchRejection};
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionEpoch};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-pub use super::position::{Cut, EpochEnd, FetchPlan, FetchPosition, FollowerPosition, Isolation, Reader};
+pub use super::position::{
+    EpochEnd, FetchOrigin, FetchPlan, FetchPosition, FollowerPosition, IsolationLevel, Truncation,
+};
 
 /// What the replica is.
 #[derive(Clone, Debug)]
-pub enum Role {
+pub enum ReplicaRole {
     /// It copies the leader's log, if there is a leader.
     Follower,
     /// It was elected, and the first offset of its epoch is being made durable. It serves nobody as a leader yet.
-    Becoming(InSync),
+    BecomingLeader(FollowerProgress),
     /// It leads.
-    Leader(InSync),
+    Leader(FollowerProgress),
     /// Its log failed; only a restart of the broker brings it back.
     Offline,
 }
@@ -45,7 +50,7 @@ pub struct PartitionUpdate<'a> {
 
 /// What a partition update makes of the replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Transition {
+pub enum RoleTransition {
     /// Nothing: what it says is older than what is known, or the log is offline.
     Ignored,
     /// It leads in a new leader epoch, once `(leader_epoch, start)` is durable: then
@@ -58,7 +63,7 @@ pub enum Transition {
     },
     /// It leads as before, in the same leader epoch. The ISR or the replicas may have changed: the high watermark must be
     /// looked at again ([`PartitionState::reconsider`]).
-    StillLeads,
+    StillLeader,
     /// It follows. Whoever waited on an old epoch must be told when the epoch is new, and fetching must begin anew.
     Follows {
         /// Whether the leader epoch rose.
@@ -71,7 +76,7 @@ pub enum Transition {
 /// What must be done after a change, beside what every append does.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
-pub struct Effects {
+pub struct ReplicaEffects {
     /// The high watermark rose to this: whoever waits for it can be answered.
     pub high_watermark: Option<Offset>,
     /// Ask the controller for these in-sync replicas.
@@ -80,9 +85,9 @@ pub struct Effects {
 
 /// What became of a proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answered {
+pub enum AlterPartitionResult {
     /// The answer is to nothing that is in flight: newer metadata or another epoch came first.
-    Late,
+    Stale,
     /// More in-sync replicas are committed. The high watermark must be looked at again ([`PartitionState::reconsider`]).
     Committed,
     /// It was refused and is forgotten. The high watermark must be looked at again.
@@ -90,7 +95,7 @@ pub enum Answered {
     /// It may have been applied; newer metadata will say.
     AwaitsMetadata,
     /// The same proposal must be sent again.
-    Repeat(IsrProposal),
+    Retry(IsrProposal),
 }
 
 /// One replica of a partition.
@@ -98,8 +103,8 @@ pub enum Answered {
 pub struct PartitionState {
     local: BrokerId,
     lag_max: Duration,
-    join_floor: JoinFloor,
-    role: Role,
+    join_rule: IsrJoinRule,
+    role: ReplicaRole,
     leader: Option<BrokerId>,
     leader_epoch: LeaderEpoch,
     partition_epoch: PartitionEpoch,
@@ -123,7 +128,7 @@ impl PartitionState {
     pub fn new(
         local: BrokerId,
         lag_max: Duration,
-        join_floor: JoinFloor,
+        join_rule: IsrJoinRule,
         log: (Offset, Offset),
         high_watermark: Offset,
     ) -> Self {
@@ -131,8 +136,8 @@ impl PartitionState {
         Self {
             local,
             lag_max,
-            join_floor,
-            role: Role::Follower,
+            join_rule,
+            role: ReplicaRole::Follower,
             leader: None,
             leader_epoch: LeaderEpoch::UNKNOWN,
             partition_epoch: PartitionEpoch(-1),
@@ -146,13 +151,13 @@ impl PartitionState {
     }
 
     /// The role.
-    pub fn role(&self) -> &Role {
+    pub fn role(&self) -> &ReplicaRole {
         &self.role
     }
 
     /// Whether it leads and serves as leader.
     pub fn is_leader(&self) -> bool {
-        matches!(self.role, Role::Leader(_))
+        matches!(self.role, ReplicaRole::Leader(_))
     }
 
     /// The leader, if the metadata names one.
@@ -186,10 +191,10 @@ impl PartitionState {
     }
 
     /// The followers' account, while this replica leads.
-    pub fn in_sync(&self) -> Option<&InSync> {
+    pub fn follower_progress(&self) -> Option<&FollowerProgress> {
         match &self.role {
-            Role::Leader(in_sync) => Some(in_sync),
-            Role::Follower | Role::Becoming(_) | Role::Offline => None,
+            ReplicaRole::Leader(follower_progress) => Some(follower_progress),
+            ReplicaRole::Follower | ReplicaRole::BecomingLeader(_) | ReplicaRole::Offline => None,
         }
     }
 
@@ -209,10 +214,10 @@ impl PartitionState {
     /// An older partition epoch changes nothing. The same one may come after the answer to the proposal that made it, and
     /// must not make us forget a proposal that was sent since. Followers' progress is forgotten when the leader epoch
     /// rises, always and only then.
-    pub fn on_metadata(&mut self, update: &PartitionUpdate<'_>, now: MonotonicMillis) -> Transition {
-        let offline = matches!(self.role, Role::Offline);
+    pub fn on_metadata(&mut self, update: &PartitionUpdate<'_>, now: MonotonicMillis) -> RoleTransition {
+        let offline = matches!(self.role, ReplicaRole::Offline);
         if offline || update.partition_epoch < self.partition_epoch || update.leader_epoch < self.leader_epoch {
-            return Transition::Ignored;
+            return RoleTransition::Ignored;
         }
         let newer = update.partition_epoch > self.partition_epoch;
         let new_epoch = update.leader_epoch > self.leader_epoch;
@@ -221,25 +226,27 @@ impl PartitionState {
         self.leader = update.leader;
         self.replicas = update.replicas.to_vec();
         if update.leader != Some(self.local) {
-            self.role = Role::Follower;
-            return Transition::Follows { new_epoch, leader: update.leader };
+            self.role = ReplicaRole::Follower;
+            return RoleTransition::Follows { new_epoch, leader: update.leader };
         }
         if new_epoch {
             let start = self.log_end_offset;
-            let mut in_sync = InSync::new(self.local, self.lag_max, start, self.join_floor);
-            in_sync.assign(update.replicas, update.isr, now);
-            self.role = Role::Becoming(in_sync);
-            return Transition::Elected { leader_epoch: update.leader_epoch, start };
+            let mut progress = FollowerProgress::new(self.local, self.lag_max, start, self.join_rule);
+            progress.assign(update.replicas, update.isr, now);
+            self.role = ReplicaRole::BecomingLeader(progress);
+            return RoleTransition::Elected { leader_epoch: update.leader_epoch, start };
         }
-        let in_sync = match &mut self.role {
-            Role::Becoming(in_sync) | Role::Leader(in_sync) => in_sync,
-            Role::Follower | Role::Offline => panic!("leadership moved to {} within {}", self.local, self.leader_epoch),
+        let progress = match &mut self.role {
+            ReplicaRole::BecomingLeader(progress) | ReplicaRole::Leader(progress) => progress,
+            ReplicaRole::Follower | ReplicaRole::Offline => {
+                panic!("leadership moved to {} within {}", self.local, self.leader_epoch)
+            }
         };
         if newer {
-            in_sync.forget_in_flight();
+            progress.clear_in_flight();
         }
-        in_sync.assign(update.replicas, update.isr, now);
-        Transition::StillLeads
+        progress.assign(update.replicas, update.isr, now);
+        RoleTransition::StillLeader
     }
 
     /// The first offset of `leader_epoch` is durable: the replica leads from now on. Nothing when the epoch is over
@@ -248,34 +255,36 @@ impl PartitionState {
         &mut self,
         leader_epoch: LeaderEpoch,
         now: MonotonicMillis,
-        brokers: &impl Brokers,
-    ) -> Option<Effects> {
-        if self.leader_epoch != leader_epoch || !matches!(self.role, Role::Becoming(_)) {
+        brokers: &impl BrokerLookup,
+    ) -> Option<ReplicaEffects> {
+        if self.leader_epoch != leader_epoch || !matches!(self.role, ReplicaRole::BecomingLeader(_)) {
             return None;
         }
-        let Role::Becoming(in_sync) = std::mem::replace(&mut self.role, Role::Follower) else { return None };
-        self.role = Role::Leader(in_sync);
-        Some(self.reconsider(now, brokers))
+        let ReplicaRole::BecomingLeader(progress) = std::mem::replace(&mut self.role, ReplicaRole::Follower) else {
+            return None;
+        };
+        self.role = ReplicaRole::Leader(progress);
+        Some(self.reevaluate(now, brokers))
     }
 
     /// The log failed: nothing is served any more.
     pub fn go_offline(&mut self) {
-        self.role = Role::Offline;
+        self.role = ReplicaRole::Offline;
     }
 
     /// Whether a produce may be appended, and in which leader epoch (`Partition.appendRecordsToLeader`).
     ///
     /// # Errors
     /// Not the leader; or acks=all and too few in sync, in this order.
-    pub fn check_append(&self, acks_all: bool) -> Result<LeaderEpoch, AppendRefusal> {
+    pub fn check_append(&self, acks_all: bool) -> Result<LeaderEpoch, AppendRejection> {
         let in_sync = match &self.role {
-            Role::Leader(in_sync) => in_sync.isr().len(),
-            Role::Follower | Role::Becoming(_) => return Err(AppendRefusal::NotLeader),
-            Role::Offline => return Err(AppendRefusal::Offline),
+            ReplicaRole::Leader(in_sync) => in_sync.isr().len(),
+            ReplicaRole::Follower | ReplicaRole::BecomingLeader(_) => return Err(AppendRejection::NotLeader),
+            ReplicaRole::Offline => return Err(AppendRejection::Offline),
         };
         let effective_min_isr = self.effective_min_isr();
         if acks_all && in_sync < effective_min_isr {
-            return Err(AppendRefusal::NotEnoughReplicas { in_sync, effective_min_isr });
+            return Err(AppendRejection::NotEnoughReplicas { in_sync, effective_min_isr });
         }
         Ok(self.leader_epoch)
     }
@@ -283,7 +292,7 @@ impl PartitionState {
     /// Whether a batch that is below the high watermark may be acknowledged with acks=all: enough replicas must be in sync
     /// still (`Partition.checkEnoughReplicasReachOffset`).
     pub fn may_acknowledge(&self) -> bool {
-        self.in_sync().is_some_and(|in_sync| in_sync.maximal_isr_size() >= self.effective_min_isr())
+        self.follower_progress().is_some_and(|progress| progress.maximal_isr_size() >= self.effective_min_isr())
     }
 
     /// The leader appended: its log ends here now. Returns the high watermark if it rose, which it does when the leader
@@ -292,7 +301,7 @@ impl PartitionState {
         &mut self,
         log_end_offset: Offset,
         now: MonotonicMillis,
-        brokers: &impl Brokers,
+        brokers: &impl BrokerLookup,
     ) -> Option<Offset> {
         assert!(self.is_leader(), "only a leader appends, this is {:?}", self.role);
         assert!(log_end_offset >= self.log_end_offset, "{log_end_offset} >= {}", self.log_end_offset);
@@ -311,30 +320,30 @@ impl PartitionState {
     pub fn plan_fetch(
         &self,
         position: &FetchPosition,
-        reader: &Reader,
+        reader: &FetchOrigin,
         last_stable_offset: Offset,
-        end_of: impl FnOnce(LeaderEpoch) -> Option<EpochEnd>,
-        brokers: &impl Brokers,
-    ) -> Result<FetchPlan, FetchRefusal> {
+        epoch_end: impl FnOnce(LeaderEpoch) -> Option<EpochEnd>,
+        brokers: &impl BrokerLookup,
+    ) -> Result<FetchPlan, FetchRejection> {
         self.check_reader(position, reader, brokers)?;
         let offset = position.fetch_offset;
         let (log_start_offset, log_end_offset) = (self.log_start_offset, self.log_end_offset);
-        let out_of_range = FetchRefusal::OffsetOutOfRange { offset, log_start_offset, log_end_offset };
-        let not_available = FetchRefusal::OffsetNotAvailable { offset, high_watermark: self.high_watermark };
+        let out_of_range = FetchRejection::OffsetOutOfRange { offset, log_start_offset, log_end_offset };
+        let not_available = FetchRejection::OffsetNotAvailable { offset, high_watermark: self.high_watermark };
         if offset < log_start_offset {
             return Err(out_of_range);
         }
-        let leads = self.is_leader();
-        if !leads && offset > self.high_watermark {
+        let is_leader = self.is_leader();
+        if !is_leader && offset > self.high_watermark {
             return Err(not_available);
         }
         // S06 of the bug zoo: a leader that does not know yet what is committed calls a reader lost that is ahead of it.
-        if runtime::mutant!("S06") && matches!(reader, Reader::Consumer { .. }) && offset > self.high_watermark {
+        if runtime::mutant!("S06") && matches!(reader, FetchOrigin::Consumer { .. }) && offset > self.high_watermark {
             runtime::mutant_diverged!("S06");
             return Err(out_of_range);
         }
         if let Some(last_fetched_epoch) = position.last_fetched_epoch {
-            let end = end_of(last_fetched_epoch).ok_or(if leads { out_of_range } else { not_available })?;
+            let end = epoch_end(last_fetched_epoch).ok_or(if is_leader { out_of_range } else { not_available })?;
             if end.leader_epoch < last_fetched_epoch || end.end_offset < offset {
                 return Ok(FetchPlan::Diverges(end));
             }
@@ -346,36 +355,38 @@ impl PartitionState {
     }
 
     /// Nothing at or past this may be sent to the reader.
-    pub fn upper_bound(&self, reader: &Reader, last_stable_offset: Offset) -> Offset {
+    pub fn upper_bound(&self, reader: &FetchOrigin, last_stable_offset: Offset) -> Offset {
         match reader {
-            Reader::Follower(_) => self.log_end_offset,
+            FetchOrigin::Follower(_) => self.log_end_offset,
             // S04 of the bug zoo: a consumer reads what may be cut again.
-            Reader::Consumer { .. } if runtime::mutant!("S04") => {
+            FetchOrigin::Consumer { .. } if runtime::mutant!("S04") => {
                 if self.high_watermark < self.log_end_offset {
                     runtime::mutant_diverged!("S04");
                 }
                 self.log_end_offset
             }
-            Reader::Consumer { isolation: Isolation::ReadUncommitted, .. } => self.high_watermark,
-            Reader::Consumer { isolation: Isolation::ReadCommitted, .. } => last_stable_offset.min(self.high_watermark),
+            FetchOrigin::Consumer { isolation: IsolationLevel::ReadUncommitted, .. } => self.high_watermark,
+            FetchOrigin::Consumer { isolation: IsolationLevel::ReadCommitted, .. } => {
+                last_stable_offset.min(self.high_watermark)
+            }
         }
     }
 
     fn check_reader(
         &self,
         position: &FetchPosition,
-        reader: &Reader,
-        brokers: &impl Brokers,
-    ) -> Result<(), FetchRefusal> {
+        reader: &FetchOrigin,
+        brokers: &impl BrokerLookup,
+    ) -> Result<(), FetchRejection> {
         self.check_position(position, reader)?;
-        if let (Reader::Follower(fetch), Some(in_sync)) = (reader, self.in_sync()) {
+        if let (FetchOrigin::Follower(fetch), Some(progress)) = (reader, self.follower_progress()) {
             let follower = fetch.follower;
-            if !in_sync.is_follower(follower) {
-                let named_epoch = position.current_leader_epoch.is_some();
-                return Err(FetchRefusal::UnknownReplica { follower, named_epoch });
+            if !progress.is_follower(follower) {
+                let has_leader_epoch = position.current_leader_epoch.is_some();
+                return Err(FetchRejection::UnknownReplica { follower, has_leader_epoch });
             }
-            if in_sync.is_stale(follower, fetch.broker_epoch, brokers) {
-                return Err(FetchRefusal::StaleBrokerEpoch { follower });
+            if progress.is_stale(follower, fetch.broker_epoch, brokers) {
+                return Err(FetchRejection::StaleBrokerEpoch { follower });
             }
         }
         Ok(())
@@ -385,17 +396,17 @@ impl PartitionState {
     ///
     /// # Errors
     /// As there.
-    pub fn check_position(&self, position: &FetchPosition, reader: &Reader) -> Result<(), FetchRefusal> {
-        let leader_only = !matches!(reader, Reader::Consumer { leader_only: false, .. });
-        let asked = position.current_leader_epoch;
+    pub fn check_position(&self, position: &FetchPosition, reader: &FetchOrigin) -> Result<(), FetchRejection> {
+        let leader_only = !matches!(reader, FetchOrigin::Consumer { leader_only: false, .. });
+        let requested = position.current_leader_epoch;
         // Z03 of the bug zoo is the rule before KIP-320: a follower's fetch counts whatever epoch it is in.
-        if runtime::mutant!("Z03") && matches!(reader, Reader::Follower(_)) {
-            if self.is_leader() && asked.is_some_and(|asked| asked != self.leader_epoch) {
+        if runtime::mutant!("Z03") && matches!(reader, FetchOrigin::Follower(_)) {
+            if self.is_leader() && requested.is_some_and(|requested| requested != self.leader_epoch) {
                 runtime::mutant_diverged!("Z03");
             }
             return self.check_epoch(None, leader_only);
         }
-        self.check_epoch(asked, leader_only)
+        self.check_epoch(requested, leader_only)
     }
 
     /// Whether the sender and this replica agree on the leader epoch, and whether this replica leads if it must
@@ -404,16 +415,16 @@ impl PartitionState {
     ///
     /// # Errors
     /// A fenced or unknown epoch, not the leader, offline.
-    pub fn check_epoch(&self, asked: Option<LeaderEpoch>, leader_only: bool) -> Result<(), FetchRefusal> {
+    pub fn check_epoch(&self, requested: Option<LeaderEpoch>, leader_only: bool) -> Result<(), FetchRejection> {
         let current = self.leader_epoch;
         match &self.role {
-            Role::Offline => return Err(FetchRefusal::Offline),
-            Role::Follower | Role::Becoming(_) | Role::Leader(_) => {}
+            ReplicaRole::Offline => return Err(FetchRejection::Offline),
+            ReplicaRole::Follower | ReplicaRole::BecomingLeader(_) | ReplicaRole::Leader(_) => {}
         }
-        match asked {
-            Some(asked) if asked < current => Err(FetchRefusal::FencedLeaderEpoch { asked, current }),
-            Some(asked) if asked > current => Err(FetchRefusal::UnknownLeaderEpoch { asked, current }),
-            _ if leader_only && !self.is_leader() => Err(FetchRefusal::NotLeader),
+        match requested {
+            Some(requested) if requested < current => Err(FetchRejection::FencedLeaderEpoch { requested, current }),
+            Some(requested) if requested > current => Err(FetchRejection::UnknownLeaderEpoch { requested, current }),
+            _ if leader_only && !self.is_leader() => Err(FetchRejection::NotLeader),
             _ => Ok(()),
         }
     }
@@ -421,7 +432,7 @@ impl PartitionState {
     /// Whether this leader may yet lag behind what an earlier one committed: then it does not know the newest committed
     /// offset (KIP-207).
     pub fn has_stale_high_watermark(&self) -> bool {
-        self.in_sync().is_some_and(|in_sync| self.high_watermark < in_sync.epoch_start())
+        self.follower_progress().is_some_and(|progress| self.high_watermark < progress.epoch_start())
     }
 
     /// Counts a follower's fetch that was found to agree with the log, and was read up to the present log end
@@ -430,15 +441,15 @@ impl PartitionState {
         &mut self,
         fetch: &FollowerFetch,
         now: MonotonicMillis,
-        brokers: &impl Brokers,
-    ) -> Effects {
+        brokers: &impl BrokerLookup,
+    ) -> ReplicaEffects {
         let log_end_offset = self.log_end_offset;
-        let Role::Leader(in_sync) = &mut self.role else { return Effects::default() };
-        let before = in_sync.log_end_offset_of(fetch.follower);
-        in_sync.on_fetch(fetch, log_end_offset, now);
+        let ReplicaRole::Leader(progress) = &mut self.role else { return ReplicaEffects::default() };
+        let before = progress.log_end_offset_of(fetch.follower);
+        progress.on_fetch(fetch, log_end_offset, now);
         let moved = before != Some(fetch.fetch_offset);
         let high_watermark = if moved { self.advance_high_watermark(now, brokers) } else { None };
-        Effects { high_watermark, propose: self.propose_expansion(now, brokers) }
+        ReplicaEffects { high_watermark, propose: self.propose_expansion(now, brokers) }
     }
 
     /// The leader's records were appended to this follower's log, which ends at `log_end_offset` now; the leader's high
@@ -446,7 +457,7 @@ impl PartitionState {
     ///
     /// It never goes back here, although a new leader may know less at first: what was committed stays committed.
     pub fn on_follower_append(&mut self, log_end_offset: Offset, high_watermark: Offset) -> Option<Offset> {
-        assert!(matches!(self.role, Role::Follower), "only a follower copies, this is {:?}", self.role);
+        assert!(matches!(self.role, ReplicaRole::Follower), "only a follower copies, this is {:?}", self.role);
         assert!(log_end_offset >= self.log_end_offset, "{log_end_offset} >= {}", self.log_end_offset);
         self.log_end_offset = log_end_offset;
         self.raise_high_watermark(high_watermark.min(log_end_offset))
@@ -454,7 +465,7 @@ impl PartitionState {
 
     /// The log was cut, and ends at `log_end_offset` now; a cut below its start moves that down too.
     pub fn on_truncated(&mut self, log_start_offset: Offset, log_end_offset: Offset) {
-        assert!(matches!(self.role, Role::Follower), "only a follower truncates, this is {:?}", self.role);
+        assert!(matches!(self.role, ReplicaRole::Follower), "only a follower truncates, this is {:?}", self.role);
         assert!(log_end_offset <= self.log_end_offset, "{log_end_offset} <= {}", self.log_end_offset);
         assert!(log_start_offset <= log_end_offset, "{log_start_offset} <= {log_end_offset}");
         self.log_start_offset = log_start_offset;
@@ -464,7 +475,7 @@ impl PartitionState {
 
     /// The log was emptied, and begins and ends at `offset` now.
     pub fn on_restarted_at(&mut self, offset: Offset) {
-        assert!(matches!(self.role, Role::Follower), "only a follower starts anew, this is {:?}", self.role);
+        assert!(matches!(self.role, ReplicaRole::Follower), "only a follower starts anew, this is {:?}", self.role);
         self.log_start_offset = offset;
         self.log_end_offset = offset;
         self.high_watermark = offset;
@@ -481,8 +492,8 @@ impl PartitionState {
     /// Time passed: members that lag are to leave the ISR. The high watermark must be looked at again
     /// ([`Self::reconsider`]), for a follower that no longer catches up holds nothing back.
     pub fn on_tick(&mut self, now: MonotonicMillis) -> Option<IsrProposal> {
-        let Role::Leader(in_sync) = &mut self.role else { return None };
-        in_sync.propose_shrink(self.leader_epoch, self.partition_epoch, self.log_end_offset, now)
+        let ReplicaRole::Leader(progress) = &mut self.role else { return None };
+        progress.propose_shrink(self.leader_epoch, self.partition_epoch, self.log_end_offset, now)
     }
 
     /// Takes the controller's answer to a proposal (`Partition.submitAlterPartition`). See [`Answered`] for what must
@@ -491,73 +502,73 @@ impl PartitionState {
     /// That fewer are in sync is learned from the metadata, which also says, and earlier, how many must be: the answer may
     /// overtake a raised `min.insync.replicas`, and the high watermark would pass whoever the controller keeps eligible
     /// because of it (KIP-966: it moves only while enough are in sync).
-    pub fn on_isr_answer(
+    pub fn on_isr_response(
         &mut self,
         id: ProposalId,
         leader_epoch: LeaderEpoch,
-        answer: &IsrAnswer,
+        response: &IsrResponse,
         now: MonotonicMillis,
-    ) -> Answered {
+    ) -> AlterPartitionResult {
         let local = self.local;
-        let Role::Leader(in_sync) = &mut self.role else { return Answered::Late };
-        let Some(proposal) = in_sync.in_flight(id).filter(|proposal| proposal.leader_epoch == leader_epoch) else {
-            return Answered::Late;
+        let ReplicaRole::Leader(progress) = &mut self.role else { return AlterPartitionResult::Stale };
+        let Some(proposal) = progress.in_flight(id).filter(|proposal| proposal.leader_epoch == leader_epoch) else {
+            return AlterPartitionResult::Stale;
         };
-        match answer {
-            IsrAnswer::Committed { leader_epoch, partition_epoch, isr } => {
+        match response {
+            IsrResponse::Committed { leader_epoch, partition_epoch, isr } => {
                 let current = *leader_epoch == self.leader_epoch && *partition_epoch >= self.partition_epoch;
                 if !current || !isr.contains(&local) {
-                    return Answered::AwaitsMetadata;
+                    return AlterPartitionResult::AwaitsMetadata;
                 }
-                let shrinks = isr.len() < in_sync.isr().len();
+                let shrinks = isr.len() < progress.isr().len();
                 // S11 of the bug zoo takes every answer at its word, as Kafka does.
                 if shrinks && !runtime::mutant!("S11") {
-                    return Answered::AwaitsMetadata;
+                    return AlterPartitionResult::AwaitsMetadata;
                 }
                 if shrinks {
                     runtime::mutant_diverged!("S11");
                 }
-                in_sync.commit(isr.clone());
+                progress.commit(isr.clone());
                 self.partition_epoch = *partition_epoch;
-                Answered::Committed
+                AlterPartitionResult::Committed
             }
-            IsrAnswer::Refused(error) => match refusal(*error) {
-                Refusal::NotApplied => {
-                    in_sync.roll_back(now);
-                    Answered::RolledBack
+            IsrResponse::Rejected(error) => match error_action(*error) {
+                IsrErrorAction::RollBack => {
+                    progress.roll_back(now);
+                    AlterPartitionResult::RolledBack
                 }
-                Refusal::MetadataBehind => Answered::AwaitsMetadata,
-                Refusal::Repeat => Answered::Repeat(proposal.clone()),
+                IsrErrorAction::AwaitMetadata => AlterPartitionResult::AwaitsMetadata,
+                IsrErrorAction::Retry => AlterPartitionResult::Retry(proposal.clone()),
             },
         }
     }
 
     /// Looks again at how far the high watermark may go, and then at who may join the ISR: a member that was just dropped
     /// must first reach what it held back. Costs little when nothing changed.
-    pub fn reconsider(&mut self, now: MonotonicMillis, brokers: &impl Brokers) -> Effects {
+    pub fn reevaluate(&mut self, now: MonotonicMillis, brokers: &impl BrokerLookup) -> ReplicaEffects {
         let high_watermark = self.advance_high_watermark(now, brokers);
-        Effects { high_watermark, propose: self.propose_expansion(now, brokers) }
+        ReplicaEffects { high_watermark, propose: self.propose_expansion(now, brokers) }
     }
 
     /// Looks again at who may join the ISR only.
-    pub fn propose_expansion(&mut self, now: MonotonicMillis, brokers: &impl Brokers) -> Option<IsrProposal> {
-        let Role::Leader(in_sync) = &mut self.role else { return None };
-        in_sync.propose_expansion(self.leader_epoch, self.partition_epoch, self.high_watermark, now, brokers)
+    pub fn propose_expansion(&mut self, now: MonotonicMillis, brokers: &impl BrokerLookup) -> Option<IsrProposal> {
+        let ReplicaRole::Leader(progress) = &mut self.role else { return None };
+        progress.propose_expansion(self.leader_epoch, self.partition_epoch, self.high_watermark, now, brokers)
     }
 
     /// Raises the high watermark as far as every replica has come that is, may be, or is about to be in sync, while enough
     /// are in sync (`Partition.maybeIncrementLeaderHW`, KAFKA-15583).
-    fn advance_high_watermark(&mut self, now: MonotonicMillis, brokers: &impl Brokers) -> Option<Offset> {
-        let in_sync = self.in_sync()?;
+    fn advance_high_watermark(&mut self, now: MonotonicMillis, brokers: &impl BrokerLookup) -> Option<Offset> {
+        let progress = self.follower_progress()?;
         if self.high_watermark >= self.log_end_offset {
             return None;
         }
-        let enough = in_sync.isr().len() >= self.effective_min_isr();
+        let enough = progress.isr().len() >= self.effective_min_isr();
         // Z06 of the bug zoo is the rule before KAFKA-15583.
         if !enough && !runtime::mutant!("Z06") {
             return None;
         }
-        let replicated_to = in_sync.replicated_to(self.log_end_offset, now, brokers);
+        let replicated_to = progress.replicated_to(self.log_end_offset, now, brokers);
         let replicated_to = self.unflushed_from.map_or(replicated_to, |from| replicated_to.min(from));
         if !enough && replicated_to > self.high_watermark {
             runtime::mutant_diverged!("Z06");
@@ -575,12 +586,12 @@ impl PartitionState {
 
     /// The committed in-sync replicas, empty unless this replica leads.
     pub fn isr(&self) -> BTreeSet<BrokerId> {
-        self.in_sync().map(|in_sync| in_sync.isr().clone()).unwrap_or_default()
+        self.follower_progress().map(|progress| progress.isr().clone()).unwrap_or_default()
     }
 
     /// The maximal in-sync replicas, empty unless this replica leads.
     pub fn maximal_isr(&self) -> BTreeSet<BrokerId> {
-        self.in_sync().map(InSync::maximal_isr).unwrap_or_default()
+        self.follower_progress().map(FollowerProgress::maximal_isr).unwrap_or_default()
     }
 }
 

@@ -1,14 +1,14 @@
 //! The shell of a replica, on a simulated disk: who is told what, and when. What is right is tested in [`super::state`].
 
-mod bottle;
-mod preserving;
+mod cluster;
+mod quarantine;
 
-use super::appending::{Acks, Appended};
-use super::context::{CurrentImage, Proposed, SharedExpiryClock};
-use super::fetch_wait::FetchWait;
-use super::fetching::{Arrival, Asker, FetchLimits, Fetched, OffsetSpec};
+use super::appending::{Acks, LogAppendResult};
+use super::context::{CurrentImage, QueuedIsrProposal, SharedExpiryClock};
+use super::delayed_fetch::DelayedFetch;
+use super::fetching::{FetchAttempt, FetchLimits, LogReadResult, LookupOrigin, OffsetSpec};
 use super::isr::FollowerFetch;
-use super::state::{FetchPosition, FollowerPosition, Isolation, Reader};
+use super::state::{FetchOrigin, FetchPosition, FollowerPosition, IsolationLevel};
 use super::*;
 use crate::throttle::Throttles;
 use metadata::config::Properties;
@@ -23,14 +23,14 @@ use protocol::ids::{
 };
 use protocol::record_batch::{BatchBuilder, BatchHeader};
 use runtime::disk::Disk;
-use runtime::simulation::{self, Options, disk as simulated};
+use runtime::simulation::{self, SimOptions, disk as simulated};
 use runtime::sync::{Semaphore, mpsc};
 use runtime::time::{self, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::task::Poll;
 use std::time::Duration;
-use storage::{LogConfig, Recovery};
+use storage::{LogConfig, RecoveryMode};
 
 const LAG_MAX: Duration = Duration::from_secs(2);
 const ALL: FetchLimits = FetchLimits { bytes_max: 1 << 20, at_least_one: true };
@@ -39,8 +39,8 @@ fn tp() -> TopicPartition {
     TopicPartition { topic_id: TopicId(uuid::Uuid::from_u128(7)), partition: PartitionIndex(0) }
 }
 
-fn ids(of: &[i32]) -> Vec<BrokerId> {
-    of.iter().copied().map(BrokerId).collect()
+fn ids(brokers: &[i32]) -> Vec<BrokerId> {
+    brokers.iter().copied().map(BrokerId).collect()
 }
 
 /// Brokers 1, 2 and 3, each under the broker epoch that is its id, all active.
@@ -68,49 +68,59 @@ fn registration(broker_id: BrokerId, incarnation_id: IncarnationId) -> Record {
 }
 
 /// A broker with one replica.
-struct Bench {
+struct Fixture {
     context: Arc<ReplicaContext>,
     partition: Arc<Partition>,
-    proposals: mpsc::UnboundedReceiver<Proposed>,
-    platter: simulated::Disk,
+    proposals: mpsc::UnboundedReceiver<QueuedIsrProposal>,
+    sim_disk: simulated::SimDisk,
 }
 
-fn context(local: i32) -> (Arc<ReplicaContext>, mpsc::UnboundedReceiver<Proposed>) {
-    let (proposals, taken) = mpsc::unbounded_channel();
+fn context(local: i32) -> (Arc<ReplicaContext>, mpsc::UnboundedReceiver<QueuedIsrProposal>) {
+    let (proposals, receiver) = mpsc::unbounded_channel();
     let image = CurrentImage::default();
     image.set(Arc::new(self::image()));
     let (failures, assignments) = (mpsc::unbounded_channel().0, mpsc::unbounded_channel().0);
     let (local, throttles) = (BrokerId(local), Throttles::new(&Properties::new()));
     let (lag_max, expiry) = (LAG_MAX, SharedExpiryClock::default());
-    let copies = vec![Semaphore::new(1)];
-    let context = ReplicaContext { local, lag_max, image, proposals, failures, assignments, throttles, expiry, copies };
-    (Arc::new(context), taken)
+    let quarantine_permits = vec![Semaphore::new(1)];
+    let context = ReplicaContext {
+        local,
+        lag_max,
+        image,
+        proposals,
+        failures,
+        assignments,
+        throttles,
+        expiry,
+        quarantine_permits,
+    };
+    (Arc::new(context), receiver)
 }
 
-impl Bench {
+impl Fixture {
     async fn new(local: i32) -> Self {
-        let platter = simulated::Disk::new(local as u64);
-        let disk = Disk::simulated(platter.clone());
+        let sim_disk = simulated::SimDisk::new(local as u64);
+        let disk = Disk::simulated(sim_disk.clone());
         let created =
             Log::create(&disk, "orders-0", tp().topic_id, tp().partition, LogConfig::default(), WallMillis(0)).await;
         let (context, proposals) = context(local);
         let partition = Partition::new(tp(), "orders".into(), 0, created.unwrap(), None, context.clone());
-        Self { context, partition, proposals, platter }
+        Self { context, partition, proposals, sim_disk }
     }
 
     /// Broker 1 leading in leader epoch 0.
     async fn leading(isr: &[i32]) -> Self {
-        let bench = Self::new(1).await;
-        bench.configure(isr.len(), Throttled::default());
-        bench.elect(0, 0, isr).finish().await;
-        bench
+        let fixture = Self::new(1).await;
+        fixture.configure(isr.len(), ThrottledRoles::default());
+        fixture.elect(0, 0, isr).finish().await;
+        fixture
     }
 
-    fn configure(&self, min_insync_replicas: usize, throttled: Throttled) {
-        self.partition.set_config(Settings { log: LogConfig::default(), min_insync_replicas, throttled });
+    fn configure(&self, min_insync_replicas: usize, throttled: ThrottledRoles) {
+        self.partition.set_config(ReplicaConfig { log: LogConfig::default(), min_insync_replicas, throttled });
     }
 
-    fn update(&self, leader: i32, leader_epoch: i32, partition_epoch: i32, isr: &[i32]) -> Updated {
+    fn update(&self, leader: i32, leader_epoch: i32, partition_epoch: i32, isr: &[i32]) -> UpdateResult {
         self.partition.update(
             &PartitionUpdate {
                 leader: BrokerId::from_wire(leader),
@@ -123,24 +133,24 @@ impl Bench {
         )
     }
 
-    fn elect(&self, leader_epoch: i32, partition_epoch: i32, isr: &[i32]) -> Election {
+    fn elect(&self, leader_epoch: i32, partition_epoch: i32, isr: &[i32]) -> PendingElection {
         match self.update(self.context.local.0, leader_epoch, partition_epoch, isr) {
-            Updated::Elected(election) => election,
+            UpdateResult::Elected(election) => election,
             _ => panic!("broker {} was not elected", self.context.local),
         }
     }
 
-    fn append(&self, acks: Acks) -> Result<Appended, appending::AppendError> {
+    fn append(&self, acks: Acks) -> Result<LogAppendResult, appending::AppendError> {
         append(&self.partition, b"value", acks)
     }
 
-    fn fetch(&self, follower: i32, offset: i64) -> Fetched {
+    fn fetch(&self, follower: i32, offset: i64) -> LogReadResult {
         let (position, reader) = follower_at(follower, offset, None);
-        self.partition.fetch(&position, &reader, ALL, Arrival::First).unwrap()
+        self.partition.fetch(&position, &reader, ALL, FetchAttempt::First).unwrap()
     }
 }
 
-fn append(partition: &Arc<Partition>, value: &[u8], acks: Acks) -> Result<Appended, appending::AppendError> {
+fn append(partition: &Arc<Partition>, value: &[u8], acks: Acks) -> Result<LogAppendResult, appending::AppendError> {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.push(WallMillis(0), None, Some(value), &[]);
     let mut batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE).to_vec();
@@ -148,9 +158,9 @@ fn append(partition: &Arc<Partition>, value: &[u8], acks: Acks) -> Result<Append
     partition.append_as_leader(&mut batch, &[header], acks)
 }
 
-fn follower_at(follower: i32, offset: i64, high_watermark: Option<i64>) -> (FetchPosition, Reader) {
+fn follower_at(follower: i32, offset: i64, high_watermark: Option<i64>) -> (FetchPosition, FetchOrigin) {
     let position = FetchPosition { current_leader_epoch: None, fetch_offset: Offset(offset), last_fetched_epoch: None };
-    let reader = Reader::Follower(FollowerFetch {
+    let reader = FetchOrigin::Follower(FollowerFetch {
         follower: BrokerId(follower),
         broker_epoch: BrokerEpoch(i64::from(follower)),
         fetch_offset: Offset(offset),
@@ -160,21 +170,25 @@ fn follower_at(follower: i32, offset: i64, high_watermark: Option<i64>) -> (Fetc
     (position, reader)
 }
 
-fn consumer_at(offset: i64) -> (FetchPosition, Reader) {
+fn consumer_at(offset: i64) -> (FetchPosition, FetchOrigin) {
     let position = FetchPosition { current_leader_epoch: None, fetch_offset: Offset(offset), last_fetched_epoch: None };
-    (position, Reader::Consumer { isolation: Isolation::ReadUncommitted, leader_only: true })
+    (position, FetchOrigin::Consumer { isolation: IsolationLevel::ReadUncommitted, leader_only: true })
 }
 
-fn simulate<T, F>(seed: u64, options: Options, story: impl FnOnce() -> F + Send + 'static) -> simulation::Outcome<T>
+fn simulate<T, F>(
+    seed: u64,
+    options: SimOptions,
+    test: impl FnOnce() -> F + Send + 'static,
+) -> simulation::SimOutcome<T>
 where
     T: Send + 'static,
     F: Future<Output = T> + 'static,
 {
-    simulation::run(seed, options, story)
+    simulation::run(seed, options, test)
 }
 
-fn run<F: Future<Output = ()> + 'static>(story: impl FnOnce() -> F + Send + 'static) {
-    simulate(1, Options::default(), story).result.expect("the story holds");
+fn run<F: Future<Output = ()> + 'static>(test: impl FnOnce() -> F + Send + 'static) {
+    simulate(1, SimOptions::default(), test).result.expect("the story holds");
 }
 
 fn soon() -> Instant {
@@ -182,209 +196,210 @@ fn soon() -> Instant {
 }
 
 #[test]
-fn a_produce_to_all_waits_for_everybody_in_sync() {
+fn produce_waits_for_all_isr_members_with_acks_all() {
     run(|| async {
-        let bench = Bench::leading(&[1, 2, 3]).await;
-        let mut ticket = bench.append(Acks::All).unwrap().ticket.expect("nobody else has it");
-        bench.fetch(2, 1);
-        assert!(futures_util::poll!(&mut ticket).is_pending());
-        bench.fetch(3, 1);
-        assert_eq!(futures_util::poll!(&mut ticket), Poll::Ready(Ok(())));
-        assert!(bench.append(Acks::Leader).unwrap().ticket.is_none());
+        let fixture = Fixture::leading(&[1, 2, 3]).await;
+        let mut delayed = fixture.append(Acks::All).unwrap().delayed.expect("nobody else has it");
+        fixture.fetch(2, 1);
+        assert!(futures_util::poll!(&mut delayed).is_pending());
+        fixture.fetch(3, 1);
+        assert_eq!(futures_util::poll!(&mut delayed), Poll::Ready(Ok(())));
+        assert!(fixture.append(Acks::Leader).unwrap().delayed.is_none());
     });
 }
 
 #[test]
-fn a_leader_that_steps_down_tells_who_waits_although_the_batch_is_in_its_log() {
+fn delayed_produce_fails_when_leader_steps_down() {
     run(|| async {
-        let bench = Bench::leading(&[1, 2]).await;
-        let ticket = bench.append(Acks::All).unwrap().ticket.unwrap();
-        assert!(matches!(bench.update(2, 1, 1, &[1, 2]), Updated::Follows { new_epoch: true, .. }));
-        assert_eq!(ticket.wait_until(soon()).await, Err(AckError::NotLeader));
-        let refused = bench.append(Acks::All).map(|_| ()).map_err(|error| error.error_code());
-        assert_eq!(refused, Err(ErrorCode::NotLeaderOrFollower));
+        let fixture = Fixture::leading(&[1, 2]).await;
+        let delayed = fixture.append(Acks::All).unwrap().delayed.unwrap();
+        assert!(matches!(fixture.update(2, 1, 1, &[1, 2]), UpdateResult::Follows { new_epoch: true, .. }));
+        assert_eq!(delayed.wait_until(soon()).await, Err(AckError::NotLeader));
+        let rejected = fixture.append(Acks::All).map(|_| ()).map_err(|error| error.error_code());
+        assert_eq!(rejected, Err(ErrorCode::NotLeaderOrFollower));
     });
 }
 
 #[test]
-fn below_the_minimum_in_sync_nothing_is_committed_and_nothing_more_accepted() {
+fn leader_stops_committing_and_rejects_acks_all_when_under_min_isr() {
     run(|| async {
-        let bench = Bench::leading(&[1, 2]).await;
-        let ticket = bench.append(Acks::All).unwrap().ticket.unwrap();
-        assert!(matches!(bench.update(1, 0, 1, &[1]), Updated::Leads));
-        assert_eq!(bench.partition.standing().high_watermark, Offset(0));
-        assert_eq!(ticket.wait_until(soon()).await, Err(AckError::TimedOut));
-        let refused = bench.append(Acks::All).map(|_| ()).map_err(|error| error.error_code());
-        assert_eq!(refused, Err(ErrorCode::NotEnoughReplicas));
-        assert!(bench.append(Acks::Leader).is_ok());
+        let fixture = Fixture::leading(&[1, 2]).await;
+        let delayed = fixture.append(Acks::All).unwrap().delayed.unwrap();
+        assert!(matches!(fixture.update(1, 0, 1, &[1]), UpdateResult::StillLeader));
+        assert_eq!(fixture.partition.status().high_watermark, Offset(0));
+        assert_eq!(delayed.wait_until(soon()).await, Err(AckError::TimedOut));
+        let rejected = fixture.append(Acks::All).map(|_| ()).map_err(|error| error.error_code());
+        assert_eq!(rejected, Err(ErrorCode::NotEnoughReplicas));
+        assert!(fixture.append(Acks::Leader).is_ok());
     });
 }
 
 #[test]
-fn whoever_gives_up_waiting_leaves_nothing_behind() {
+fn delayed_produce_leaves_purgatory_when_dropped_or_timed_out() {
     run(|| async {
-        let bench = Bench::leading(&[1, 2]).await;
-        let (late, gone) = (bench.append(Acks::All).unwrap().ticket.unwrap(), bench.append(Acks::All).unwrap().ticket);
-        drop(gone);
+        let fixture = Fixture::leading(&[1, 2]).await;
+        let (late, cancelled) =
+            (fixture.append(Acks::All).unwrap().delayed.unwrap(), fixture.append(Acks::All).unwrap().delayed);
+        drop(cancelled);
         assert_eq!(late.wait_until(soon()).await, Err(AckError::TimedOut));
-        assert!(bench.partition.replica.lock().acknowledgements.is_empty());
-        bench.fetch(2, 2);
-        assert_eq!(bench.partition.standing().high_watermark, Offset(2));
+        assert!(fixture.partition.replica.lock().delayed_produces.is_empty());
+        fixture.fetch(2, 2);
+        assert_eq!(fixture.partition.status().high_watermark, Offset(2));
     });
 }
 
 #[test]
-fn an_elected_replica_serves_only_once_its_epoch_is_durable() {
+fn new_leader_serves_only_after_epoch_is_durable() {
     run(|| async {
-        let bench = Bench::new(1).await;
-        let election = bench.elect(3, 0, &[1]);
-        let refused = bench.append(Acks::Leader).map(|_| ()).map_err(|error| error.error_code());
-        assert_eq!(refused, Err(ErrorCode::NotLeaderOrFollower));
+        let fixture = Fixture::new(1).await;
+        let election = fixture.elect(3, 0, &[1]);
+        let rejected = fixture.append(Acks::Leader).map(|_| ()).map_err(|error| error.error_code());
+        assert_eq!(rejected, Err(ErrorCode::NotLeaderOrFollower));
         election.finish().await;
-        let durable = bench.platter.durable("orders-0/leader-epoch-checkpoint").expect("the epoch is on the device");
+        let durable = fixture.sim_disk.durable("orders-0/leader-epoch-checkpoint").expect("the epoch is on the device");
         assert_eq!(String::from_utf8(durable).unwrap(), "0\n1\n3 0\n");
-        assert_eq!(bench.append(Acks::Leader).unwrap().leader_epoch, LeaderEpoch(3));
+        assert_eq!(fixture.append(Acks::Leader).unwrap().leader_epoch, LeaderEpoch(3));
     });
 }
 
 #[test]
-fn an_election_that_newer_metadata_overtook_elects_nobody() {
+fn pending_election_is_abandoned_when_newer_metadata_arrives() {
     run(|| async {
-        let bench = Bench::new(1).await;
-        let election = bench.elect(3, 0, &[1]);
-        bench.update(2, 4, 1, &[2]);
+        let fixture = Fixture::new(1).await;
+        let election = fixture.elect(3, 0, &[1]);
+        fixture.update(2, 4, 1, &[2]);
         election.finish().await;
-        assert!(!bench.partition.standing().leads);
+        assert!(!fixture.partition.status().is_leader);
     });
 }
 
 #[test]
-fn metadata_older_than_the_log_elects_nobody() {
+fn replica_declines_leadership_when_log_has_later_epoch() {
     run(|| async {
-        let bench = Bench::new(1).await;
-        bench.elect(3, 5, &[1]).finish().await;
-        bench.append(Acks::Leader).unwrap();
+        let fixture = Fixture::new(1).await;
+        fixture.elect(3, 5, &[1]).finish().await;
+        fixture.append(Acks::Leader).unwrap();
         let log = {
-            let disk = Disk::simulated(bench.platter.clone());
-            let recovery = Recovery::Unclean { recovery_point: Offset(0) };
+            let disk = Disk::simulated(fixture.sim_disk.clone());
+            let recovery = RecoveryMode::Unclean { recovery_point: Offset(0) };
             Log::open(&disk, "orders-0", LogConfig::default(), recovery, WallMillis(0)).await.unwrap()
         };
         let (context, _proposals) = context(1);
         let again = Partition::new(tp(), "orders".into(), 0, log, None, context.clone());
-        let bench = Bench { context, partition: again, ..bench };
-        assert!(matches!(bench.update(1, 2, 4, &[1]), Updated::BehindLog));
-        assert_eq!(bench.elect(4, 6, &[1]).leader_epoch, LeaderEpoch(4));
+        let fixture = Fixture { context, partition: again, ..fixture };
+        assert!(matches!(fixture.update(1, 2, 4, &[1]), UpdateResult::BehindLog));
+        assert_eq!(fixture.elect(4, 6, &[1]).leader_epoch, LeaderEpoch(4));
     });
 }
 
 #[test]
-fn an_append_rings_the_followers_and_a_high_watermark_the_consumers() {
+fn delayed_fetch_wakes_followers_on_append_and_consumers_on_commit() {
     run(|| async {
-        let bench = Bench::leading(&[1, 2]).await;
-        let (follower, consumer) = (FetchWait::new(), FetchWait::new());
+        let fixture = Fixture::leading(&[1, 2]).await;
+        let (follower, consumer) = (DelayedFetch::new(), DelayedFetch::new());
         let (position, reader) = follower_at(2, 0, Some(0));
-        bench.partition.park(&follower, &position, &reader, Offset(0));
+        fixture.partition.delay_fetch(&follower, &position, &reader, Offset(0));
         let (position, reader) = consumer_at(0);
-        bench.partition.park(&consumer, &position, &reader, Offset(0));
-        bench.append(Acks::None).unwrap();
+        fixture.partition.delay_fetch(&consumer, &position, &reader, Offset(0));
+        fixture.append(Acks::None).unwrap();
         let start = time::now();
         follower.ready().await;
         assert_eq!(start.elapsed(), Duration::ZERO);
         assert!(time::timeout(Duration::from_millis(1), consumer.ready()).await.is_err());
-        bench.fetch(2, 1);
+        fixture.fetch(2, 1);
         consumer.ready().await;
     });
 }
 
 #[test]
-fn a_follower_hears_of_a_high_watermark_alone_once_nothing_else_comes() {
+fn follower_fetch_completes_after_linger_when_only_high_watermark_changed() {
     run(|| async {
-        let bench = Bench::leading(&[1, 2, 3]).await;
-        bench.append(Acks::None).unwrap();
-        bench.fetch(2, 1);
-        let (wait, (position, reader)) = (FetchWait::new(), follower_at(2, 1, Some(0)));
-        bench.partition.park(&wait, &position, &reader, Offset(1));
-        bench.fetch(3, 1);
+        let fixture = Fixture::leading(&[1, 2, 3]).await;
+        fixture.append(Acks::None).unwrap();
+        fixture.fetch(2, 1);
+        let (wait, (position, reader)) = (DelayedFetch::new(), follower_at(2, 1, Some(0)));
+        fixture.partition.delay_fetch(&wait, &position, &reader, Offset(1));
+        fixture.fetch(3, 1);
         let start = time::now();
         wait.ready().await;
         assert!(start.elapsed() >= Duration::from_millis(10), "{:?}", start.elapsed());
         // One that knows it already is left in peace.
-        let (wait, (position, reader)) = (FetchWait::new(), follower_at(2, 1, Some(1)));
-        bench.partition.park(&wait, &position, &reader, Offset(1));
+        let (wait, (position, reader)) = (DelayedFetch::new(), follower_at(2, 1, Some(1)));
+        fixture.partition.delay_fetch(&wait, &position, &reader, Offset(1));
         assert!(time::timeout(Duration::from_millis(500), wait.ready()).await.is_err());
     });
 }
 
 #[test]
-fn a_fetch_that_parks_too_late_is_rung_at_once() {
+fn delayed_fetch_wakes_immediately_when_state_changed_before_registration() {
     run(|| async {
-        let bench = Bench::leading(&[1, 2]).await;
-        let (wait, (position, reader)) = (FetchWait::new(), follower_at(2, 0, None));
-        bench.append(Acks::None).unwrap();
-        bench.partition.park(&wait, &position, &reader, Offset(0));
+        let fixture = Fixture::leading(&[1, 2]).await;
+        let (wait, (position, reader)) = (DelayedFetch::new(), follower_at(2, 0, None));
+        fixture.append(Acks::None).unwrap();
+        fixture.partition.delay_fetch(&wait, &position, &reader, Offset(0));
         wait.ready().await;
-        let (wait, (position, reader)) = (FetchWait::new(), consumer_at(0));
-        bench.update(2, 1, 1, &[1, 2]);
-        bench.partition.park(&wait, &position, &reader, Offset(0));
+        let (wait, (position, reader)) = (DelayedFetch::new(), consumer_at(0));
+        fixture.update(2, 1, 1, &[1, 2]);
+        fixture.partition.delay_fetch(&wait, &position, &reader, Offset(0));
         wait.ready().await;
     });
 }
 
 #[test]
-fn a_leader_that_may_know_too_little_does_not_tell_the_newest_offset() {
+fn leader_returns_offset_not_available_when_high_watermark_is_stale() {
     run(|| async {
-        let bench = Bench::leading(&[1, 2]).await;
-        bench.append(Acks::None).unwrap();
-        bench.elect(1, 1, &[1, 2]).finish().await;
-        let list = |asker| bench.partition.list_offset(None, OffsetSpec::Latest, asker);
-        let client = Asker::Client(Isolation::ReadUncommitted);
+        let fixture = Fixture::leading(&[1, 2]).await;
+        fixture.append(Acks::None).unwrap();
+        fixture.elect(1, 1, &[1, 2]).finish().await;
+        let list = |origin| fixture.partition.list_offset(None, OffsetSpec::Latest, origin);
+        let client = LookupOrigin::Client(IsolationLevel::ReadUncommitted);
         assert_eq!(list(client).await.map_err(|error| error.error_code()), Err(ErrorCode::OffsetNotAvailable));
-        assert_eq!(list(Asker::Replica).await.unwrap().unwrap().offset, Offset(1));
-        bench.fetch(2, 1);
+        assert_eq!(list(LookupOrigin::Replica).await.unwrap().unwrap().offset, Offset(1));
+        fixture.fetch(2, 1);
         assert_eq!(list(client).await.unwrap().unwrap().offset, Offset(1));
     });
 }
 
 #[test]
-fn a_disk_that_fails_ends_the_replica_and_tells_who_waits() {
+fn replica_goes_offline_and_fails_delayed_produces_on_disk_error() {
     run(|| async {
-        let bench = Bench::leading(&[1, 2]).await;
-        let ticket = bench.append(Acks::All).unwrap().ticket.unwrap();
-        bench.platter.set_faults(simulated::Faults { no_space: true, ..simulated::Faults::default() });
-        let code = |appended: Result<Appended, appending::AppendError>| {
+        let fixture = Fixture::leading(&[1, 2]).await;
+        let delayed = fixture.append(Acks::All).unwrap().delayed.unwrap();
+        fixture.sim_disk.set_faults(simulated::DiskFaults { no_space: true, ..simulated::DiskFaults::default() });
+        let code = |appended: Result<LogAppendResult, appending::AppendError>| {
             appended.map(|_| ()).map_err(|error| error.error_code())
         };
-        assert_eq!(code(bench.append(Acks::All)), Err(ErrorCode::KafkaStorageError));
-        assert_eq!(ticket.wait_until(soon()).await, Err(AckError::Offline));
-        bench.platter.set_faults(simulated::Faults::default());
-        assert_eq!(code(bench.append(Acks::Leader)), Err(ErrorCode::KafkaStorageError), "it stays offline");
+        assert_eq!(code(fixture.append(Acks::All)), Err(ErrorCode::KafkaStorageError));
+        assert_eq!(delayed.wait_until(soon()).await, Err(AckError::Offline));
+        fixture.sim_disk.set_faults(simulated::DiskFaults::default());
+        assert_eq!(code(fixture.append(Acks::Leader)), Err(ErrorCode::KafkaStorageError), "it stays offline");
         let (position, reader) = consumer_at(0);
-        let fetched = bench.partition.fetch(&position, &reader, ALL, Arrival::First).map(|_| ());
+        let fetched = fixture.partition.fetch(&position, &reader, ALL, FetchAttempt::First).map(|_| ());
         assert_eq!(fetched.map_err(|error| error.error_code()), Err(ErrorCode::KafkaStorageError));
     });
 }
 
 #[test]
-fn a_throttled_leader_sends_nothing_more_to_a_follower_that_is_behind() {
+fn leader_throttles_out_of_sync_follower_when_quota_is_exceeded() {
     run(|| async {
-        let bench = Bench::leading(&[1, 2]).await;
-        let throttled = Throttled { leader: true, follower: false };
-        bench.configure(1, throttled);
-        bench.append(Acks::Leader).unwrap();
-        bench.context.throttles.leaders.set_rate(1);
-        assert!(bench.fetch(3, 0).records.is_some(), "nothing of the rate is used");
-        bench.partition.on_sent_to_follower(100);
-        assert!(bench.fetch(3, 0).records.is_none());
-        assert!(bench.fetch(2, 0).records.is_some(), "it is in sync, and is kept so");
-        bench.configure(1, Throttled::default());
-        assert!(bench.fetch(3, 0).records.is_some(), "the topic does not name it any more");
+        let fixture = Fixture::leading(&[1, 2]).await;
+        let throttled = ThrottledRoles { leader: true, follower: false };
+        fixture.configure(1, throttled);
+        fixture.append(Acks::Leader).unwrap();
+        fixture.context.throttles.leaders.set_rate(1);
+        assert!(fixture.fetch(3, 0).records.is_some(), "nothing of the rate is used");
+        fixture.partition.on_sent_to_follower(100);
+        assert!(fixture.fetch(3, 0).records.is_none());
+        assert!(fixture.fetch(2, 0).records.is_some(), "it is in sync, and is kept so");
+        fixture.configure(1, ThrottledRoles::default());
+        assert!(fixture.fetch(3, 0).records.is_some(), "the topic does not name it any more");
     });
 }
 
 #[test]
-fn a_follower_whose_last_leader_epoch_rotted_is_damaged_and_not_stuck() {
+fn follower_reports_corruption_when_last_leader_epoch_is_corrupt() {
     run(|| async {
-        let (leader, follower) = (Bench::leading(&[1, 2]).await, Bench::new(2).await);
+        let (leader, follower) = (Fixture::leading(&[1, 2]).await, Fixture::new(2).await);
         (0..2).for_each(|_| drop(leader.append(Acks::None).unwrap()));
         follower.update(1, 5, 0, &[1, 2]);
         let mut records = leader.fetch(2, 0).records.unwrap().slice.read().unwrap();
@@ -392,175 +407,179 @@ fn a_follower_whose_last_leader_epoch_rotted_is_damaged_and_not_stuck() {
         // The leader epoch of a batch is its bytes 12 to 16, and not under its CRC.
         records[15] = 5;
         let append = |records: &[u8]| {
-            let asked = follower.partition.follower_position(LeaderEpoch(5)).unwrap();
-            let sent = copying::FromLeader { records, high_watermark: Offset(0), log_start_offset: Offset(0) };
-            follower.partition.append_as_follower(&asked, &sent).map(|copied| copied.current)
+            let position = follower.partition.follower_position(LeaderEpoch(5)).unwrap();
+            let data = replicating::LeaderData { records, high_watermark: Offset(0), log_start_offset: Offset(0) };
+            follower.partition.append_as_follower(&position, &data).map(|result| result.is_current)
         };
         assert!(append(&records).unwrap());
-        assert!(follower.partition.replica.lock().damage_told.is_none());
+        assert!(follower.partition.replica.lock().corruption_reported_at.is_none());
         assert_eq!(append(&second).unwrap_err().error_code(), ErrorCode::CorruptMessage);
-        assert!(follower.partition.replica.lock().damage_told.is_some(), "it is to be copied anew");
+        assert!(follower.partition.replica.lock().corruption_reported_at.is_some(), "it is to be copied anew");
     });
 }
 
 #[test]
-fn a_log_that_ends_in_an_epoch_that_nobody_led_in_is_damaged() {
+fn follower_reports_corruption_when_log_ends_in_future_epoch() {
     run(|| async {
-        let bench = Bench::new(2).await;
-        bench.update(1, 5, 0, &[1, 2]);
-        let asked = bench.partition.follower_position(LeaderEpoch(5)).unwrap();
-        let told = |last| {
+        let fixture = Fixture::new(2).await;
+        fixture.update(1, 5, 0, &[1, 2]);
+        let position = fixture.partition.follower_position(LeaderEpoch(5)).unwrap();
+        let is_reported = |last| {
             let last_fetched_epoch = Some(LeaderEpoch(last));
-            bench.partition.check_last_epoch(&FollowerPosition { last_fetched_epoch, ..asked });
-            bench.partition.replica.lock().damage_told.is_some()
+            fixture.partition.check_last_epoch(&FollowerPosition { last_fetched_epoch, ..position });
+            fixture.partition.replica.lock().corruption_reported_at.is_some()
         };
-        assert!(!told(5), "the leader may have lost the offset");
-        assert!(told(6));
+        assert!(!is_reported(5), "the leader may have lost the offset");
+        assert!(is_reported(6));
     });
 }
 
 #[test]
-fn a_follower_appends_only_what_follows_its_log_in_its_epoch() {
+fn follower_discards_fetch_response_when_offset_or_epoch_is_stale() {
     run(|| async {
-        let (leader, follower) = (Bench::leading(&[1, 2]).await, Bench::new(2).await);
+        let (leader, follower) = (Fixture::leading(&[1, 2]).await, Fixture::new(2).await);
         leader.append(Acks::None).unwrap();
         follower.update(1, 0, 0, &[1, 2]);
-        let asked = follower.partition.follower_position(LeaderEpoch(0)).unwrap();
+        let position = follower.partition.follower_position(LeaderEpoch(0)).unwrap();
         let records = leader.fetch(2, 0).records.unwrap().slice.read().unwrap();
-        let sent = copying::FromLeader { records: &records, high_watermark: Offset(0), log_start_offset: Offset(0) };
-        assert!(follower.partition.append_as_follower(&asked, &sent).unwrap().current);
-        assert!(!follower.partition.append_as_follower(&asked, &sent).unwrap().current, "the same answer again");
-        let asked = follower.partition.follower_position(LeaderEpoch(0)).unwrap();
-        assert_eq!(asked.fetch_offset, Offset(1));
+        let data =
+            replicating::LeaderData { records: &records, high_watermark: Offset(0), log_start_offset: Offset(0) };
+        assert!(follower.partition.append_as_follower(&position, &data).unwrap().is_current);
+        assert!(!follower.partition.append_as_follower(&position, &data).unwrap().is_current, "the same answer again");
+        let position = follower.partition.follower_position(LeaderEpoch(0)).unwrap();
+        assert_eq!(position.fetch_offset, Offset(1));
         follower.update(3, 1, 1, &[2, 3]);
-        let late = copying::FromLeader { records: &[], high_watermark: Offset(1), log_start_offset: Offset(0) };
-        assert!(!follower.partition.append_as_follower(&asked, &late).unwrap().current, "of another leader epoch");
-        assert_eq!(follower.partition.standing().high_watermark, Offset(0));
+        let late = replicating::LeaderData { records: &[], high_watermark: Offset(1), log_start_offset: Offset(0) };
+        assert!(
+            !follower.partition.append_as_follower(&position, &late).unwrap().is_current,
+            "of another leader epoch"
+        );
+        assert_eq!(follower.partition.status().high_watermark, Offset(0));
         assert_eq!(follower.partition.follower_position(LeaderEpoch(0)), None::<FollowerPosition>);
     });
 }
 
 /// A new leader with ten records that all may be committed, of which it knows of none; a follower that has four of them
 /// fetches. Returns whom it proposes.
-async fn proposed_with_a_follower_below_the_epoch_start() -> Option<BTreeSet<BrokerId>> {
-    let mut bench = Bench::leading(&[1, 2]).await;
-    (0..10).for_each(|_| assert!(bench.append(Acks::None).is_ok()));
-    bench.elect(1, 1, &[1, 2]).finish().await;
-    bench.fetch(3, 4);
-    bench.proposals.try_recv().ok().map(|proposed| proposed.proposal.isr())
+async fn proposed_isr_below_epoch_start() -> Option<BTreeSet<BrokerId>> {
+    let mut fixture = Fixture::leading(&[1, 2]).await;
+    (0..10).for_each(|_| assert!(fixture.append(Acks::None).is_ok()));
+    fixture.elect(1, 1, &[1, 2]).finish().await;
+    fixture.fetch(3, 4);
+    fixture.proposals.try_recv().ok().map(|proposed| proposed.proposal.isr())
 }
 
 #[test]
-fn the_mutant_z04_lets_a_follower_join_below_the_epoch_start() {
-    let right = simulate(1, Options::default(), proposed_with_a_follower_below_the_epoch_start);
-    assert_eq!(right.result.unwrap(), None);
-    let options = Options { mutant: Some("Z04".to_owned()), ..Options::default() };
-    let wrong = simulate(1, options, proposed_with_a_follower_below_the_epoch_start);
-    assert_eq!(wrong.result.unwrap(), Some(ids(&[1, 2, 3]).into_iter().collect()));
-    assert_eq!(wrong.diverged.get("Z04"), Some(&1));
+fn mutant_z04_adds_follower_to_isr_below_epoch_start() {
+    let correct = simulate(1, SimOptions::default(), proposed_isr_below_epoch_start);
+    assert_eq!(correct.result.unwrap(), None);
+    let options = SimOptions { mutant: Some("Z04".to_owned()), ..SimOptions::default() };
+    let mutated = simulate(1, options, proposed_isr_below_epoch_start);
+    assert_eq!(mutated.result.unwrap(), Some(ids(&[1, 2, 3]).into_iter().collect()));
+    assert_eq!(mutated.diverged.get("Z04"), Some(&1));
 }
 
 /// A follower falls silent and leaves the ISR, and nothing more happens. Returns what the one produce that waited is told.
-async fn told_after_a_shrink() -> Result<(), AckError> {
-    let mut bench = Bench::leading(&[1, 2]).await;
-    bench.configure(1, Throttled::default());
-    let ticket = bench.append(Acks::All).unwrap().ticket.unwrap();
+async fn produce_result_after_shrink() -> Result<(), AckError> {
+    let mut fixture = Fixture::leading(&[1, 2]).await;
+    fixture.configure(1, ThrottledRoles::default());
+    let delayed = fixture.append(Acks::All).unwrap().delayed.unwrap();
     time::sleep(LAG_MAX * 2).await;
-    bench.partition.tick();
-    let proposal = bench.proposals.try_recv().unwrap().proposal;
+    fixture.partition.tick();
+    let proposal = fixture.proposals.try_recv().unwrap().proposal;
     let (leader_epoch, isr) = (proposal.leader_epoch, proposal.isr());
-    let answer = IsrAnswer::Committed { leader_epoch, partition_epoch: PartitionEpoch(1), isr };
-    bench.partition.on_isr_answer(&proposal, &answer);
-    bench.update(1, 0, 1, &[1]);
-    ticket.wait_until(soon()).await
+    let response = IsrResponse::Committed { leader_epoch, partition_epoch: PartitionEpoch(1), isr };
+    fixture.partition.on_isr_response(&proposal, &response);
+    fixture.update(1, 0, 1, &[1]);
+    delayed.wait_until(soon()).await
 }
 
 #[test]
-fn the_mutant_z11_leaves_a_produce_waiting_for_whoever_left_the_isr() {
-    assert_eq!(simulate(1, Options::default(), told_after_a_shrink).result.unwrap(), Ok(()));
-    let options = Options { mutant: Some("Z11".to_owned()), ..Options::default() };
-    let wrong = simulate(1, options, told_after_a_shrink);
-    assert_eq!(wrong.result.unwrap(), Err(AckError::TimedOut));
-    assert!(wrong.diverged.contains_key("Z11"));
+fn mutant_z11_leaves_produce_waiting_after_isr_shrink() {
+    assert_eq!(simulate(1, SimOptions::default(), produce_result_after_shrink).result.unwrap(), Ok(()));
+    let options = SimOptions { mutant: Some("Z11".to_owned()), ..SimOptions::default() };
+    let mutated = simulate(1, options, produce_result_after_shrink);
+    assert_eq!(mutated.result.unwrap(), Err(AckError::TimedOut));
+    assert!(mutated.diverged.contains_key("Z11"));
 }
 
 /// Broker 1 alone in sync, of a topic that flushes after so many records.
-async fn flushing(flush_messages: u64) -> Bench {
-    let bench = Bench::leading(&[1]).await;
+async fn flushing(flush_messages: u64) -> Fixture {
+    let fixture = Fixture::leading(&[1]).await;
     let log = LogConfig { flush_messages, ..LogConfig::default() };
-    bench.partition.set_config(Settings { log, min_insync_replicas: 1, throttled: Throttled::default() });
-    bench
+    fixture.partition.set_config(ReplicaConfig { log, min_insync_replicas: 1, throttled: ThrottledRoles::default() });
+    fixture
 }
 
 #[test]
-fn a_record_that_asks_for_a_flush_is_committed_once_it_is_on_the_device() {
+fn record_commits_only_after_forced_flush() {
     run(|| async {
-        let bench = flushing(1).await;
-        let high_watermark = || bench.partition.standing().high_watermark;
-        let tickets: Vec<_> = (0..3).map(|_| bench.append(Acks::All).unwrap().ticket.expect("it waits")).collect();
+        let fixture = flushing(1).await;
+        let high_watermark = || fixture.partition.status().high_watermark;
+        let produces: Vec<_> = (0..3).map(|_| fixture.append(Acks::All).unwrap().delayed.expect("it waits")).collect();
         assert_eq!(high_watermark(), Offset(0));
-        for (at, ticket) in tickets.into_iter().enumerate() {
-            ticket.wait_until(soon()).await.unwrap();
-            assert!(high_watermark() > Offset(at as i64) && bench.partition.recovery_point() >= high_watermark());
+        for (at, delayed) in produces.into_iter().enumerate() {
+            delayed.wait_until(soon()).await.unwrap();
+            assert!(high_watermark() > Offset(at as i64) && fixture.partition.recovery_point() >= high_watermark());
         }
-        bench.append(Acks::Leader).unwrap().flush.expect("it waits").finish().await.unwrap();
-        assert_eq!(bench.partition.recovery_point(), Offset(4));
+        fixture.append(Acks::Leader).unwrap().flush.expect("it waits").finish().await.unwrap();
+        assert_eq!(fixture.partition.recovery_point(), Offset(4));
     });
 }
 
 #[test]
-fn a_produce_is_answered_in_time_though_its_flush_hangs() {
+fn produce_times_out_when_flush_hangs() {
     run(|| async {
-        let bench = flushing(1).await;
-        bench.platter.set_faults(simulated::Faults { stalled_sync: true, ..simulated::Faults::default() });
-        let ticket = bench.append(Acks::All).unwrap().ticket.expect("it waits");
-        assert_eq!(ticket.wait_until(soon()).await, Err(AckError::TimedOut));
+        let fixture = flushing(1).await;
+        fixture.sim_disk.set_faults(simulated::DiskFaults { stalled_sync: true, ..simulated::DiskFaults::default() });
+        let delayed = fixture.append(Acks::All).unwrap().delayed.expect("it waits");
+        assert_eq!(delayed.wait_until(soon()).await, Err(AckError::TimedOut));
     });
 }
 
 #[test]
-fn a_flush_that_fails_when_its_producer_has_gone_takes_the_replica_offline() {
+fn replica_goes_offline_when_flush_fails_after_produce_is_cancelled() {
     run(|| async {
-        let bench = flushing(1).await;
-        bench.platter.set_faults(simulated::Faults { sync_error: 1000, ..simulated::Faults::default() });
-        drop(bench.append(Acks::All).unwrap());
+        let fixture = flushing(1).await;
+        fixture.sim_disk.set_faults(simulated::DiskFaults { sync_error: 1000, ..simulated::DiskFaults::default() });
+        drop(fixture.append(Acks::All).unwrap());
         time::sleep(Duration::from_secs(9)).await;
-        bench.platter.set_faults(simulated::Faults::default());
-        assert_eq!(bench.append(Acks::All).unwrap_err().error_code(), ErrorCode::KafkaStorageError);
+        fixture.sim_disk.set_faults(simulated::DiskFaults::default());
+        assert_eq!(fixture.append(Acks::All).unwrap_err().error_code(), ErrorCode::KafkaStorageError);
     });
 }
 
 #[test]
-fn records_that_come_during_a_flush_and_ask_for_none_are_not_held_back() {
+fn records_appended_during_flush_commit_when_below_flush_messages() {
     run(|| async {
-        let bench = flushing(3).await;
-        let flushes: Vec<_> = (0..5).map(|_| bench.append(Acks::Leader).unwrap().flush).collect();
+        let fixture = flushing(3).await;
+        let flushes: Vec<_> = (0..5).map(|_| fixture.append(Acks::Leader).unwrap().flush).collect();
         assert_eq!(flushes.iter().map(Option::is_some).collect::<Vec<_>>(), [false, false, true, true, true]);
         for flush in flushes.into_iter().flatten() {
             time::timeout_at(soon(), flush.finish()).await.expect("a flush has ended").unwrap();
         }
-        assert_eq!(bench.partition.standing().high_watermark, Offset(5));
+        assert_eq!(fixture.partition.status().high_watermark, Offset(5));
     });
 }
 
 #[test]
-fn a_new_leader_commits_nothing_that_waits_for_a_flush_which_it_began_as_a_follower() {
+fn new_leader_does_not_commit_records_with_pending_flush() {
     run(|| async {
-        let bench = flushing(1).await;
-        let ticket = bench.append(Acks::All).unwrap().ticket;
-        bench.platter.set_faults(simulated::Faults { stalled_sync: true, ..simulated::Faults::default() });
-        assert!(matches!(bench.update(2, 1, 1, &[1, 2]), Updated::Follows { .. }));
-        let election = bench.elect(2, 2, &[1]);
-        bench.platter.set_faults(simulated::Faults::default());
+        let fixture = flushing(1).await;
+        let delayed = fixture.append(Acks::All).unwrap().delayed;
+        fixture.sim_disk.set_faults(simulated::DiskFaults { stalled_sync: true, ..simulated::DiskFaults::default() });
+        assert!(matches!(fixture.update(2, 1, 1, &[1, 2]), UpdateResult::Follows { .. }));
+        let election = fixture.elect(2, 2, &[1]);
+        fixture.sim_disk.set_faults(simulated::DiskFaults::default());
         election.finish().await;
-        let standing = bench.partition.standing();
-        assert!(standing.high_watermark <= bench.partition.recovery_point(), "{standing:?}");
-        drop(ticket);
+        let status = fixture.partition.status();
+        assert!(status.high_watermark <= fixture.partition.recovery_point(), "{status:?}");
+        drop(delayed);
     });
 }
 
 #[test]
-fn expiry_ignores_a_clock_jump_before_the_first_retention_check() {
+fn expiry_ignores_clock_jump_before_first_retention_check() {
     run(|| async {
         let node = runtime::simulation::add_node("broker", [10, 0, 0, 1].into());
         let (report, mut reported) = mpsc::unbounded_channel();

@@ -4,11 +4,14 @@
 //! of loading must not look like a clean stop the next time (KAFKA-10471).
 
 use super::{
-    Checkpoints, CleanerStanding, Directory, FetchChange, Moves, Partitions, Replicas, Unopened, cleaning, log_config,
+    Checkpoints, CleanerStatus, FetcherCommand, LogDirectory, Moves, OpenFailure, ReplicaManager, ReplicaMap,
+    compaction, log_config,
 };
 use crate::partition::Partition;
-use crate::partition::context::Assignment;
-use crate::partition::context::{COPIES_AT_ONCE, CurrentImage, Proposed, ReplicaContext, SharedExpiryClock, wall_now};
+use crate::partition::context::DirAssignment;
+use crate::partition::context::{
+    CurrentImage, QUARANTINE_COPIES_MAX, QueuedIsrProposal, ReplicaContext, SharedExpiryClock, wall_now,
+};
 use crate::throttle::Throttles;
 use futures_util::stream::{self, StreamExt};
 use metadata::config::{Properties, TopicConfig};
@@ -21,8 +24,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
-use storage::directory::{CleanShutdown, Kind, MetaProperties};
-use storage::{Checkpoint, Log, LogConfig, LogError, Recovery, checkpoint, directory};
+use storage::directory::{CleanShutdown, MetaProperties, SubdirectoryKind};
+use storage::{Checkpoint, Log, LogConfig, LogError, RecoveryMode, checkpoint, directory};
 
 /// The rank of the place where the channel of failures waits to be taken.
 const FAILURES_RANK: u8 = 6;
@@ -38,7 +41,7 @@ const LAST_LOG_LOADS: Duration = Duration::from_secs(10);
 
 /// What [`Partitions::load`] needs to know.
 #[derive(Clone, Debug)]
-pub struct PartitionsConfig {
+pub struct ReplicaManagerConfig {
     /// This broker.
     pub node_id: BrokerId,
     /// Its cluster.
@@ -50,31 +53,31 @@ pub struct PartitionsConfig {
 }
 
 /// What replicas say to what stands above them: `replication` takes it.
-pub struct Outgoing {
+pub struct ReplicationChannels {
     /// ISR proposals.
-    pub proposals: mpsc::UnboundedReceiver<Proposed>,
+    pub proposals: mpsc::UnboundedReceiver<QueuedIsrProposal>,
     /// What is to be copied from whom.
-    pub fetching: mpsc::UnboundedReceiver<FetchChange>,
+    pub fetching: mpsc::UnboundedReceiver<FetcherCommand>,
     /// Where replicas are, for the controller.
-    pub assignments: mpsc::UnboundedReceiver<Assignment>,
+    pub assignments: mpsc::UnboundedReceiver<DirAssignment>,
 }
 
 /// A broker's replicas, loaded.
-pub struct Loaded {
+pub struct LoadedReplicas {
     /// The replicas. Nobody serves them before the metadata has spoken.
-    pub partitions: Arc<Partitions>,
+    pub partitions: Arc<ReplicaManager>,
     /// Under which registration this broker stopped cleanly, if it did, in every directory: proof for the controller that
     /// nothing was lost (KIP-966).
     pub previous_broker_epoch: Option<BrokerEpoch>,
     /// The logs for which that is no proof: they could not be opened, or have lost records since.
-    pub damaged: Vec<(String, PartitionIndex)>,
+    pub corrupt_logs: Vec<(String, PartitionIndex)>,
     /// For `replication`.
-    pub outgoing: Outgoing,
+    pub channels: ReplicationChannels,
 }
 
 /// Why the log directories cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum LoadError {
+pub enum LogDirLoadError {
     /// There is none.
     #[error("a broker needs at least one log directory")]
     NoDirectory,
@@ -100,13 +103,13 @@ pub enum LoadError {
 }
 
 /// A directory that was opened, and how it had been left.
-struct Opened {
-    directory: Directory,
+struct OpenedDirectory {
+    directory: LogDirectory,
     clean: bool,
     broker_epoch: Option<BrokerEpoch>,
 }
 
-impl Partitions {
+impl ReplicaManager {
     /// Opens every log in the directories, and recovers those that were not left cleanly.
     ///
     /// A directory whose disk refuses is left out while another works, with all of its replicas.
@@ -116,15 +119,15 @@ impl Partitions {
     ///
     /// # Errors
     /// See [`LoadError`].
-    pub async fn load(config: PartitionsConfig, disks: Vec<Disk>) -> Result<Loaded, LoadError> {
+    pub async fn load(config: ReplicaManagerConfig, disks: Vec<Disk>) -> Result<LoadedReplicas, LogDirLoadError> {
         if disks.is_empty() {
-            return Err(LoadError::NoDirectory);
+            return Err(LogDirLoadError::NoDirectory);
         }
-        let (opened, refused) = open_directories(&config, disks).await?;
-        let (proposals, proposals_taken) = mpsc::unbounded_channel();
-        let (fetching, fetching_taken) = mpsc::unbounded_channel();
-        let (assignments, assignments_taken) = mpsc::unbounded_channel();
-        let (failures, failures_taken) = mpsc::unbounded_channel();
+        let (opened, offline) = open_directories(&config, disks).await?;
+        let (proposals, proposals_rx) = mpsc::unbounded_channel();
+        let (fetcher_commands, fetching_rx) = mpsc::unbounded_channel();
+        let (assignments, assignments_rx) = mpsc::unbounded_channel();
+        let (failures, failures_rx) = mpsc::unbounded_channel();
         let context = Arc::new(ReplicaContext {
             local: config.node_id,
             lag_max: Duration::from_millis(config.properties.unsigned("replica.lag.time.max.ms")),
@@ -134,64 +137,67 @@ impl Partitions {
             assignments,
             throttles: Throttles::new(&config.properties),
             expiry: SharedExpiryClock::default(),
-            copies: opened.iter().map(|_| Semaphore::new(COPIES_AT_ONCE)).collect(),
+            quarantine_permits: opened.iter().map(|_| Semaphore::new(QUARANTINE_COPIES_MAX)).collect(),
         });
-        let (mut logs, mut interrupted, mut damaged) = (Vec::new(), Vec::new(), BTreeSet::new());
-        let mut proof = opened[0].broker_epoch.filter(|_| refused.is_empty());
+        let (mut logs, mut interrupted, mut corrupt_logs) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut proof = opened[0].broker_epoch.filter(|_| offline.is_empty());
         for (number, opened) in opened.iter().enumerate() {
             let is_loaded = match load_logs(&config, &context, number, opened, &mut logs, &mut interrupted).await {
-                Ok(of_directory) => {
-                    damaged.extend(of_directory);
+                Ok(corrupt) => {
+                    corrupt_logs.extend(corrupt);
                     true
                 }
                 Err(cause) => {
-                    fail_at_start(number, opened, cause, &mut logs);
+                    fail_during_load(number, opened, cause, &mut logs);
                     false
                 }
             };
             proof = proof.filter(|epoch| opened.clean && is_loaded && opened.broker_epoch == Some(*epoch));
         }
-        let found = only_once(logs, &opened).await?;
+        let unclaimed = deduplicate_logs(logs, &opened).await?;
         sometimes!(proof.is_some(), "a broker starts with proof of a clean stop");
         let partitions = Self {
             context,
             properties: config.properties,
             incarnation_id: config.incarnation_id,
             directories: opened.into_iter().map(|opened| opened.directory).collect(),
-            refused,
-            replicas: Lock::new(super::RANK, Replicas { found, ..Replicas::default() }),
-            order: Lock::new(super::ORDER_RANK, ()),
+            unusable: offline,
+            replicas: Lock::new(super::RANK, ReplicaMap { unclaimed, ..ReplicaMap::default() }),
+            apply_lock: Lock::new(super::ORDER_RANK, ()),
             leader_lost: Notify::new(),
             election_ended: Arc::default(),
-            fetching,
+            fetcher_commands,
             moves: Lock::new(MOVES_RANK, Moves { interrupted, ..Moves::default() }),
-            failures: Lock::new(FAILURES_RANK, Some(failures_taken)),
+            failures: Lock::new(FAILURES_RANK, Some(failures_rx)),
             failed: Notify::new(),
-            cleaner: Lock::new(cleaning::RANK, CleanerStanding::default()),
+            cleaner: Lock::new(compaction::RANK, CleanerStatus::default()),
         };
-        let outgoing =
-            Outgoing { proposals: proposals_taken, fetching: fetching_taken, assignments: assignments_taken };
-        Ok(Loaded {
+        let channels =
+            ReplicationChannels { proposals: proposals_rx, fetching: fetching_rx, assignments: assignments_rx };
+        Ok(LoadedReplicas {
             partitions: Arc::new(partitions),
             previous_broker_epoch: proof,
-            damaged: damaged.into_iter().collect(),
-            outgoing,
+            corrupt_logs: corrupt_logs.into_iter().collect(),
+            channels,
         })
     }
 }
 
 /// Claims every directory. One whose disk refuses is left out, and takes its replicas with it, as long as another works
 /// (KIP-112); answers also which those are.
-async fn open_directories(config: &PartitionsConfig, disks: Vec<Disk>) -> Result<(Vec<Opened>, Vec<Disk>), LoadError> {
-    let (mut opened, mut refused, mut first) = (Vec::with_capacity(disks.len()), Vec::new(), None);
+async fn open_directories(
+    config: &ReplicaManagerConfig,
+    disks: Vec<Disk>,
+) -> Result<(Vec<OpenedDirectory>, Vec<Disk>), LogDirLoadError> {
+    let (mut opened, mut offline, mut first) = (Vec::with_capacity(disks.len()), Vec::new(), None);
     for disk in disks {
         let root = disk.root();
         match open_directory(config, disk.clone()).await {
             Ok(directory) => opened.push(directory),
             Err(DirectoryError::Log(cause)) if cause.is_disk_failure() => {
                 tracing::error!(directory = %root, error = %cause, "a log directory cannot be used");
-                refused.push(disk);
-                first.get_or_insert(LoadError::Log { directory: root, cause });
+                offline.push(disk);
+                first.get_or_insert(LogDirLoadError::Log { directory: root, cause });
             }
             Err(cause) => return Err(cause.in_directory(root)),
         }
@@ -199,14 +205,14 @@ async fn open_directories(config: &PartitionsConfig, disks: Vec<Disk>) -> Result
     match first {
         Some(error) if opened.is_empty() => Err(error),
         _ => {
-            sometimes!(!refused.is_empty(), "a broker starts without one of its log directories");
-            Ok((opened, refused))
+            sometimes!(!offline.is_empty(), "a broker starts without one of its log directories");
+            Ok((opened, offline))
         }
     }
 }
 
 /// The disk of a directory refused while its logs were opened: none of them is here.
-fn fail_at_start(number: usize, opened: &Opened, cause: LogError, found: &mut Vec<Arc<Partition>>) {
+fn fail_during_load(number: usize, opened: &OpenedDirectory, cause: LogError, found: &mut Vec<Arc<Partition>>) {
     tracing::error!(directory = %opened.directory.disk.root(), error = %cause, "a log directory failed");
     opened.directory.failed.store(true, Ordering::Release);
     found.retain(|partition| partition.directory() != number);
@@ -225,18 +231,18 @@ impl From<LogError> for DirectoryError {
 }
 
 impl DirectoryError {
-    fn in_directory(self, directory: String) -> LoadError {
+    fn in_directory(self, directory: String) -> LogDirLoadError {
         match self {
             Self::Foreign(MetaProperties { cluster_id, node_id, .. }) => {
-                LoadError::Foreign { directory, node_id, cluster_id }
+                LogDirLoadError::Foreign { directory, node_id, cluster_id }
             }
-            Self::Log(cause) => LoadError::Log { directory, cause },
+            Self::Log(cause) => LogDirLoadError::Log { directory, cause },
         }
     }
 }
 
 /// Claims a directory, formats it if it is new, and takes the mark of a clean stop.
-async fn open_directory(config: &PartitionsConfig, disk: Disk) -> Result<Opened, DirectoryError> {
+async fn open_directory(config: &ReplicaManagerConfig, disk: Disk) -> Result<OpenedDirectory, DirectoryError> {
     let lock = directory::lock(&disk)?;
     let meta = match MetaProperties::read(&disk)? {
         Some(meta) if meta.cluster_id != config.cluster_id || meta.node_id != config.node_id => {
@@ -253,7 +259,7 @@ async fn open_directory(config: &PartitionsConfig, disk: Disk) -> Result<Opened,
             id
         }
     };
-    let mark = take_mark(&disk).await?;
+    let shutdown = take_shutdown_file(&disk).await?;
     let read = |name| match Checkpoint::read(&disk, name) {
         Err(error) if !error.is_disk_failure() => {
             tracing::warn!(%error, "a checkpoint file is left out of account");
@@ -265,33 +271,37 @@ async fn open_directory(config: &PartitionsConfig, disk: Disk) -> Result<Opened,
         high_watermarks: read(checkpoint::HIGH_WATERMARK)?,
         recovery_points: read(checkpoint::RECOVERY_POINT)?,
         log_starts: read(checkpoint::LOG_START)?,
-        cleaned: read(checkpoint::CLEANER)?,
+        first_dirty_offsets: read(checkpoint::CLEANER)?,
         ..Checkpoints::default()
     };
-    let directory = Directory {
+    let directory = LogDirectory {
         disk,
         id,
         failed: AtomicBool::new(false),
-        is_behind: AtomicBool::new(false),
+        has_stale_checkpoint: AtomicBool::new(false),
         strays: AtomicUsize::new(0),
         checkpoints: AsyncMutex::new(checkpoints),
-        creations: Semaphore::new(super::AT_ONCE),
-        elections: Arc::new(Semaphore::new(super::AT_ONCE)),
+        creations: Semaphore::new(super::DISK_CONCURRENCY),
+        elections: Arc::new(Semaphore::new(super::DISK_CONCURRENCY)),
         _lock: lock,
     };
-    Ok(Opened { directory, clean: mark.is_some(), broker_epoch: mark.and_then(|mark| mark.broker_epoch) })
+    Ok(OpenedDirectory {
+        directory,
+        clean: shutdown.is_some(),
+        broker_epoch: shutdown.and_then(|shutdown| shutdown.broker_epoch),
+    })
 }
 
 /// Takes the mark of a clean stop.
 ///
 /// Z20 of the bug zoo is the rule before KAFKA-10471: the mark goes once the last log is loaded, and the first ones are
 /// written to before that. Here all are loaded before any is served, so the mark goes a while after.
-async fn take_mark(disk: &Disk) -> Result<Option<CleanShutdown>, LogError> {
+async fn take_shutdown_file(disk: &Disk) -> Result<Option<CleanShutdown>, LogError> {
     if !mutant!("Z20") {
         return directory::take_clean_shutdown(disk).await;
     }
-    let mark = directory::read_clean_shutdown(disk)?;
-    if mark.is_some() {
+    let shutdown = directory::read_clean_shutdown(disk)?;
+    if shutdown.is_some() {
         mutant_diverged!("Z20");
         let disk = disk.clone();
         task::spawn(async move {
@@ -301,16 +311,16 @@ async fn take_mark(disk: &Disk) -> Result<Option<CleanShutdown>, LogError> {
             }
         });
     }
-    Ok(mark)
+    Ok(shutdown)
 }
 
 /// Opens every log of a directory, some at a time, and returns which of them do not have all that was in them when the broker shut
 /// down cleanly. An error is of the whole directory.
 async fn load_logs(
-    config: &PartitionsConfig,
+    config: &ReplicaManagerConfig,
     context: &Arc<ReplicaContext>,
     number: usize,
-    opened: &Opened,
+    opened: &OpenedDirectory,
     found: &mut Vec<Arc<Partition>>,
     interrupted: &mut Vec<(String, PartitionIndex, usize)>,
 ) -> Result<Vec<(String, PartitionIndex)>, LogError> {
@@ -319,65 +329,67 @@ async fn load_logs(
     let mut loading = Vec::new();
     for (name, kind) in directory::list(disk)? {
         match kind {
-            Kind::Log { topic, .. } if topic == METADATA_LOG || directory::is_without_log(disk, &name) => {}
-            Kind::Log { topic, partition } => {
+            SubdirectoryKind::Log { topic, .. } if topic == METADATA_LOG || directory::is_without_log(disk, &name) => {}
+            SubdirectoryKind::Log { topic, partition } => {
                 let recovery_point = checkpoints.recovery_points.get(&topic, partition);
                 let is_clean = opened.clean && !directory::is_unrecovered(disk, &name);
                 let recovery = match is_clean {
-                    true => Recovery::Clean,
-                    false => Recovery::Unclean { recovery_point: recovery_point.unwrap_or(Offset::ZERO) },
+                    true => RecoveryMode::Clean,
+                    false => RecoveryMode::Unclean { recovery_point: recovery_point.unwrap_or(Offset::ZERO) },
                 };
                 let start = checkpoints.log_starts.get(&topic, partition);
                 let high_watermark = checkpoints.high_watermarks.get(&topic, partition);
-                let cleaned = checkpoints.cleaned.get(&topic, partition);
+                let cleaned = checkpoints.first_dirty_offsets.get(&topic, partition);
                 let (config, context, disk) = (config.clone(), context.clone(), disk.clone());
                 loading.push(async move {
                     let path = name.clone();
-                    let place = Place { name, topic, partition, number };
+                    let location = LogLocation { name, topic, partition, number };
                     // A task of its own, so that several processors recover at once.
                     let opened = task::spawn(async move {
-                        let log = open_log(&config.properties, &disk, &place, recovery, (start, cleaned)).await;
-                        log.map(|log| place.with(log, high_watermark, context))
-                            .map_err(|error| (place.name, is_clean, error))
+                        let log = open_log(&config.properties, &disk, &location, recovery, (start, cleaned)).await;
+                        log.map(|log| location.to_partition(log, high_watermark, context))
+                            .map_err(|error| (location.name, is_clean, error))
                     });
                     opened.await.unwrap_or_else(|error| {
-                        let what = error.to_string();
-                        Err((path.clone(), is_clean, LogError::Malformed { path, what }))
+                        let reason = error.to_string();
+                        Err((path.clone(), is_clean, LogError::Malformed { path, reason }))
                     })
                 });
             }
-            Kind::Deleted => directory::remove(disk, &name)?,
-            Kind::Future { topic, partition } => {
+            SubdirectoryKind::Deleted => directory::remove(disk, &name)?,
+            SubdirectoryKind::Future { topic, partition } => {
                 directory::remove(disk, &name)?;
                 interrupted.push((topic, partition, number));
             }
-            Kind::Stray => {
+            SubdirectoryKind::Stray => {
                 let is_kept = !directory::remove_unfinished(disk, &name)?;
                 opened.directory.strays.fetch_add(usize::from(is_kept), Ordering::Relaxed);
             }
-            Kind::Other => {}
+            SubdirectoryKind::Other => {}
         }
     }
-    let at_once = usize::try_from(config.properties.int("num.recovery.threads.per.data.dir")).unwrap_or(1).max(1);
-    let mut loaded = stream::iter(loading).buffered(at_once);
-    let mut damaged = Vec::new();
+    let concurrency = usize::try_from(config.properties.int("num.recovery.threads.per.data.dir")).unwrap_or(1).max(1);
+    let mut loaded = stream::iter(loading).buffered(concurrency);
+    let mut corrupt_logs = Vec::new();
     while let Some(opened) = loaded.next().await {
         match opened {
             Ok(partition) => found.push(partition),
             // Its log may be as good as ever: it is not to be copied anew for that.
             Err((.., error)) if error.is_disk_failure() => return Err(error),
-            Err((name, clean, why)) => damaged.extend(cannot_open(disk, &mut checkpoints, (&name, clean), &why).await),
+            Err((name, clean, cause)) => {
+                corrupt_logs.extend(mark_unopened(disk, &mut checkpoints, (&name, clean), &cause).await)
+            }
         }
     }
     if opened.clean {
-        let here = found.iter().filter(|partition| partition.directory() == number);
-        damaged.extend(incomplete(here, &checkpoints.recovery_points));
+        let local_logs = found.iter().filter(|partition| partition.directory() == number);
+        corrupt_logs.extend(incomplete_logs(local_logs, &checkpoints.recovery_points));
     }
-    Ok(damaged)
+    Ok(corrupt_logs)
 }
 
 /// Takes note of a log that cannot be opened, and that may have been left cleanly, and answers of which partition it is.
-async fn cannot_open(
+async fn mark_unopened(
     disk: &Disk,
     checkpoints: &mut Checkpoints,
     (name, is_clean): (&str, bool),
@@ -386,7 +398,7 @@ async fn cannot_open(
     tracing::error!(directory = name, %error, "a log cannot be opened");
     // The next start may follow a clean shutdown, which says nothing of this log.
     let unrecovered = if is_clean { Ok(()) } else { directory::mark_unrecovered(disk, name) };
-    let marked = match unrecovered.and_then(|()| directory::mark_damaged(disk, name)) {
+    let marked = match unrecovered.and_then(|()| directory::mark_corrupt(disk, name)) {
         Ok(()) => disk.sync_directory(name).await,
         Err(error) => Err(std::io::Error::other(error)),
     };
@@ -394,40 +406,40 @@ async fn cannot_open(
         tracing::warn!(directory = name, %error, "the next start recovers every log of this log directory");
         checkpoints.is_any_unmarked = true;
     }
-    let of = directory::parse_name(name).map(|(topic, partition)| (topic.to_owned(), partition))?;
-    checkpoints.unopened.insert(of.clone(), Unopened::from(error));
-    Some(of)
+    let tp = directory::parse_name(name).map(|(topic, partition)| (topic.to_owned(), partition))?;
+    checkpoints.unopened.insert(tp.clone(), OpenFailure::from(error));
+    Some(tp)
 }
 
 /// The logs of a directory that lack something that was in them when the broker shut down cleanly: then the recovery points were their
 /// ends.
-fn incomplete<'a>(
+fn incomplete_logs<'a>(
     logs: impl Iterator<Item = &'a Arc<Partition>>,
     recovery_points: &Checkpoint,
 ) -> Vec<(String, PartitionIndex)> {
-    let (mut incomplete, mut ends) = (Vec::new(), BTreeMap::new());
+    let (mut incomplete_logs, mut ends) = (Vec::new(), BTreeMap::new());
     for log in logs {
         ends.insert((&**log.topic(), log.id().partition), log.extent().end);
-        if log.lacks_records() {
-            incomplete.push((log.topic().to_string(), log.id().partition));
+        if log.is_missing_records() {
+            incomplete_logs.push((log.topic().to_string(), log.id().partition));
         }
     }
     for (topic, partition, had) in recovery_points.iter().filter(|(_, _, had)| *had > Offset::ZERO) {
         let has = ends.get(&(topic, partition)).copied().unwrap_or(Offset::ZERO);
         if has < had {
             tracing::error!(topic, %partition, %had, %has, "a log lacks records that were there when the broker stopped");
-            incomplete.push((topic.to_owned(), partition));
+            incomplete_logs.push((topic.to_owned(), partition));
         }
     }
-    incomplete
+    incomplete_logs
 }
 
 /// Every log by its partition. A crash while a replica moved between directories may leave two, and so does a directory that was
 /// away for a while: the more complete one is kept, the other set aside.
-async fn only_once(
+async fn deduplicate_logs(
     logs: Vec<Arc<Partition>>,
-    opened: &[Opened],
-) -> Result<BTreeMap<TopicPartition, Arc<Partition>>, LoadError> {
+    opened: &[OpenedDirectory],
+) -> Result<BTreeMap<TopicPartition, Arc<Partition>>, LogDirLoadError> {
     let mut found: BTreeMap<TopicPartition, Arc<Partition>> = BTreeMap::new();
     for log in logs {
         let Some(other) = found.insert(log.id(), log.clone()) else { continue };
@@ -438,47 +450,47 @@ async fn only_once(
         let directory = &opened[lost.directory()].directory;
         let root = directory.disk.root();
         tracing::warn!(partition = %lost.id(), topic = %lost.topic(), directory = %root, "a second log is set aside");
-        let aside = directory::set_aside(&directory.disk, &lost.directory_name()).await;
-        aside.map_err(|cause| LoadError::Log { directory: root, cause })?;
+        let renamed = directory::quarantine(&directory.disk, &lost.directory_name()).await;
+        renamed.map_err(|cause| LogDirLoadError::Log { directory: root, cause })?;
     }
     Ok(found)
 }
 
 /// Where a log lies.
-struct Place {
+struct LogLocation {
     name: String,
     topic: String,
     partition: PartitionIndex,
     number: usize,
 }
 
-impl Place {
-    fn with(&self, log: Log, high_watermark: Option<Offset>, context: Arc<ReplicaContext>) -> Arc<Partition> {
-        let of = log.topic_partition();
-        Partition::new(of, self.topic.as_str().into(), self.number, log, high_watermark, context)
+impl LogLocation {
+    fn to_partition(&self, log: Log, high_watermark: Option<Offset>, context: Arc<ReplicaContext>) -> Arc<Partition> {
+        let tp = log.topic_partition();
+        Partition::new(tp, self.topic.as_str().into(), self.number, log, high_watermark, context)
     }
 }
 
 async fn open_log(
     properties: &Properties,
     disk: &Disk,
-    place: &Place,
-    recovery: Recovery,
+    location: &LogLocation,
+    recovery: RecoveryMode,
     (start, cleaned): (Option<Offset>, Option<Offset>),
 ) -> Result<Log, LogError> {
     // The topic's own settings come with the metadata; until then the broker's hold.
-    let known = log_config(&TopicConfig::resolve(&Image::default(), properties, &place.topic));
-    let begins = (recovery, start.unwrap_or(Offset::ZERO));
+    let defaults = log_config(&TopicConfig::resolve(&Image::default(), properties, &location.topic));
+    let start_state = (recovery, start.unwrap_or(Offset::ZERO));
     // A log that was cleaned has gaps, also one that Kafka cleaned.
-    let opened = LogConfig { compacts: known.compacts || cleaned.is_some(), ..known.clone() };
-    let mut log = Log::open_from(disk, &place.name, opened, begins, wall_now()).await?;
-    log.set_config(known);
+    let opened = LogConfig { compacts: defaults.compacts || cleaned.is_some(), ..defaults.clone() };
+    let mut log = Log::open_from(disk, &location.name, opened, start_state, wall_now()).await?;
+    log.set_config(defaults);
     if let Some(cleaned) = cleaned {
         log.set_first_dirty_offset(cleaned);
     }
-    if log.partition() != place.partition {
-        let what = format!("it holds partition {}", log.partition());
-        return Err(LogError::Malformed { path: place.name.clone(), what });
+    if log.partition() != location.partition {
+        let reason = format!("it holds partition {}", log.partition());
+        return Err(LogError::Malformed { path: location.name.clone(), reason });
     }
     Ok(log)
 }

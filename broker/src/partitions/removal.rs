@@ -1,6 +1,6 @@
 //! Replicas that leave this broker, and logs that are of no use to it: removed, or kept under another name.
 
-use super::{FetchChange, Hosted, Partitions};
+use super::{FetcherCommand, HostedPartition, ReplicaManager};
 use crate::event::ReplicaEvent;
 use crate::partition::Partition;
 use metadata::image::Image;
@@ -14,61 +14,61 @@ use std::time::Duration;
 use storage::event::LogEvent;
 use storage::{Log, directory};
 
-impl Partitions {
+impl ReplicaManager {
     /// The metadata does not assign the partition to this broker any more: its directory is renamed at once, so that
     /// another one may have its name, and removed later. It is kept where a leader was elected uncleanly, and this replica may
     /// have acknowledged records that all others lack.
-    pub(super) fn remove(self: &Arc<Self>, image: &Image, of: TopicPartition) {
+    pub(super) fn remove(self: &Arc<Self>, image: &Image, tp: TopicPartition) {
         let removed = {
             let mut replicas = self.replicas.lock();
-            replicas.without_log.remove(&of);
-            replicas.hosted.remove(&of)
+            replicas.without_log.remove(&tp);
+            replicas.hosted.remove(&tp)
         };
-        let Some(Hosted::Here(partition)) = removed else { return };
-        self.stop_copying(of);
-        let may_have_last_copy = image.partition(of).is_some() && partition.is_worth_keeping();
+        let Some(HostedPartition::Online(partition)) = removed else { return };
+        self.stop_copying(tp);
+        let may_have_last_copy = image.partition(tp).is_some() && partition.predates_unclean_election();
         if may_have_last_copy && mutant!("S46") {
             mutant_diverged!("S46");
             self.delete(&partition);
         } else if may_have_last_copy {
             reachable!("a replica that leaves its partition after an unclean election is set aside");
             tracing::warn!(
-                partition = %of, topic = %partition.topic(),
+                partition = %tp, topic = %partition.topic(),
                 "a replica is removed and its log set aside: its partition has had an unclean leader election"
             );
-            self.set_replica_aside(&partition);
+            self.quarantine_replica(&partition);
         } else {
-            tracing::info!(partition = %of, topic = %partition.topic(), "a replica is removed");
+            tracing::info!(partition = %tp, topic = %partition.topic(), "a replica is removed");
             self.delete(&partition);
         }
     }
 
     /// Other replicas have all that is committed of this one's partition: it is set aside, to be copied again.
-    pub(super) fn discard_damaged(self: &Arc<Self>, damaged: &Partition) {
+    pub(super) fn quarantine_corrupt(self: &Arc<Self>, corrupt: &Partition) {
         reachable!("a damaged replica is copied anew");
-        tracing::warn!(partition = %damaged.id(), topic = %damaged.topic(), "a damaged log is set aside");
-        self.stop_copying(damaged.id());
-        self.set_replica_aside(damaged);
+        tracing::warn!(partition = %corrupt.id(), topic = %corrupt.topic(), "a damaged log is set aside");
+        self.stop_copying(corrupt.id());
+        self.quarantine_replica(corrupt);
     }
 
     /// Renames the directory of a replica that is not served any more, and keeps it.
-    fn set_replica_aside(self: &Arc<Self>, partition: &Partition) {
+    fn quarantine_replica(self: &Arc<Self>, partition: &Partition) {
         partition.abandon();
-        self.keep_name_while_busy(partition);
-        self.set_aside(partition.directory(), &partition.directory_name());
-        observe_set_aside(partition.id());
+        self.reserve_name_while_busy(partition);
+        self.quarantine(partition.directory(), &partition.directory_name());
+        observe_quarantine(partition.id());
     }
 
-    fn stop_copying(&self, of: TopicPartition) {
-        self.moves.lock().underway.remove(&of);
-        self.change_fetching(FetchChange::Stop { partition: of });
+    fn stop_copying(&self, tp: TopicPartition) {
+        self.moves.lock().in_progress.remove(&tp);
+        self.send_to_fetchers(FetcherCommand::Stop { partition: tp });
     }
 
     /// Sets aside the logs of a directory that could not be opened and that the metadata does not assign to this broker any more.
-    pub(super) async fn set_unassigned_aside(&self, number: usize) {
+    pub(super) async fn quarantine_unassigned(&self, number: usize) {
         let directory = &self.directories[number];
-        let mut held = directory.checkpoints.lock().await;
-        if held.unopened.is_empty() || directory.has_failed() || !self.replicas.lock().takes_part {
+        let mut checkpoints = directory.checkpoints.lock().await;
+        if checkpoints.unopened.is_empty() || directory.has_failed() || !self.replicas.lock().is_active {
             return;
         }
         let (image, local) = (self.context.image.get(), self.context.local);
@@ -76,7 +76,7 @@ impl Partitions {
             let state = image.topic_by_name(topic).and_then(|topic| topic.partition(partition));
             state.is_some_and(|state| state.replicas.contains(&local))
         };
-        held.unopened.retain(|(topic, partition), _| {
+        checkpoints.unopened.retain(|(topic, partition), _| {
             let name = Log::directory_name(topic, *partition);
             // The log of a new topic may be about to get the name.
             if is_assigned(topic, *partition) || !self.replicas.lock().creating.insert(name.clone()) {
@@ -84,10 +84,10 @@ impl Partitions {
             }
             if !self.is_in_use(&name) && directory::has_log(&directory.disk, &name) {
                 tracing::warn!(directory = name, "a log that cannot be opened is set aside: it belongs to no topic");
-                let topic_id = directory::topic_of(&directory.disk, &name);
-                self.set_aside(number, &name);
+                let topic_id = directory::read_topic_id(&directory.disk, &name);
+                self.quarantine(number, &name);
                 if let Some(topic_id) = topic_id {
-                    observe_set_aside(TopicPartition { topic_id, partition: *partition });
+                    observe_quarantine(TopicPartition { topic_id, partition: *partition });
                 }
             }
             self.replicas.lock().creating.remove(&name);
@@ -96,7 +96,7 @@ impl Partitions {
     }
 
     /// Gives a log's directory another name at once, under which it is never used again.
-    pub(super) fn set_aside(&self, number: usize, name: &str) {
+    pub(super) fn quarantine(&self, number: usize, name: &str) {
         let disk = self.directories[number].disk.clone();
         let renamed = disk.rename(name, &directory::stray_name(name));
         if let Err(error) = renamed.or_else(|error| match error.kind() {
@@ -121,7 +121,7 @@ impl Partitions {
     pub(super) fn delete(self: &Arc<Self>, partition: &Arc<Partition>) {
         let delay = partition.file_delete_delay();
         partition.abandon();
-        self.keep_name_while_busy(partition);
+        self.reserve_name_while_busy(partition);
         match partition.delete() {
             Ok(renamed) => self.remove_later(partition.directory(), renamed, delay),
             Err(error) => {
@@ -132,9 +132,9 @@ impl Partitions {
     }
 
     /// No other log gets the name of this one's directory while anything of it is being written.
-    pub(super) fn keep_name_while_busy(self: &Arc<Self>, partition: &Partition) {
+    pub(super) fn reserve_name_while_busy(self: &Arc<Self>, partition: &Partition) {
         let (name, partitions) = (partition.directory_name(), self.clone());
-        if let Some(ended) = partition.tasks_end()
+        if let Some(ended) = partition.pending_io()
             && self.replicas.lock().creating.insert(name.clone())
         {
             task::spawn(async move {
@@ -171,7 +171,7 @@ impl Partitions {
 }
 
 /// The whole log of a partition is kept under another name.
-pub(super) fn observe_set_aside(partition: TopicPartition) {
-    observe::emit(|| ReplicaEvent::SetAside { partition, from: Offset::ZERO });
+pub(super) fn observe_quarantine(partition: TopicPartition) {
+    observe::emit(|| ReplicaEvent::Quarantined { partition, from: Offset::ZERO });
     observe::emit(|| LogEvent::Deleted { partition });
 }

@@ -1,13 +1,13 @@
 //! A broker's replicas over starts, stops and changes of the metadata, on simulated disks.
 
-mod cleaning;
+mod compaction;
+mod corruption;
 mod creation;
-mod damage;
 mod moving;
 
 use super::*;
-use crate::partition::appending::{Acks, AppendError, Appended};
-use crate::partition::refusal::AppendRefusal;
+use crate::partition::appending::{Acks, AppendError, LogAppendResult};
+use crate::partition::rejection::AppendRejection;
 use metadata::delta::Delta;
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::compression::Compression;
@@ -16,7 +16,7 @@ use protocol::ids::{
     BrokerEpoch, Offset, PartitionEpoch, PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicId, WallMillis,
 };
 use protocol::record_batch::{BatchBuilder, BatchHeader};
-use runtime::simulation::{self, Options, disk as simulated};
+use runtime::simulation::{self, SimOptions, disk as simulated};
 use runtime::time;
 use std::future::Future;
 use std::time::Duration;
@@ -24,8 +24,8 @@ use std::time::Duration;
 const LOCAL: BrokerId = BrokerId(1);
 const CLUSTER: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
 
-fn run<F: Future<Output = ()> + 'static>(story: impl FnOnce() -> F + Send + 'static) {
-    simulation::run(1, Options::default(), story).result.expect("the story holds");
+fn run<F: Future<Output = ()> + 'static>(test: impl FnOnce() -> F + Send + 'static) {
+    simulation::run(1, SimOptions::default(), test).result.expect("the story holds");
 }
 
 fn incarnation(start: u128) -> IncarnationId {
@@ -36,60 +36,60 @@ fn topic_id(topic: u128) -> TopicId {
     TopicId(uuid::Uuid::from_u128(topic))
 }
 
-fn of(topic: u128) -> TopicPartition {
+fn tp(topic: u128) -> TopicPartition {
     TopicPartition { topic_id: topic_id(topic), partition: PartitionIndex(0) }
 }
 
 /// A broker that starts again and again on the same disk, and the metadata that it hears of.
-struct Story {
-    platter: simulated::Disk,
+struct Fixture {
+    disk: simulated::SimDisk,
     /// Log directories beside the first.
-    others: Vec<simulated::Disk>,
+    other_disks: Vec<simulated::SimDisk>,
     starts: u128,
     image: Image,
-    partitions: Option<Arc<Partitions>>,
-    outgoing: Option<Outgoing>,
+    partitions: Option<Arc<ReplicaManager>>,
+    channels: Option<ReplicationChannels>,
     /// The logs that were found damaged after a clean shutdown.
-    damaged: Vec<(String, PartitionIndex)>,
+    corrupt_logs: Vec<(String, PartitionIndex)>,
 }
 
-impl Story {
+impl Fixture {
     fn new() -> Self {
         Self {
-            platter: simulated::Disk::new(1),
-            others: Vec::new(),
+            disk: simulated::SimDisk::new(1),
+            other_disks: Vec::new(),
             starts: 0,
             image: Image::default(),
             partitions: None,
-            outgoing: None,
-            damaged: Vec::new(),
+            channels: None,
+            corrupt_logs: Vec::new(),
         }
     }
 
     /// Loads, and says with which proof of a clean stop.
     async fn start(&mut self) -> Option<BrokerEpoch> {
         // A process that is gone holds no lock on its directory.
-        (self.partitions, self.outgoing) = (None, None);
+        (self.partitions, self.channels) = (None, None);
         self.starts += 1;
         let loaded = self.load(CLUSTER).await.expect("the directory is this broker's");
         self.partitions = Some(loaded.partitions);
-        self.outgoing = Some(loaded.outgoing);
-        self.damaged = loaded.damaged;
+        self.channels = Some(loaded.channels);
+        self.corrupt_logs = loaded.corrupt_logs;
         loaded.previous_broker_epoch
     }
 
-    async fn load(&self, cluster_id: &str) -> Result<Loaded, LoadError> {
-        let config = PartitionsConfig {
+    async fn load(&self, cluster_id: &str) -> Result<LoadedReplicas, LogDirLoadError> {
+        let config = ReplicaManagerConfig {
             node_id: LOCAL,
             cluster_id: cluster_id.to_owned(),
             incarnation_id: incarnation(self.starts),
             properties: Arc::new(Properties::new()),
         };
-        let disks = [&self.platter].into_iter().chain(&self.others).cloned().map(Disk::simulated).collect();
-        Partitions::load(config, disks).await
+        let disks = [&self.disk].into_iter().chain(&self.other_disks).cloned().map(Disk::simulated).collect();
+        ReplicaManager::load(config, disks).await
     }
 
-    fn partitions(&self) -> &Arc<Partitions> {
+    fn partitions(&self) -> &Arc<ReplicaManager> {
         self.partitions.as_ref().expect("it was started")
     }
 
@@ -144,10 +144,10 @@ impl Story {
     }
 
     /// The replica of a topic once it leads.
-    async fn leading(&self, topic: u128) -> Arc<Partition> {
+    async fn await_leader(&self, topic: u128) -> Arc<Partition> {
         for _ in 0..1_000 {
-            let found = self.partitions().get(of(topic));
-            if let Some(found) = found.filter(|partition| partition.standing().leads) {
+            let found = self.partitions().get(tp(topic));
+            if let Some(found) = found.filter(|partition| partition.status().is_leader) {
                 return found;
             }
             time::sleep(Duration::from_millis(5)).await;
@@ -156,7 +156,7 @@ impl Story {
     }
 
     fn directories(&self) -> Vec<String> {
-        let kept = directory::list(&Disk::simulated(self.platter.clone())).unwrap();
+        let kept = directory::list(&Disk::simulated(self.disk.clone())).unwrap();
         kept.into_iter().map(|(name, _)| name).collect()
     }
 }
@@ -164,7 +164,7 @@ impl Story {
 use storage::directory;
 
 /// Partition 0 of a topic has this leader and these replicas in sync now; with nobody in sync this broker was the last.
-fn changed(topic: u128, leader: Option<i32>, isr: &[i32]) -> Record {
+fn leader_change(topic: u128, leader: Option<i32>, isr: &[i32]) -> Record {
     Record::PartitionChange {
         topic_id: topic_id(topic),
         partition: PartitionIndex(0),
@@ -180,7 +180,7 @@ fn changed(topic: u128, leader: Option<i32>, isr: &[i32]) -> Record {
 }
 
 /// The same change with other replicas.
-fn assigned(mut change: Record, to: &[i32]) -> Record {
+fn with_replicas(mut change: Record, to: &[i32]) -> Record {
     if let Record::PartitionChange { replicas, .. } = &mut change {
         *replicas = Some(to.iter().copied().map(BrokerId).collect());
     }
@@ -191,7 +191,7 @@ fn append(partition: &Arc<Partition>) {
     try_append(partition).unwrap();
 }
 
-fn try_append(partition: &Arc<Partition>) -> Result<Appended, AppendError> {
+fn try_append(partition: &Arc<Partition>) -> Result<LogAppendResult, AppendError> {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.push(WallMillis(0), None, Some(b"value"), &[]);
     let mut batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE).to_vec();
@@ -200,38 +200,38 @@ fn try_append(partition: &Arc<Partition>) -> Result<Appended, AppendError> {
 }
 
 #[test]
-fn a_broker_keeps_what_the_metadata_assigns_once_it_holds_this_start_of_the_broker() {
+fn broker_hosts_replicas_only_after_its_incarnation_is_registered() {
     run(|| async {
-        let mut story = Story::new();
-        assert_eq!(story.start().await, None);
+        let mut fixture = Fixture::new();
+        assert_eq!(fixture.start().await, None);
         // History: before this start of the broker was registered.
-        story.create_topic(1, 1);
+        fixture.create_topic(1, 1);
         time::sleep(Duration::from_secs(1)).await;
-        assert!(story.partitions().get(of(1)).is_none());
-        story.register();
-        let partition = story.leading(1).await;
+        assert!(fixture.partitions().get(tp(1)).is_none());
+        fixture.register();
+        let partition = fixture.await_leader(1).await;
         append(&partition);
-        assert_eq!(partition.standing().high_watermark, Offset(1));
+        assert_eq!(partition.status().high_watermark, Offset(1));
     });
 }
 
 #[test]
-fn a_follower_is_given_to_the_fetchers_and_taken_from_them_when_it_is_elected() {
+fn follower_starts_fetching_and_stops_when_elected() {
     run(|| async {
-        let mut story = Story::new();
-        story.start().await;
-        story.register();
-        story.create_topic(1, 2);
-        let mut fetching = story.outgoing.take().unwrap().fetching;
+        let mut fixture = Fixture::new();
+        fixture.start().await;
+        fixture.register();
+        fixture.create_topic(1, 2);
+        let mut fetching = fixture.channels.take().unwrap().fetching;
         match fetching.recv().await {
-            Some(FetchChange::Follow { leader, leader_epoch, .. }) => {
+            Some(FetcherCommand::Follow { leader, leader_epoch, .. }) => {
                 assert_eq!((leader, leader_epoch), (BrokerId(2), LeaderEpoch(0)));
             }
             other => panic!("{other:?}"),
         }
-        story.publish(&[changed(1, Some(1), &[1, 2])]);
-        assert!(matches!(fetching.recv().await, Some(FetchChange::Stop { .. })));
-        assert_eq!(story.leading(1).await.standing().leader_epoch, LeaderEpoch(1));
+        fixture.publish(&[leader_change(1, Some(1), &[1, 2])]);
+        assert!(matches!(fetching.recv().await, Some(FetcherCommand::Stop { .. })));
+        assert_eq!(fixture.await_leader(1).await.status().leader_epoch, LeaderEpoch(1));
     });
 }
 
@@ -242,305 +242,305 @@ fn min_insync_replicas(value: i32) -> Record {
 }
 
 #[test]
-fn a_leader_that_learns_at_once_that_fewer_are_enough_and_that_it_leads_no_more_commits_nothing() {
+fn leader_commits_nothing_when_one_update_lowers_min_isr_and_moves_leadership() {
     run(|| async {
-        let mut story = Story::new();
-        story.start().await;
-        story.register();
-        story.create_topic(1, 1);
-        story.publish(&[min_insync_replicas(2)]);
-        let partition = story.leading(1).await;
+        let mut fixture = Fixture::new();
+        fixture.start().await;
+        fixture.register();
+        fixture.create_topic(1, 1);
+        fixture.publish(&[min_insync_replicas(2)]);
+        let partition = fixture.await_leader(1).await;
         append(&partition);
-        assert_eq!(partition.standing().high_watermark, Offset(0), "one of two");
+        assert_eq!(partition.status().high_watermark, Offset(0), "one of two");
         // It was cut off: another, who may not have its record, leads already.
-        story.publish(&[changed(1, Some(2), &[2]), min_insync_replicas(1)]);
-        let standing = partition.standing();
-        assert_eq!((standing.leads, standing.high_watermark), (false, Offset(0)));
+        fixture.publish(&[leader_change(1, Some(2), &[2]), min_insync_replicas(1)]);
+        let status = partition.status();
+        assert_eq!((status.is_leader, status.high_watermark), (false, Offset(0)));
         // Where it still leads they are enough.
-        story.publish(&[min_insync_replicas(2)]);
-        story.publish(&[changed(1, Some(1), &[1])]);
-        let partition = story.leading(1).await;
-        assert_eq!(partition.standing().high_watermark, Offset(0));
-        story.publish(&[min_insync_replicas(1)]);
-        assert_eq!(partition.standing().high_watermark, Offset(1));
+        fixture.publish(&[min_insync_replicas(2)]);
+        fixture.publish(&[leader_change(1, Some(1), &[1])]);
+        let partition = fixture.await_leader(1).await;
+        assert_eq!(partition.status().high_watermark, Offset(0));
+        fixture.publish(&[min_insync_replicas(1)]);
+        assert_eq!(partition.status().high_watermark, Offset(1));
     });
 }
 
 #[test]
-fn a_clean_stop_is_proof_once() {
+fn clean_shutdown_epoch_is_reported_only_by_next_start() {
     run(|| async {
-        let mut story = Story::new();
-        story.start().await;
-        story.register();
-        story.create_topic(1, 1);
-        append(&story.leading(1).await);
-        story.partitions().shutdown(Some(BrokerEpoch(7))).await;
-        assert_eq!(story.start().await, Some(BrokerEpoch(7)));
-        let found = |story: &Story| {
-            let replicas = story.partitions().replicas.lock();
-            let standing = replicas.found[&of(1)].standing();
-            (standing.log_end_offset, standing.high_watermark)
+        let mut fixture = Fixture::new();
+        fixture.start().await;
+        fixture.register();
+        fixture.create_topic(1, 1);
+        append(&fixture.await_leader(1).await);
+        fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
+        assert_eq!(fixture.start().await, Some(BrokerEpoch(7)));
+        let found = |fixture: &Fixture| {
+            let replicas = fixture.partitions().replicas.lock();
+            let status = replicas.unclaimed[&tp(1)].status();
+            (status.log_end_offset, status.high_watermark)
         };
-        assert_eq!(found(&story), (Offset(1), Offset(1)), "with its high watermark");
-        assert_eq!(story.start().await, None, "that one crashed");
-        assert_eq!(found(&story).0, Offset(1));
+        assert_eq!(found(&fixture), (Offset(1), Offset(1)), "with its high watermark");
+        assert_eq!(fixture.start().await, None, "that one crashed");
+        assert_eq!(found(&fixture).0, Offset(1));
     });
 }
 
 #[test]
-fn a_high_watermark_that_was_written_down_is_known_after_a_crash() {
+fn checkpointed_high_watermark_survives_power_loss() {
     run(|| async {
-        let mut story = Story::new();
-        story.start().await;
-        story.register();
-        story.create_topic(1, 1);
-        let partition = story.leading(1).await;
+        let mut fixture = Fixture::new();
+        fixture.start().await;
+        fixture.register();
+        fixture.create_topic(1, 1);
+        let partition = fixture.await_leader(1).await;
         append(&partition);
         partition.close().unwrap().await.unwrap();
-        story.partitions().checkpoint_high_watermarks().await;
+        fixture.partitions().checkpoint_high_watermarks().await;
         drop(partition);
-        story.platter.power_loss();
-        story.start().await;
-        let replicas = story.partitions().replicas.lock();
-        assert_eq!(replicas.found[&of(1)].standing().high_watermark, Offset(1));
+        fixture.disk.power_loss();
+        fixture.start().await;
+        let replicas = fixture.partitions().replicas.lock();
+        assert_eq!(replicas.unclaimed[&tp(1)].status().high_watermark, Offset(1));
     });
 }
 
-fn waiting_to_be_removed(story: &Story) -> usize {
-    story.platter.files().iter().filter(|path| path.ends_with(".deleted")).count()
+fn pending_deletions(fixture: &Fixture) -> usize {
+    fixture.disk.files().iter().filter(|path| path.ends_with(".deleted")).count()
 }
 
 #[test]
-fn what_is_not_retained_is_deleted_and_does_not_come_back_with_a_power_loss() {
+fn segments_deleted_by_retention_stay_deleted_after_power_loss() {
     run(|| async {
-        let mut story = Story::new();
-        story.start().await;
-        story.register();
-        story.create_topic(1, 1);
-        let partition = story.leading(1).await;
+        let mut fixture = Fixture::new();
+        fixture.start().await;
+        fixture.register();
+        fixture.create_topic(1, 1);
+        let partition = fixture.await_leader(1).await;
         (0..3).for_each(|_| append(&partition));
         // The records are from 1970.
-        story.partitions().delete_old_segments(0, true).await;
-        assert_eq!(partition.standing().log_start_offset, Offset(3));
-        assert!(waiting_to_be_removed(&story) > 0);
+        fixture.partitions().delete_old_segments(0, true).await;
+        assert_eq!(partition.status().log_start_offset, Offset(3));
+        assert!(pending_deletions(&fixture) > 0);
         time::sleep(Duration::from_secs(61)).await;
-        assert_eq!(waiting_to_be_removed(&story), 0);
+        assert_eq!(pending_deletions(&fixture), 0);
         append(&partition);
         drop(partition);
-        story.platter.power_loss();
-        story.start().await;
-        let replicas = story.partitions().replicas.lock();
-        assert_eq!(replicas.found[&of(1)].standing().log_start_offset, Offset(3));
+        fixture.disk.power_loss();
+        fixture.start().await;
+        let replicas = fixture.partitions().replicas.lock();
+        assert_eq!(replicas.unclaimed[&tp(1)].status().log_start_offset, Offset(3));
     });
 }
 
 #[test]
-fn nothing_that_was_written_down_of_a_topic_is_believed_of_the_next_one_of_its_name() {
+fn recreated_topic_does_not_inherit_checkpoints() {
     run(|| async {
-        let mut story = Story::new();
-        story.start().await;
-        story.register();
-        story.create_topic(1, 1);
-        let old = story.leading(1).await;
+        let mut fixture = Fixture::new();
+        fixture.start().await;
+        fixture.register();
+        fixture.create_topic(1, 1);
+        let old = fixture.await_leader(1).await;
         (0..3).for_each(|_| append(&old));
-        story.partitions().delete_old_segments(0, true).await;
-        story.partitions().checkpoint_high_watermarks().await;
-        assert_eq!(old.standing().log_start_offset, Offset(3));
-        story.delete_topic(1);
-        story.create_topic(2, 1);
-        let new = story.leading(2).await;
+        fixture.partitions().delete_old_segments(0, true).await;
+        fixture.partitions().checkpoint_high_watermarks().await;
+        assert_eq!(old.status().log_start_offset, Offset(3));
+        fixture.delete_topic(1);
+        fixture.create_topic(2, 1);
+        let new = fixture.await_leader(2).await;
         append(&new);
         new.close().unwrap().await.unwrap();
         drop((old, new));
-        story.platter.power_loss();
-        story.start().await;
-        let replicas = story.partitions().replicas.lock();
-        let standing = replicas.found[&of(2)].standing();
-        assert_eq!((standing.log_start_offset, standing.log_end_offset), (Offset(0), Offset(1)));
-        assert_eq!(standing.high_watermark, Offset(0), "nothing is written down of it yet");
+        fixture.disk.power_loss();
+        fixture.start().await;
+        let replicas = fixture.partitions().replicas.lock();
+        let status = replicas.unclaimed[&tp(2)].status();
+        assert_eq!((status.log_start_offset, status.log_end_offset), (Offset(0), Offset(1)));
+        assert_eq!(status.high_watermark, Offset(0), "nothing is written down of it yet");
     });
 }
 
 #[test]
-fn a_topic_of_the_same_name_gets_a_log_of_its_own() {
+fn recreated_topic_gets_new_log() {
     run(|| async {
-        let mut story = Story::new();
-        story.start().await;
-        story.register();
-        story.create_topic(1, 1);
-        let old = story.leading(1).await;
+        let mut fixture = Fixture::new();
+        fixture.start().await;
+        fixture.register();
+        fixture.create_topic(1, 1);
+        let old = fixture.await_leader(1).await;
         append(&old);
-        story.delete_topic(1);
-        let refused = old.append_as_leader(&mut [], &[], Acks::Leader).map(|_| ());
-        assert!(matches!(refused, Err(crate::partition::appending::AppendError::Refused(AppendRefusal::Offline))));
-        story.create_topic(2, 1);
-        let new = story.leading(2).await;
-        assert_eq!(new.standing().log_end_offset, Offset(0));
-        assert_eq!(story.directories().len(), 2, "the old one waits to be removed: {:?}", story.directories());
+        fixture.delete_topic(1);
+        let rejected = old.append_as_leader(&mut [], &[], Acks::Leader).map(|_| ());
+        assert!(matches!(rejected, Err(crate::partition::appending::AppendError::Rejected(AppendRejection::Offline))));
+        fixture.create_topic(2, 1);
+        let new = fixture.await_leader(2).await;
+        assert_eq!(new.status().log_end_offset, Offset(0));
+        assert_eq!(fixture.directories().len(), 2, "the old one waits to be removed: {:?}", fixture.directories());
         time::sleep(Duration::from_secs(61)).await;
-        assert_eq!(story.directories(), ["orders-0"]);
+        assert_eq!(fixture.directories(), ["orders-0"]);
     });
 }
 
 #[test]
-fn a_topic_that_is_deleted_while_its_log_is_created_leaves_nothing() {
+fn topic_leaves_no_directory_when_deleted_during_log_creation() {
     run(|| async {
-        let mut story = Story::new();
-        story.start().await;
-        story.register();
+        let mut fixture = Fixture::new();
+        fixture.start().await;
+        fixture.register();
         for topic in 1..20 {
-            story.create_topic(topic, 1);
-            story.delete_topic(topic);
+            fixture.create_topic(topic, 1);
+            fixture.delete_topic(topic);
             time::sleep(Duration::from_millis(topic as u64 % 3)).await;
         }
-        story.create_topic(20, 1);
-        assert_eq!(story.leading(20).await.standing().log_end_offset, Offset(0));
+        fixture.create_topic(20, 1);
+        assert_eq!(fixture.await_leader(20).await.status().log_end_offset, Offset(0));
         time::sleep(Duration::from_secs(61)).await;
-        assert_eq!(story.directories(), ["orders-0"]);
+        assert_eq!(fixture.directories(), ["orders-0"]);
     });
 }
 
 #[test]
-fn a_log_that_the_metadata_does_not_assign_here_is_set_aside() {
+fn log_is_quarantined_when_metadata_does_not_assign_it() {
     run(|| async {
-        let mut story = Story::new();
-        story.start().await;
-        story.register();
-        story.create_topic(1, 1);
-        append(&story.leading(1).await);
-        story.start().await;
+        let mut fixture = Fixture::new();
+        fixture.start().await;
+        fixture.register();
+        fixture.create_topic(1, 1);
+        append(&fixture.await_leader(1).await);
+        fixture.start().await;
         // The topic was deleted and created again while the broker was away.
-        story.delete_topic(1);
-        story.create_topic(2, 1);
-        story.register();
-        assert_eq!(story.leading(2).await.standing().log_end_offset, Offset(0));
-        assert!(story.partitions().get(of(1)).is_none());
-        let directories = story.directories();
+        fixture.delete_topic(1);
+        fixture.create_topic(2, 1);
+        fixture.register();
+        assert_eq!(fixture.await_leader(2).await.status().log_end_offset, Offset(0));
+        assert!(fixture.partitions().get(tp(1)).is_none());
+        let directories = fixture.directories();
         assert!(directories.len() == 2 && directories[1].ends_with("-stray"), "{directories:?}");
     });
 }
 
 #[test]
-fn a_log_that_cannot_be_opened_is_copied_again_by_a_follower_and_named_at_its_registration() {
+fn unopenable_log_is_reported_at_start_and_recreated_on_follower() {
     run(|| async {
-        let mut story = Story::new();
-        story.start().await;
-        story.register();
-        story.create_topic(1, 1);
-        append(&story.leading(1).await);
-        story.partitions().shutdown(Some(BrokerEpoch(7))).await;
-        story.platter.damage("orders-0/partition.metadata", simulated::Damage::FlipBit { position: 3, bit: 1 });
-        assert_eq!(story.start().await, Some(BrokerEpoch(7)));
-        assert_eq!(story.damaged, [("orders".to_owned(), PartitionIndex(0))]);
-        story.publish(&[changed(1, Some(2), &[2])]);
-        story.register();
+        let mut fixture = Fixture::new();
+        fixture.start().await;
+        fixture.register();
+        fixture.create_topic(1, 1);
+        append(&fixture.await_leader(1).await);
+        fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
+        fixture.disk.corrupt("orders-0/partition.metadata", simulated::FileCorruption::FlipBit { position: 3, bit: 1 });
+        assert_eq!(fixture.start().await, Some(BrokerEpoch(7)));
+        assert_eq!(fixture.corrupt_logs, [("orders".to_owned(), PartitionIndex(0))]);
+        fixture.publish(&[leader_change(1, Some(2), &[2])]);
+        fixture.register();
         for _ in 0..100 {
             time::sleep(Duration::from_millis(5)).await;
         }
-        let anew = story.partitions().get(of(1)).expect("it has a log again");
-        assert_eq!(anew.standing().log_end_offset, Offset(0));
+        let recreated = fixture.partitions().get(tp(1)).expect("it has a log again");
+        assert_eq!(recreated.status().log_end_offset, Offset(0));
     });
 }
 
 #[test]
-fn a_directory_of_another_cluster_or_of_a_process_that_lives_is_refused() {
+fn load_fails_when_directory_is_locked_or_belongs_to_another_cluster() {
     run(|| async {
-        let mut story = Story::new();
-        story.start().await;
-        assert!(matches!(story.load(CLUSTER).await, Err(LoadError::Log { .. })), "it is locked");
-        (story.partitions, story.outgoing) = (None, None);
-        assert!(matches!(story.load("AAAAAAAAAAAAAAAAAAAAAg").await, Err(LoadError::Foreign { .. })));
+        let mut fixture = Fixture::new();
+        fixture.start().await;
+        assert!(matches!(fixture.load(CLUSTER).await, Err(LogDirLoadError::Log { .. })), "it is locked");
+        (fixture.partitions, fixture.channels) = (None, None);
+        assert!(matches!(fixture.load("AAAAAAAAAAAAAAAAAAAAAg").await, Err(LogDirLoadError::Foreign { .. })));
     });
 }
 
 #[test]
-fn broken_checkpoint_files_are_left_out_of_account() {
+fn load_ignores_malformed_checkpoint_files() {
     for name in ["recovery-point-offset-checkpoint", "replication-offset-checkpoint", "log-start-offset-checkpoint"] {
         for length in [0, 1, 9] {
             run(move || async move {
-                let mut story = Story::new();
-                story.start().await;
-                story.register();
-                story.create_topic(1, 1);
-                append(&story.leading(1).await);
+                let mut fixture = Fixture::new();
+                fixture.start().await;
+                fixture.register();
+                fixture.create_topic(1, 1);
+                append(&fixture.await_leader(1).await);
                 // The record is from 1970: the log begins after it now.
-                story.partitions().delete_old_segments(0, true).await;
-                append(&story.leading(1).await);
-                story.partitions().shutdown(Some(BrokerEpoch(7))).await;
-                assert!(story.platter.damage(name, simulated::Damage::LoseTail { length }), "{name}");
-                assert_eq!(story.start().await, Some(BrokerEpoch(7)));
-                let replicas = story.partitions().replicas.lock();
-                let standing = replicas.found[&of(1)].standing();
-                assert_eq!((standing.log_start_offset, standing.log_end_offset), (Offset(1), Offset(2)));
+                fixture.partitions().delete_old_segments(0, true).await;
+                append(&fixture.await_leader(1).await);
+                fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
+                assert!(fixture.disk.corrupt(name, simulated::FileCorruption::LoseTail { length }), "{name}");
+                assert_eq!(fixture.start().await, Some(BrokerEpoch(7)));
+                let replicas = fixture.partitions().replicas.lock();
+                let status = replicas.unclaimed[&tp(1)].status();
+                assert_eq!((status.log_start_offset, status.log_end_offset), (Offset(1), Offset(2)));
             });
         }
     }
 }
 
 #[test]
-fn a_disk_that_fails_takes_its_own_replicas_offline_and_new_ones_go_to_another() {
+fn disk_failure_takes_only_its_replicas_offline_and_new_logs_use_other_disk() {
     run(|| async {
-        let mut story = Story::new();
-        story.others = vec![simulated::Disk::new(2)];
-        story.start().await;
-        story.register();
-        story.create_named(1, "orders", 1);
-        let first = story.leading(1).await;
-        story.create_named(2, "audit", 1);
-        let second = story.leading(2).await;
+        let mut fixture = Fixture::new();
+        fixture.other_disks = vec![simulated::SimDisk::new(2)];
+        fixture.start().await;
+        fixture.register();
+        fixture.create_named(1, "orders", 1);
+        let first = fixture.await_leader(1).await;
+        fixture.create_named(2, "audit", 1);
+        let second = fixture.await_leader(2).await;
         assert_eq!((first.directory(), second.directory()), (0, 1), "each where there are fewest");
         let (_trigger, stop) = runtime::sync::shutdown();
-        task::spawn(story.partitions().clone().run(stop));
-        story.platter.set_faults(simulated::Faults { offline: true, ..simulated::Faults::default() });
-        let refused = first.append_as_leader(&mut [], &[], Acks::Leader).map(|_| ()).unwrap_err();
-        assert_eq!(refused.error_code(), ErrorCode::KafkaStorageError);
+        task::spawn(fixture.partitions().clone().run(stop));
+        fixture.disk.set_faults(simulated::DiskFaults { offline: true, ..simulated::DiskFaults::default() });
+        let rejected = first.append_as_leader(&mut [], &[], Acks::Leader).map(|_| ()).unwrap_err();
+        assert_eq!(rejected.error_code(), ErrorCode::KafkaStorageError);
         for _ in 0..100 {
             time::sleep(Duration::from_millis(5)).await;
         }
-        assert_eq!(story.partitions().failed_directories().len(), 1);
+        assert_eq!(fixture.partitions().failed_directories().len(), 1);
         append(&second);
-        assert_eq!(second.standing().log_end_offset, Offset(1));
+        assert_eq!(second.status().log_end_offset, Offset(1));
         for topic in 3..6 {
-            story.create_named(topic, &format!("new-{topic}"), 1);
-            assert_eq!(story.leading(topic).await.directory(), 1);
+            fixture.create_named(topic, &format!("new-{topic}"), 1);
+            assert_eq!(fixture.await_leader(topic).await.directory(), 1);
         }
     });
 }
 
 #[test]
-fn a_disk_that_fails_takes_every_replica_on_it_offline() {
+fn failure_of_only_disk_leaves_no_directory_online() {
     run(|| async {
-        let mut story = Story::new();
-        story.start().await;
-        story.register();
-        story.create_topic(1, 1);
-        let partition = story.leading(1).await;
+        let mut fixture = Fixture::new();
+        fixture.start().await;
+        fixture.register();
+        fixture.create_topic(1, 1);
+        let partition = fixture.await_leader(1).await;
         let (_trigger, stop) = runtime::sync::shutdown();
-        task::spawn(story.partitions().clone().run(stop));
-        story.platter.set_faults(simulated::Faults { offline: true, ..simulated::Faults::default() });
+        task::spawn(fixture.partitions().clone().run(stop));
+        fixture.disk.set_faults(simulated::DiskFaults { offline: true, ..simulated::DiskFaults::default() });
         let mut batch = [0; 0];
         let failed = partition.append_as_leader(&mut batch, &[], Acks::Leader).map(|_| ());
         assert!(failed.is_err(), "{failed:?}");
-        time::timeout(Duration::from_secs(1), story.partitions().all_directories_failed()).await.expect("it failed");
-        assert!(story.partitions().online_directories().is_empty());
+        time::timeout(Duration::from_secs(1), fixture.partitions().all_directories_failed()).await.expect("it failed");
+        assert!(fixture.partitions().online_directories().is_empty());
     });
 }
 
 /// A broker with one topic in each of two log directories, stopped.
-async fn stopped_with_two_directories() -> Story {
-    let mut story = Story::new();
-    story.others.push(simulated::Disk::new(2));
-    story.start().await;
-    story.register();
+async fn stopped_with_two_directories() -> Fixture {
+    let mut fixture = Fixture::new();
+    fixture.other_disks.push(simulated::SimDisk::new(2));
+    fixture.start().await;
+    fixture.register();
     for topic in 1..=2 {
-        story.create_named(topic, &format!("topic-{topic}"), 1);
-        append(&story.leading(topic).await);
+        fixture.create_named(topic, &format!("topic-{topic}"), 1);
+        append(&fixture.await_leader(topic).await);
     }
-    story.partitions().shutdown(Some(BrokerEpoch(9))).await;
-    story
+    fixture.partitions().shutdown(Some(BrokerEpoch(9))).await;
+    fixture
 }
 
-const OFFLINE: simulated::Faults = simulated::Faults {
+const OFFLINE: simulated::DiskFaults = simulated::DiskFaults {
     read_error: 0,
     append_error: 0,
     short_write: 0,
@@ -554,44 +554,44 @@ const OFFLINE: simulated::Faults = simulated::Faults {
 };
 
 #[test]
-fn a_directory_that_fails_at_the_start_is_left_out_and_there_is_no_proof_of_a_clean_stop() {
+fn load_skips_offline_directory_and_reports_unclean_shutdown() {
     run(|| async {
-        let mut story = stopped_with_two_directories().await;
-        story.platter.set_faults(OFFLINE);
-        assert_eq!(story.start().await, None, "what was in the other directory may be lost");
-        assert_eq!(story.partitions().online_directories().len(), 1);
-        let described = story.partitions().describe_directories();
+        let mut fixture = stopped_with_two_directories().await;
+        fixture.disk.set_faults(OFFLINE);
+        assert_eq!(fixture.start().await, None, "what was in the other directory may be lost");
+        assert_eq!(fixture.partitions().online_directories().len(), 1);
+        let described = fixture.partitions().describe_directories();
         assert_eq!(described.iter().map(|directory| directory.failed).collect::<Vec<_>>(), [false, true]);
-        story.publish(&[changed(1, None, &[]), changed(2, None, &[])]);
-        story.register();
-        story.create_named(3, "topic-3", 1);
-        story.leading(3).await;
-        assert_eq!(story.partitions().get(of(2)).expect("it was found").standing().log_end_offset, Offset(1));
-        assert!(story.partitions().get(of(1)).is_none(), "its only log may lie in the directory that is left out");
+        fixture.publish(&[leader_change(1, None, &[]), leader_change(2, None, &[])]);
+        fixture.register();
+        fixture.create_named(3, "topic-3", 1);
+        fixture.await_leader(3).await;
+        assert_eq!(fixture.partitions().get(tp(2)).expect("it was found").status().log_end_offset, Offset(1));
+        assert!(fixture.partitions().get(tp(1)).is_none(), "its only log may lie in the directory that is left out");
     });
 }
 
 #[test]
-fn a_broker_none_of_whose_directories_works_does_not_start() {
+fn load_fails_when_all_directories_are_offline() {
     run(|| async {
-        let story = stopped_with_two_directories().await;
-        story.platter.set_faults(OFFLINE);
-        story.others[0].set_faults(OFFLINE);
-        assert!(matches!(story.load(CLUSTER).await, Err(LoadError::Log { .. })));
+        let fixture = stopped_with_two_directories().await;
+        fixture.disk.set_faults(OFFLINE);
+        fixture.other_disks[0].set_faults(OFFLINE);
+        assert!(matches!(fixture.load(CLUSTER).await, Err(LogDirLoadError::Log { .. })));
     });
 }
 
 #[test]
-fn a_directory_that_cannot_be_read_while_its_logs_are_opened_has_failed() {
+fn directory_fails_on_read_error_during_log_loading() {
     run(|| async {
-        let mut story = stopped_with_two_directories().await;
+        let mut fixture = stopped_with_two_directories().await;
         let mut failed_late = false;
-        story.platter.set_faults(simulated::Faults { read_error: 60, ..simulated::Faults::default() });
+        fixture.disk.set_faults(simulated::DiskFaults { read_error: 60, ..simulated::DiskFaults::default() });
         for _ in 0..60 {
-            story.start().await;
-            failed_late |= !story.partitions().failed_directories().is_empty();
-            assert!(story.partitions().replicas.lock().found.contains_key(&of(2)), "its disk is sound");
-            let files = story.platter.files();
+            fixture.start().await;
+            failed_late |= !fixture.partitions().failed_directories().is_empty();
+            assert!(fixture.partitions().replicas.lock().unclaimed.contains_key(&tp(2)), "its disk is sound");
+            let files = fixture.disk.files();
             assert!(files.iter().any(|path| path.starts_with("topic-1-0/")), "it is left where it is: {files:?}");
         }
         assert!(failed_late, "in no start was the failure found by the logs");
@@ -599,59 +599,59 @@ fn a_directory_that_cannot_be_read_while_its_logs_are_opened_has_failed() {
 }
 
 #[test]
-fn a_full_disk_keeps_checkpoints_from_being_written_and_fails_no_directory_for_it() {
+fn directory_stays_online_when_full_disk_prevents_checkpoint() {
     run(|| async {
-        let mut story = Story::new();
-        story.start().await;
-        story.register();
-        story.create_topic(1, 1);
-        let partition = story.leading(1).await;
+        let mut fixture = Fixture::new();
+        fixture.start().await;
+        fixture.register();
+        fixture.create_topic(1, 1);
+        let partition = fixture.await_leader(1).await;
         (0..3).for_each(|_| append(&partition));
         partition.delete_records(Some(Offset(2))).unwrap();
         let stored = |checkpoint: Checkpoint| checkpoint.get(partition.topic(), PartitionIndex(0));
-        story.platter.set_faults(simulated::Faults { no_space: true, ..simulated::Faults::default() });
-        assert_eq!(stored(story.partitions().checkpoint_log_starts(0).await), None);
-        assert_eq!(story.partitions().online_directories().len(), 1);
-        story.platter.set_faults(simulated::Faults::default());
-        assert_eq!(stored(story.partitions().checkpoint_log_starts(0).await), Some(Offset(2)));
+        fixture.disk.set_faults(simulated::DiskFaults { no_space: true, ..simulated::DiskFaults::default() });
+        assert_eq!(stored(fixture.partitions().checkpoint_log_starts(0).await), None);
+        assert_eq!(fixture.partitions().online_directories().len(), 1);
+        fixture.disk.set_faults(simulated::DiskFaults::default());
+        assert_eq!(stored(fixture.partitions().checkpoint_log_starts(0).await), Some(Offset(2)));
     });
 }
 
 #[test]
-fn an_earlier_creation_that_gives_up_leaves_the_later_one_alone() {
-    let (mut replicas, of) = (Replicas::default(), of(1));
+fn abandoned_log_creation_does_not_cancel_later_one() {
+    let (mut replicas, tp) = (ReplicaMap::default(), tp(1));
     let mut begin = || {
         let creating = replicas.begin_creation();
-        replicas.hosted.insert(of, creating);
+        replicas.hosted.insert(tp, creating);
         replicas.creations
     };
     let (earlier, later) = (begin(), begin());
-    replicas.give_up(of, earlier, false);
-    assert!(replicas.is_creating(of, later) && replicas.without_log.is_empty());
-    replicas.give_up(of, later, false);
-    assert!(!replicas.hosted.contains_key(&of) && replicas.without_log.contains_key(&of));
+    replicas.abandon_creation(tp, earlier, false);
+    assert!(replicas.is_creating(tp, later) && replicas.without_log.is_empty());
+    replicas.abandon_creation(tp, later, false);
+    assert!(!replicas.hosted.contains_key(&tp) && replicas.without_log.contains_key(&tp));
 }
 
 #[test]
-fn directory_writes_its_checkpoint_while_the_syncs_of_another_hang() {
+fn directory_writes_checkpoint_while_fsync_hangs_on_another() {
     run(|| async {
-        let mut broker = Story::new();
-        broker.others = vec![simulated::Disk::new(2)];
+        let mut broker = Fixture::new();
+        broker.other_disks = vec![simulated::SimDisk::new(2)];
         broker.start().await;
         broker.register();
         broker.create_named(1, "orders", 1);
-        let first = broker.leading(1).await;
+        let first = broker.await_leader(1).await;
         broker.create_named(2, "audit", 1);
-        let second = broker.leading(2).await;
+        let second = broker.await_leader(2).await;
         assert_eq!((first.directory(), second.directory()), (0, 1));
         append(&first);
-        broker.platter.set_faults(simulated::Faults { stalled_sync: true, ..simulated::Faults::default() });
+        broker.disk.set_faults(simulated::DiskFaults { stalled_sync: true, ..simulated::DiskFaults::default() });
         let (_trigger, stop) = runtime::sync::shutdown();
         task::spawn(broker.partitions().clone().run(stop));
         time::sleep(Duration::from_secs(12)).await;
         append(&second);
         time::sleep(Duration::from_secs(12)).await;
-        let healthy = Disk::simulated(broker.others[0].clone());
+        let healthy = Disk::simulated(broker.other_disks[0].clone());
         let written = storage::Checkpoint::read(&healthy, storage::checkpoint::HIGH_WATERMARK).unwrap();
         assert_eq!(written.get("audit", PartitionIndex(0)), Some(Offset(1)));
     });

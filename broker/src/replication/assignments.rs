@@ -5,9 +5,9 @@
 //! whoever waits for that goes on waiting; what is out of date is dropped.
 
 use crate::controller_link::ControllerLink;
-use crate::partition::context::Assignment;
+use crate::partition::context::DirAssignment;
 use crate::partition::context::ReplicaContext;
-use crate::partition::isr::Brokers;
+use crate::partition::isr::BrokerLookup;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, TopicPartition};
 use protocol::messages::{
@@ -21,56 +21,56 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long one request may take before it is sent again.
-const CALL_MAX: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait before that.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 /// Partitions in one request (`AssignmentsManager.MAX_ASSIGNMENTS_PER_REQUEST`).
 const PARTITIONS_MAX: usize = 2_250;
 
 /// What is still to be told.
-type Waiting = BTreeMap<TopicPartition, DirectoryId>;
+type PendingAssignments = BTreeMap<TopicPartition, DirectoryId>;
 
 /// Brings assignments to the controller until the shutdown is requested.
 pub async fn run(
     context: Arc<ReplicaContext>,
     controller: Arc<ControllerLink>,
-    mut assignments: mpsc::UnboundedReceiver<Assignment>,
+    mut assignments: mpsc::UnboundedReceiver<DirAssignment>,
     shutdown: Shutdown,
 ) {
-    let mut waiting = Waiting::new();
+    let mut pending = PendingAssignments::new();
     loop {
-        if waiting.is_empty() {
+        if pending.is_empty() {
             runtime::select! {
                 () = shutdown.requested() => return,
                 assignment = assignments.recv() => match assignment {
-                    Some(assignment) => waiting.insert(assignment.partition, assignment.directory),
+                    Some(assignment) => pending.insert(assignment.partition, assignment.directory),
                     None => return,
                 }
             };
         }
         while let Ok(assignment) = assignments.try_recv() {
-            waiting.insert(assignment.partition, assignment.directory);
+            pending.insert(assignment.partition, assignment.directory);
         }
         runtime::select! {
             () = shutdown.requested() => return,
-            told = tell(&context, &controller, &mut waiting) => if !told {
-                time::sleep(PAUSE).await;
+            succeeded = send_batch(&context, &controller, &mut pending) => if !succeeded {
+                time::sleep(RETRY_BACKOFF).await;
             }
         }
     }
 }
 
 /// Sends what fits one request. Returns whether it was answered; what was is not waiting any more.
-async fn tell(context: &ReplicaContext, controller: &ControllerLink, waiting: &mut Waiting) -> bool {
-    let most = if buggify!("the directories of replicas are assigned one by one") { 1 } else { PARTITIONS_MAX };
-    let sent: Waiting = waiting.iter().take(most).map(|(of, directory)| (*of, *directory)).collect();
+async fn send_batch(context: &ReplicaContext, controller: &ControllerLink, pending: &mut PendingAssignments) -> bool {
+    let limit = if buggify!("the directories of replicas are assigned one by one") { 1 } else { PARTITIONS_MAX };
+    let sent: PendingAssignments = pending.iter().take(limit).map(|(tp, directory)| (*tp, *directory)).collect();
     let broker_epoch = context.image.broker_epoch(context.local).unwrap_or(BrokerEpoch::UNKNOWN);
-    match controller.call(&request(context.local, broker_epoch, &sent), time::now() + CALL_MAX).await {
+    match controller.call(&request(context.local, broker_epoch, &sent), time::now() + REQUEST_TIMEOUT).await {
         Ok(response) if response.error_code == ErrorCode::None.code() => {
-            refusals(&response).for_each(|(topic_id, partition, code)| {
+            partition_errors(&response).for_each(|(topic_id, partition, code)| {
                 tracing::warn!(%topic_id, partition, code, "the controller does not take a replica's directory");
             });
-            waiting.retain(|of, directory| sent.get(of) != Some(directory));
+            pending.retain(|tp, directory| sent.get(tp) != Some(directory));
             true
         }
         Ok(response) => {
@@ -84,21 +84,21 @@ async fn tell(context: &ReplicaContext, controller: &ControllerLink, waiting: &m
     }
 }
 
-fn refusals(response: &AssignReplicasToDirsResponse) -> impl Iterator<Item = (uuid::Uuid, i32, i16)> {
+fn partition_errors(response: &AssignReplicasToDirsResponse) -> impl Iterator<Item = (uuid::Uuid, i32, i16)> {
     let topics = response.directories.iter().flat_map(|directory| &directory.topics);
     let each = topics.flat_map(|topic| topic.partitions.iter().map(|partition| (topic.topic_id, partition)));
-    let refused = each.filter(|(_, partition)| partition.error_code != ErrorCode::None.code());
-    refused.map(|(topic_id, partition)| (topic_id, partition.partition_index, partition.error_code))
+    let rejected = each.filter(|(_, partition)| partition.error_code != ErrorCode::None.code());
+    rejected.map(|(topic_id, partition)| (topic_id, partition.partition_index, partition.error_code))
 }
 
-fn request(local: BrokerId, broker_epoch: BrokerEpoch, waiting: &Waiting) -> AssignReplicasToDirsRequest {
+fn request(local: BrokerId, broker_epoch: BrokerEpoch, pending: &PendingAssignments) -> AssignReplicasToDirsRequest {
     let mut directories: BTreeMap<DirectoryId, Vec<TopicData>> = BTreeMap::new();
-    for (of, directory) in waiting {
+    for (tp, directory) in pending {
         let topics = directories.entry(*directory).or_default();
-        let partition = PartitionData::default().with_partition_index(of.partition.0);
-        match topics.last_mut().filter(|topic| topic.topic_id == of.topic_id.0) {
+        let partition = PartitionData::default().with_partition_index(tp.partition.0);
+        match topics.last_mut().filter(|topic| topic.topic_id == tp.topic_id.0) {
             Some(topic) => topic.partitions.push(partition),
-            None => topics.push(TopicData::default().with_topic_id(of.topic_id.0).with_partitions(vec![partition])),
+            None => topics.push(TopicData::default().with_topic_id(tp.topic_id.0).with_partitions(vec![partition])),
         }
     }
     let directory =

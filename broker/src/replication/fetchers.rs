@@ -3,9 +3,9 @@
 //! It never fetches itself, and decides nothing: `partitions` says who follows whom. A fetcher that has nothing to copy any
 //! more ends.
 
-use super::fetcher::{Fetcher, FetcherConfig, Followed};
+use super::fetcher::{Fetcher, FetcherConfig, FetcherPartitions};
 use crate::partition::context::ReplicaContext;
-use crate::partitions::FetchChange;
+use crate::partitions::FetcherCommand;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
 use runtime::mutant;
 use runtime::sync::{Shutdown, mpsc};
@@ -14,32 +14,32 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The fetchers of one broker.
-pub struct Fetchers {
+pub struct FetcherManager {
     context: Arc<ReplicaContext>,
     config: Arc<FetcherConfig>,
-    changes: mpsc::UnboundedReceiver<FetchChange>,
-    running: BTreeMap<BrokerId, Running>,
+    changes: mpsc::UnboundedReceiver<FetcherCommand>,
+    running: BTreeMap<BrokerId, FetcherHandle>,
     /// Who leads each partition, and in which leader epoch.
     leaders: BTreeMap<TopicPartition, (BrokerId, LeaderEpoch)>,
 }
 
-struct Running {
-    followed: Arc<Followed>,
+struct FetcherHandle {
+    followed: Arc<FetcherPartitions>,
     task: JoinHandle<()>,
 }
 
-impl Drop for Running {
+impl Drop for FetcherHandle {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-impl Fetchers {
+impl FetcherManager {
     /// Takes what is to be copied from `changes`.
     pub fn new(
         context: Arc<ReplicaContext>,
         config: FetcherConfig,
-        changes: mpsc::UnboundedReceiver<FetchChange>,
+        changes: mpsc::UnboundedReceiver<FetcherCommand>,
     ) -> Self {
         let config = Arc::new(config);
         Self { context, config, changes, running: BTreeMap::new(), leaders: BTreeMap::new() }
@@ -63,25 +63,25 @@ impl Fetchers {
         }
     }
 
-    fn apply(&mut self, change: FetchChange) {
+    fn apply(&mut self, change: FetcherCommand) {
         match change {
-            FetchChange::Stop { partition } => self.stop(&partition),
-            FetchChange::Follow { partition, leader, leader_epoch } => {
-                let of = partition.id();
-                let before = self.leaders.get(&of).copied();
+            FetcherCommand::Stop { partition } => self.stop(&partition),
+            FetcherCommand::Follow { partition, leader, leader_epoch } => {
+                let tp = partition.id();
+                let before = self.leaders.get(&tp).copied();
                 if before.is_some_and(|(_, epoch)| epoch > leader_epoch) && !mutant!("S44") {
                     return;
                 }
                 if before.is_some_and(|(before, _)| before != leader) {
-                    self.stop(&of);
+                    self.stop(&tp);
                 }
                 let running = self.running.entry(leader).or_insert_with(|| {
-                    let followed = Arc::new(Followed::default());
+                    let followed = Arc::new(FetcherPartitions::default());
                     let fetcher = Fetcher::new(leader, self.context.clone(), self.config.clone(), followed.clone());
-                    Running { followed, task: task::spawn_critical(fetcher.run()) }
+                    FetcherHandle { followed, task: task::spawn_critical(fetcher.run()) }
                 });
                 running.followed.add(partition, leader_epoch);
-                self.leaders.insert(of, (leader, leader_epoch));
+                self.leaders.insert(tp, (leader, leader_epoch));
             }
         }
     }

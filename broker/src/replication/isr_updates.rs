@@ -4,9 +4,9 @@
 //! time, as in Kafka's `AlterPartitionManager`. It also is the clock by which laggards are noticed.
 
 use crate::controller_link::ControllerLink;
-use crate::partition::context::{Proposed, ReplicaContext};
-use crate::partition::isr::{Brokers, IsrAnswer, IsrProposal};
-use crate::partitions::Partitions;
+use crate::partition::context::{QueuedIsrProposal, ReplicaContext};
+use crate::partition::isr::{BrokerLookup, IsrProposal, IsrResponse};
+use crate::partitions::ReplicaManager;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId, TopicPartition};
 use protocol::messages::{
@@ -21,34 +21,34 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long one request may take before its answer is given up and everything in it is sent again.
-const CALL_MAX: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Partitions in one request: a controller closes the connection of one with more than 10,000 topics.
 const PARTITIONS_MAX: usize = 5_000;
 
 /// How long to wait before a proposal is sent again.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Brings proposals to the controller.
-pub struct IsrUpdates {
+pub struct AlterPartitionManager {
     context: Arc<ReplicaContext>,
-    partitions: Arc<Partitions>,
+    partitions: Arc<ReplicaManager>,
     controller: Arc<ControllerLink>,
-    proposals: mpsc::UnboundedReceiver<Proposed>,
+    proposals: mpsc::UnboundedReceiver<QueuedIsrProposal>,
     /// The newest proposal of each partition that has not been answered.
-    unanswered: BTreeMap<TopicPartition, IsrProposal>,
+    pending: BTreeMap<TopicPartition, IsrProposal>,
     /// Nothing is sent before this: something has to be sent again.
     not_before: Instant,
 }
 
-impl IsrUpdates {
+impl AlterPartitionManager {
     /// Takes proposals from `proposals`.
     pub fn new(
-        partitions: Arc<Partitions>,
+        partitions: Arc<ReplicaManager>,
         controller: Arc<ControllerLink>,
-        proposals: mpsc::UnboundedReceiver<Proposed>,
+        proposals: mpsc::UnboundedReceiver<QueuedIsrProposal>,
     ) -> Self {
         let context = partitions.context().clone();
-        Self { context, partitions, controller, proposals, unanswered: BTreeMap::new(), not_before: time::now() }
+        Self { context, partitions, controller, proposals, pending: BTreeMap::new(), not_before: time::now() }
     }
 
     /// Runs until the shutdown is requested.
@@ -56,7 +56,7 @@ impl IsrUpdates {
         let interval = (self.context.lag_max / 2).max(Duration::from_millis(1));
         let mut tick = time::now() + interval;
         while !shutdown.is_requested() {
-            let due = !self.unanswered.is_empty();
+            let due = !self.pending.is_empty();
             runtime::select! {
                 () = shutdown.requested() => return,
                 () = time::sleep_until(tick) => {
@@ -64,7 +64,7 @@ impl IsrUpdates {
                     tick = time::now() + interval;
                 }
                 proposed = self.proposals.recv() => match proposed {
-                    Some(proposed) => self.take(proposed),
+                    Some(proposed) => self.enqueue(proposed),
                     None => return,
                 },
                 () = time::sleep_until(self.not_before), if due => {
@@ -77,8 +77,8 @@ impl IsrUpdates {
         }
     }
 
-    fn take(&mut self, proposed: Proposed) {
-        self.unanswered.insert(proposed.partition, proposed.proposal);
+    fn enqueue(&mut self, proposed: QueuedIsrProposal) {
+        self.pending.insert(proposed.partition, proposed.proposal);
     }
 
     /// Sends what waits, and passes the answers on.
@@ -87,26 +87,26 @@ impl IsrUpdates {
             time::sleep(Duration::from_millis(rand::range(1..500))).await;
         }
         while let Ok(proposed) = self.proposals.try_recv() {
-            self.take(proposed);
+            self.enqueue(proposed);
         }
-        let sent: BTreeMap<_, _> = std::iter::from_fn(|| self.unanswered.pop_first()).take(PARTITIONS_MAX).collect();
+        let sent: BTreeMap<_, _> = std::iter::from_fn(|| self.pending.pop_first()).take(PARTITIONS_MAX).collect();
         let broker_epoch = self.context.image.broker_epoch(self.context.local).unwrap_or(BrokerEpoch::UNKNOWN);
         let request = request(self.context.local, broker_epoch, &sent);
-        let answers = match self.controller.call(&request, time::now() + CALL_MAX).await {
-            Ok(response) => answers(&response),
+        let results = match self.controller.call(&request, time::now() + REQUEST_TIMEOUT).await {
+            Ok(response) => results(&response),
             Err(error) => {
                 tracing::debug!(%error, "no answer to a proposal of in-sync replicas");
-                Answers { all: Some(ErrorCode::NetworkException), each: BTreeMap::new() }
+                ProposalResults { top_level_error: Some(ErrorCode::NetworkException), by_partition: BTreeMap::new() }
             }
         };
-        for (of, proposal) in sent {
-            let answer = answers.to(&of);
-            tracing::debug!(partition = %of, ?answer, "a proposal of in-sync replicas was answered");
-            let again = self.partitions.get(of).and_then(|partition| partition.on_isr_answer(&proposal, &answer));
-            if let Some(again) = again {
+        for (tp, proposal) in sent {
+            let result = results.get(&tp);
+            tracing::debug!(partition = %tp, ?result, "a proposal of in-sync replicas was answered");
+            let retry = self.partitions.get(tp).and_then(|partition| partition.on_isr_response(&proposal, &result));
+            if let Some(retry) = retry {
                 // Unless a newer one came meanwhile.
-                self.unanswered.entry(of).or_insert(again);
-                self.not_before = time::now() + PAUSE;
+                self.pending.entry(tp).or_insert(retry);
+                self.not_before = time::now() + RETRY_BACKOFF;
             }
         }
     }
@@ -119,19 +119,19 @@ fn request(
     proposals: &BTreeMap<TopicPartition, IsrProposal>,
 ) -> AlterPartitionRequest {
     let mut topics: Vec<TopicData> = Vec::new();
-    for (of, proposal) in proposals {
+    for (tp, proposal) in proposals {
         let member = |(member, epoch): &(BrokerId, BrokerEpoch)| {
             let epoch = if *member == local { broker_epoch } else { *epoch };
             BrokerState::default().with_broker_id((*member).into()).with_broker_epoch(epoch.0)
         };
         let partition = PartitionData::default()
-            .with_partition_index(of.partition.0)
+            .with_partition_index(tp.partition.0)
             .with_leader_epoch(proposal.leader_epoch.0)
             .with_partition_epoch(proposal.partition_epoch.0)
             .with_new_isr_with_epochs(proposal.members.iter().map(member).collect());
-        match topics.last_mut().filter(|topic| topic.topic_id == of.topic_id.0) {
+        match topics.last_mut().filter(|topic| topic.topic_id == tp.topic_id.0) {
             Some(topic) => topic.partitions.push(partition),
-            None => topics.push(TopicData::default().with_topic_id(of.topic_id.0).with_partitions(vec![partition])),
+            None => topics.push(TopicData::default().with_topic_id(tp.topic_id.0).with_partitions(vec![partition])),
         }
     }
     AlterPartitionRequest::default().with_broker_id(local.into()).with_broker_epoch(broker_epoch.0).with_topics(topics)
@@ -139,42 +139,42 @@ fn request(
 
 /// What the controller answered.
 #[derive(Debug)]
-struct Answers {
+struct ProposalResults {
     /// An error of the whole request.
-    all: Option<ErrorCode>,
-    each: BTreeMap<TopicPartition, IsrAnswer>,
+    top_level_error: Option<ErrorCode>,
+    by_partition: BTreeMap<TopicPartition, IsrResponse>,
 }
 
-impl Answers {
+impl ProposalResults {
     /// The answer to a partition's proposal. One that is missing is an error that says nothing.
-    fn to(&self, of: &TopicPartition) -> IsrAnswer {
-        let missing = IsrAnswer::Refused(self.all.unwrap_or(ErrorCode::UnknownServerError));
-        self.each.get(of).cloned().unwrap_or(missing)
+    fn get(&self, tp: &TopicPartition) -> IsrResponse {
+        let missing = IsrResponse::Rejected(self.top_level_error.unwrap_or(ErrorCode::UnknownServerError));
+        self.by_partition.get(tp).cloned().unwrap_or(missing)
     }
 }
 
-fn answers(response: &AlterPartitionResponse) -> Answers {
+fn results(response: &AlterPartitionResponse) -> ProposalResults {
     let code = |code| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
-    let all = Some(code(response.error_code)).filter(|code| *code != ErrorCode::None);
-    let mut each = BTreeMap::new();
-    for topic in response.topics.iter().filter(|_| all.is_none()) {
+    let top_level_error = Some(code(response.error_code)).filter(|code| *code != ErrorCode::None);
+    let mut by_partition = BTreeMap::new();
+    for topic in response.topics.iter().filter(|_| top_level_error.is_none()) {
         for partition in &topic.partitions {
-            let of = TopicPartition {
+            let tp = TopicPartition {
                 topic_id: TopicId(topic.topic_id),
                 partition: PartitionIndex(partition.partition_index),
             };
-            let answer = match code(partition.error_code) {
-                ErrorCode::None => IsrAnswer::Committed {
+            let result = match code(partition.error_code) {
+                ErrorCode::None => IsrResponse::Committed {
                     leader_epoch: LeaderEpoch(partition.leader_epoch),
                     partition_epoch: PartitionEpoch(partition.partition_epoch),
                     isr: partition.isr.iter().map(|member| BrokerId::from(*member)).collect(),
                 },
-                error => IsrAnswer::Refused(error),
+                error => IsrResponse::Rejected(error),
             };
-            each.insert(of, answer);
+            by_partition.insert(tp, result);
         }
     }
-    Answers { all, each }
+    ProposalResults { top_level_error, by_partition }
 }
 
 #[cfg(test)]
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn proposals_travel_together_and_the_sender_counts_under_its_own_registration() {
+    fn request_batches_proposals_and_uses_current_broker_epoch_for_leader() {
         let proposals = BTreeMap::from([
             (partition(1, 0), proposal(&[(1, -1), (2, 22)])),
             (partition(1, 1), proposal(&[(1, -1)])),
@@ -211,20 +211,20 @@ mod tests {
     }
 
     #[test]
-    fn each_partition_gets_its_own_answer_and_all_of_them_an_error_of_the_whole() {
-        let of = partition(1, 0);
+    fn results_are_per_partition_unless_response_has_top_level_error() {
+        let tp = partition(1, 0);
         let committed = wire::PartitionData::default()
             .with_partition_index(0)
             .with_leader_epoch(4)
             .with_partition_epoch(10)
             .with_isr(vec![BrokerId(1).into(), BrokerId(2).into()]);
-        let topic = wire::TopicData::default().with_topic_id(of.topic_id.0).with_partitions(vec![committed]);
+        let topic = wire::TopicData::default().with_topic_id(tp.topic_id.0).with_partitions(vec![committed]);
         let response = AlterPartitionResponse::default().with_topics(vec![topic]);
         let isr = [BrokerId(1), BrokerId(2)].into();
         let (leader_epoch, partition_epoch) = (LeaderEpoch(4), PartitionEpoch(10));
-        assert_eq!(answers(&response).to(&of), IsrAnswer::Committed { leader_epoch, partition_epoch, isr });
-        assert_eq!(answers(&response).to(&partition(1, 1)), IsrAnswer::Refused(ErrorCode::UnknownServerError));
+        assert_eq!(results(&response).get(&tp), IsrResponse::Committed { leader_epoch, partition_epoch, isr });
+        assert_eq!(results(&response).get(&partition(1, 1)), IsrResponse::Rejected(ErrorCode::UnknownServerError));
         let stale = response.with_error_code(ErrorCode::StaleBrokerEpoch.code());
-        assert_eq!(answers(&stale).to(&of), IsrAnswer::Refused(ErrorCode::StaleBrokerEpoch));
+        assert_eq!(results(&stale).get(&tp), IsrResponse::Rejected(ErrorCode::StaleBrokerEpoch));
     }
 }

@@ -5,11 +5,11 @@
 //! for it.
 
 use crate::controller_link::ControllerLink;
-use crate::partition::isr::Brokers;
-use crate::partitions::Partitions;
+use crate::partition::isr::BrokerLookup;
+use crate::partitions::ReplicaManager;
 use metadata::image::PartitionImage;
 use protocol::error_code::ErrorCode;
-use protocol::guard::Caps;
+use protocol::guard::MessageLimits;
 use protocol::ids::{BrokerEpoch, TopicPartition};
 use protocol::internal::{EPOCHS_MAX, ReplicaLogInfo, ReplicaLogInfoRequest};
 use runtime::sync::Shutdown;
@@ -18,15 +18,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How soon it reports again.
-const AGAIN: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long one request may take.
-const CALL_MAX: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Replicas in one request: with their leader epochs, as many elements as a controller accepts.
-const REPLICAS_MAX: usize = Caps::REQUEST.total_elements_max / (EPOCHS_MAX + 1);
+const REPLICAS_MAX: usize = MessageLimits::REQUEST.total_elements_max / (EPOCHS_MAX + 1);
 
 /// Runs until the shutdown is requested. `principal` is who this broker is, as `User:name`.
 pub async fn run(
-    partitions: Arc<Partitions>,
+    partitions: Arc<ReplicaManager>,
     controller: Arc<ControllerLink>,
     (principal, cluster_id): (String, String),
     shutdown: Shutdown,
@@ -35,7 +35,7 @@ pub async fn run(
     loop {
         let changed = partitions.leader_lost().notified();
         let replicas = leaderless(&partitions);
-        let tell = async {
+        let report = async {
             for replicas in replicas.chunks(REPLICAS_MAX) {
                 let request = ReplicaLogInfoRequest {
                     principal: principal.clone(),
@@ -44,46 +44,46 @@ pub async fn run(
                     broker_epoch: context.image.broker_epoch(context.local).unwrap_or(BrokerEpoch::UNKNOWN),
                     replicas: replicas.to_vec(),
                 };
-                let told = controller.call(&request, time::now() + CALL_MAX).await;
-                if !told.is_ok_and(|response| response.error_code == ErrorCode::None.code()) {
+                let result = controller.call(&request, time::now() + REQUEST_TIMEOUT).await;
+                if !result.is_ok_and(|response| response.error_code == ErrorCode::None.code()) {
                     tracing::debug!("the controller does not take the ends of logs");
                 }
             }
-            if replicas.is_empty() { changed.await } else { time::sleep(AGAIN).await }
+            if replicas.is_empty() { changed.await } else { time::sleep(REPORT_INTERVAL).await }
         };
         runtime::select! {
             () = shutdown.requested() => return,
-            () = tell => {}
+            () = report => {}
         }
     }
 }
 
 /// Where the log ends of every replica whose partition has no leader, or that cannot lead because its log has a later leader
 /// epoch than the metadata.
-fn leaderless(partitions: &Partitions) -> Vec<ReplicaLogInfo> {
+fn leaderless(partitions: &ReplicaManager) -> Vec<ReplicaLogInfo> {
     let image = partitions.context().image.get();
     let local = partitions.context().local;
-    let leaderless = |of: TopicPartition| image.partition(of).filter(|state| state.leader.is_none());
-    let here = partitions.all().into_iter().filter_map(|replica| {
+    let leaderless = |tp: TopicPartition| image.partition(tp).filter(|state| state.leader.is_none());
+    let hosted = partitions.all().into_iter().filter_map(|replica| {
         let is_behind_log =
             |state: &&PartitionImage| state.leader == Some(local) && replica.latest_epoch() > Some(state.leader_epoch);
         let state = leaderless(replica.id()).or_else(|| image.partition(replica.id()).filter(is_behind_log))?;
         Some(match replica.is_offline() {
-            true => nothing_of(replica.id(), state),
+            true => empty_info(replica.id(), state),
             false => ReplicaLogInfo {
                 log: Some(replica.extent()),
-                is_damaged: replica.is_damaged(),
-                ..nothing_of(replica.id(), state)
+                is_corrupt: replica.is_corrupt(),
+                ..empty_info(replica.id(), state)
             },
         })
     });
-    let without_log = partitions.without_log().into_iter().filter_map(|(of, is_damaged)| {
-        let state = leaderless(of).filter(|state| state.replicas.contains(&local))?;
-        Some(ReplicaLogInfo { is_damaged, ..nothing_of(of, state) })
+    let without_log = partitions.without_log().into_iter().filter_map(|(tp, is_corrupt)| {
+        let state = leaderless(tp).filter(|state| state.replicas.contains(&local))?;
+        Some(ReplicaLogInfo { is_corrupt, ..empty_info(tp, state) })
     });
-    here.chain(without_log).collect()
+    hosted.chain(without_log).collect()
 }
 
-fn nothing_of(partition: TopicPartition, state: &PartitionImage) -> ReplicaLogInfo {
-    ReplicaLogInfo { partition, current_leader_epoch: state.leader_epoch, log: None, is_damaged: false }
+fn empty_info(partition: TopicPartition, state: &PartitionImage) -> ReplicaLogInfo {
+    ReplicaLogInfo { partition, current_leader_epoch: state.leader_epoch, log: None, is_corrupt: false }
 }

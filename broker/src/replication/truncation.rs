@@ -3,7 +3,7 @@
 //! It compares epochs, never high watermarks: what is below one may still differ (KIP-101), and what is above one may be
 //! committed (KIP-279). Driven by [`crate::partition`], under the replica's lock, with what a fetch of the leader answered.
 
-use crate::partition::state::{Cut, EpochEnd};
+use crate::partition::state::{EpochEnd, Truncation};
 use protocol::ids::Offset;
 
 /// Where to cut the log when the leader answered that it parts from ours no later than at the end of `leader`'s epoch
@@ -26,19 +26,23 @@ pub fn truncate_to(leader: EpochEnd, local: Option<EpochEnd>, log_end_offset: Of
 
 /// How to cut the log there. Where the leader's log begins no earlier, nothing says that what lies below is the same: the log begins
 /// again with the leader's. Kafka keeps it, and serves it if a crash takes back the log start.
-pub fn cut_at(to: Offset, leader_start: Offset) -> Cut {
-    if Offset::ZERO < leader_start && to <= leader_start { Cut::RestartAt(leader_start) } else { Cut::To(to) }
+pub fn truncation_for(to: Offset, leader_start: Offset) -> Truncation {
+    if Offset::ZERO < leader_start && to <= leader_start {
+        Truncation::RestartAt(leader_start)
+    } else {
+        Truncation::To(to)
+    }
 }
 
 /// What to do when the leader, whose log holds `leader_start` to `leader_end`, answered `OFFSET_OUT_OF_RANGE` to a fetch
 /// from our log end (`AbstractFetcherThread.fetchOffsetAndTruncate`).
-pub fn on_out_of_range(log_end_offset: Offset, leader_start: Offset, leader_end: Offset) -> Cut {
+pub fn on_out_of_range(log_end_offset: Offset, leader_start: Offset, leader_end: Offset) -> Truncation {
     if leader_end < log_end_offset {
-        Cut::To(leader_end)
+        Truncation::To(leader_end)
     } else if leader_start > log_end_offset {
-        Cut::RestartAt(leader_start)
+        Truncation::RestartAt(leader_start)
     } else {
-        Cut::Nowhere
+        Truncation::None
     }
 }
 
@@ -60,45 +64,45 @@ mod tests {
         /// As `LeaderEpochFileCache.endOffsetFor`: the largest epoch that is not above the one asked for, or that one
         /// itself where there is none, and the offset at which a higher one begins.
         fn end_of(&self, epoch: i32) -> EpochEnd {
-            let higher = self.0.partition_point(|of| *of <= epoch);
+            let higher = self.0.partition_point(|record_epoch| *record_epoch <= epoch);
             end(self.0[..higher].last().copied().unwrap_or(epoch), higher as i64)
         }
 
-        fn shared_with(&self, other: &Self) -> usize {
-            self.0.iter().zip(&other.0).take_while(|(ours, theirs)| ours == theirs).count()
+        fn common_prefix(&self, other: &Self) -> usize {
+            self.0.iter().zip(&other.0).take_while(|(left, right)| left == right).count()
         }
     }
 
     #[test]
-    fn the_cut_is_where_the_shared_epoch_ends_first() {
+    fn follower_truncates_to_lower_end_offset_of_shared_epoch() {
         assert_eq!(truncate_to(end(3, 20), Some(end(3, 17)), Offset(40)), Offset(17));
         assert_eq!(truncate_to(end(3, 15), Some(end(3, 17)), Offset(40)), Offset(15));
     }
 
     #[test]
-    fn an_epoch_that_we_never_had_is_cut_to_the_one_below() {
+    fn follower_truncates_to_end_of_lower_epoch_when_leader_epoch_is_unknown() {
         assert_eq!(truncate_to(end(3, 20), Some(end(2, 8)), Offset(40)), Offset(8));
     }
 
     #[test]
-    fn without_any_epoch_so_low_the_leaders_end_counts() {
+    fn follower_uses_leader_end_offset_when_it_has_no_lower_epoch() {
         assert_eq!(truncate_to(end(3, 20), None, Offset(40)), Offset(20));
         assert_eq!(truncate_to(end(3, 60), None, Offset(40)), Offset(40));
     }
 
     #[test]
-    fn a_log_that_parts_where_the_leaders_begins_keeps_nothing_below() {
-        assert_eq!(cut_at(Offset(20), Offset(10)), Cut::To(Offset(20)));
-        assert_eq!(cut_at(Offset(10), Offset(10)), Cut::RestartAt(Offset(10)));
-        assert_eq!(cut_at(Offset(8), Offset(10)), Cut::RestartAt(Offset(10)));
-        assert_eq!(cut_at(Offset(0), Offset(0)), Cut::To(Offset(0)));
+    fn follower_restarts_log_when_it_diverges_at_or_below_leader_log_start() {
+        assert_eq!(truncation_for(Offset(20), Offset(10)), Truncation::To(Offset(20)));
+        assert_eq!(truncation_for(Offset(10), Offset(10)), Truncation::RestartAt(Offset(10)));
+        assert_eq!(truncation_for(Offset(8), Offset(10)), Truncation::RestartAt(Offset(10)));
+        assert_eq!(truncation_for(Offset(0), Offset(0)), Truncation::To(Offset(0)));
     }
 
     #[test]
-    fn a_follower_that_is_ahead_is_cut_and_one_that_is_far_behind_begins_anew() {
-        assert_eq!(on_out_of_range(Offset(50), Offset(10), Offset(40)), Cut::To(Offset(40)));
-        assert_eq!(on_out_of_range(Offset(5), Offset(10), Offset(40)), Cut::RestartAt(Offset(10)));
-        assert_eq!(on_out_of_range(Offset(20), Offset(10), Offset(40)), Cut::Nowhere);
+    fn out_of_range_follower_truncates_when_ahead_and_restarts_when_behind() {
+        assert_eq!(on_out_of_range(Offset(50), Offset(10), Offset(40)), Truncation::To(Offset(40)));
+        assert_eq!(on_out_of_range(Offset(5), Offset(10), Offset(40)), Truncation::RestartAt(Offset(10)));
+        assert_eq!(on_out_of_range(Offset(20), Offset(10), Offset(40)), Truncation::None);
     }
 
     /// A log whose epochs rise: how many records each has.
@@ -110,7 +114,7 @@ mod tests {
         /// Two logs that share a prefix and then part, in epochs that only one of them has: rounds of fetch and cut end
         /// with a prefix of the leader's log, and never cut what is shared.
         #[test]
-        fn rounds_of_cuts_end_with_the_shared_prefix(shared in epochs(), leader in epochs(), follower in epochs()) {
+        fn repeated_truncation_converges_to_common_prefix(shared in epochs(), leader in epochs(), follower in epochs()) {
             let records = |counts: &[usize], epoch_of: &dyn Fn(usize) -> i32| -> Vec<i32> {
                 counts.iter().enumerate().flat_map(|(at, count)| vec![epoch_of(at); *count]).collect()
             };
@@ -119,21 +123,21 @@ mod tests {
             let tail_of = |counts: &[usize], parity: i32| records(counts, &|at| base + 2 * at as i32 + parity);
             let leader = Log([prefix.clone(), tail_of(&leader, 0)].concat());
             let mut follower = Log([prefix, tail_of(&follower, 1)].concat());
-            let common = follower.shared_with(&leader);
+            let common = follower.common_prefix(&leader);
             for round in 0.. {
                 prop_assert!(round <= 20, "it does not end");
                 let Some(last) = follower.0.last().copied() else { break };
                 // The leader has written its own epoch down, which is higher than all: it always has an answer.
-                let theirs = leader.end_of(last);
+                let diverging = leader.end_of(last);
                 let log_end = Offset(follower.0.len() as i64);
-                if theirs.leader_epoch.0 == last && theirs.end_offset >= log_end {
+                if diverging.leader_epoch.0 == last && diverging.end_offset >= log_end {
                     break;
                 }
-                let cut = truncate_to(theirs, Some(follower.end_of(theirs.leader_epoch.0)), log_end);
+                let cut = truncate_to(diverging, Some(follower.end_of(diverging.leader_epoch.0)), log_end);
                 follower.0.truncate(cut.0 as usize);
                 prop_assert!(follower.0.len() >= common, "cut {cut}, but {common} are shared");
             }
-            prop_assert_eq!(follower.shared_with(&leader), follower.0.len());
+            prop_assert_eq!(follower.common_prefix(&leader), follower.0.len());
             prop_assert_eq!(follower.0.len(), common);
         }
     }

@@ -17,31 +17,31 @@ const BUSY_BYTES: usize = 4 << 20;
 pub(super) struct RequestBudget {
     limit: usize,
     held: AtomicUsize,
-    turn: Arc<Semaphore>,
+    overdraft: Arc<Semaphore>,
 }
 
 /// What one connection holds of the budget; given back when it is dropped.
-pub(super) struct Share {
+pub(super) struct BudgetShare {
     budget: Arc<RequestBudget>,
     held: usize,
 }
 
 /// The right to read although the budget is spent.
-pub(super) type Turn = OwnedSemaphorePermit;
+pub(super) type OverdraftPermit = OwnedSemaphorePermit;
 
 impl RequestBudget {
     /// A budget of this many bytes.
     pub(super) fn new(limit: usize) -> Arc<Self> {
-        Arc::new(Self { limit, held: AtomicUsize::new(0), turn: Arc::new(Semaphore::new(1)) })
+        Arc::new(Self { limit, held: AtomicUsize::new(0), overdraft: Arc::new(Semaphore::new(1)) })
     }
 
     /// The share of a new connection: nothing yet.
-    pub(super) fn share(self: &Arc<Self>) -> Share {
-        Share { budget: self.clone(), held: 0 }
+    pub(super) fn share(self: &Arc<Self>) -> BudgetShare {
+        BudgetShare { budget: self.clone(), held: 0 }
     }
 
     /// Whether connections hold as much as they may.
-    pub(super) fn is_spent(&self) -> bool {
+    pub(super) fn is_exhausted(&self) -> bool {
         self.held.load(Ordering::Relaxed) >= self.limit
     }
 
@@ -51,12 +51,12 @@ impl RequestBudget {
     }
 
     /// Waits until no other connection has the turn. First come, first served.
-    pub(super) async fn turn(&self) -> Turn {
-        self.turn.clone().acquire_owned().await.expect("the semaphore of turns is never closed")
+    pub(super) async fn overdraft(&self) -> OverdraftPermit {
+        self.overdraft.clone().acquire_owned().await.expect("the semaphore of turns is never closed")
     }
 }
 
-impl Share {
+impl BudgetShare {
     /// Says how many bytes of unhandled requests the connection holds now.
     pub(super) fn set(&mut self, held: usize) {
         if held > self.held {
@@ -68,7 +68,7 @@ impl Share {
     }
 }
 
-impl Drop for Share {
+impl Drop for BudgetShare {
     fn drop(&mut self) {
         self.set(0);
     }
@@ -79,29 +79,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_budget_is_spent_by_all_its_shares_together_and_given_back_by_each() {
+    fn budget_sums_all_shares_and_releases_each_on_drop() {
         let budget = RequestBudget::new(10);
         let (mut one, mut two) = (budget.share(), budget.share());
         one.set(6);
-        assert!(!budget.is_spent());
+        assert!(!budget.is_exhausted());
         two.set(4);
-        assert!(budget.is_spent());
+        assert!(budget.is_exhausted());
         one.set(0);
-        assert!(!budget.is_spent());
+        assert!(!budget.is_exhausted());
         one.set(9);
         drop(two);
-        assert!(!budget.is_spent());
+        assert!(!budget.is_exhausted());
         drop(one);
         assert_eq!(budget.held.load(Ordering::Relaxed), 0);
     }
 
     #[test]
-    fn one_connection_has_the_turn_at_a_time() {
+    fn overdraft_permit_has_one_holder_at_most() {
         let budget = RequestBudget::new(0);
-        let permit = budget.turn.clone().try_acquire_owned();
+        let permit = budget.overdraft.clone().try_acquire_owned();
         assert!(permit.is_ok());
-        assert!(budget.turn.clone().try_acquire_owned().is_err());
+        assert!(budget.overdraft.clone().try_acquire_owned().is_err());
         drop(permit);
-        assert!(budget.turn.clone().try_acquire_owned().is_ok());
+        assert!(budget.overdraft.clone().try_acquire_owned().is_ok());
     }
 }

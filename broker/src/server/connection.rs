@@ -5,12 +5,12 @@
 //! frame that has arrived is handled before anything is written, and all answers that are ready leave in one write.
 
 use super::{
-    answers::{Answers, Behind},
-    budget::{RequestBudget, Share, Turn},
+    budget::{BudgetShare, OverdraftPermit, RequestBudget},
+    responses::{Pipelining, ResponseQueue},
 };
 use crate::handlers::{
     self, Services,
-    context::{Answer, ConnectionInfo, Outcome, RequestContext},
+    context::{ConnectionInfo, HandlerResult, RequestContext, ResponseAction},
 };
 use bytes::BytesMut;
 use protocol::{
@@ -19,7 +19,7 @@ use protocol::{
     ids::MonotonicMillis,
 };
 use runtime::{
-    net::{ReadHalf, Slice, Stream, WriteHalf},
+    net::{BodySlice, ReadHalf, Stream, WriteHalf},
     sync::Notify,
     task,
     time::{self, Instant, Sleep},
@@ -40,21 +40,21 @@ const GROUP_MAX: Duration = Duration::from_millis(i32::MAX as u64);
 /// How much later than its deadline a request may be answered before the connection is given up.
 const GRACE: Duration = Duration::from_secs(5);
 /// How long a connection that reads although the budget is spent may take to complete its request.
-const TURN_MAX: Duration = Duration::from_secs(10);
+const OVERDRAFT_MAX: Duration = Duration::from_secs(10);
 /// How long such a connection may send nothing.
-const TURN_STALL_MAX: Duration = Duration::from_secs(1);
+const OVERDRAFT_STALL_MAX: Duration = Duration::from_secs(1);
 /// Requests up to this size are read although the budget is spent: one read from a socket can return as much.
 const SMALL_REQUEST_BYTES: usize = 64 << 10;
 /// How often a connection that is never idle for too long looks at the clock.
-const LONG: Duration = Duration::from_secs(3_600);
+const TIMER_INTERVAL: Duration = Duration::from_secs(3_600);
 /// The buffers of a connection that were larger are given back when they are empty.
-const KEPT_BYTES_MAX: usize = 64 << 10;
+const RETAINED_BYTES_MAX: usize = 64 << 10;
 /// From this size on a request does not share its memory with what the connection reads next.
-const ALONE_BYTES_MIN: usize = 32 << 10;
+const UNSHARED_BYTES_MIN: usize = 32 << 10;
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Closed {
+pub(super) enum CloseReason {
     #[error("the peer closed it")]
     Peer,
     #[error(transparent)]
@@ -62,13 +62,13 @@ pub(super) enum Closed {
     #[error(transparent)]
     Frame(#[from] FrameError),
     #[error("{0}")]
-    Answer(&'static str),
+    Requested(&'static str),
     #[error("nothing was asked for too long")]
     Idle,
     #[error("the peer does not read its answers")]
-    Stuck,
+    SendTimeout,
     #[error("a request has no answer past its deadline")]
-    Unanswered,
+    RequestTimeout,
     #[error("a request takes too long to arrive, and memory is short")]
     SlowRequest,
     #[error("the broker stops")]
@@ -76,14 +76,14 @@ pub(super) enum Closed {
 }
 
 /// What all connections of a broker share.
-pub(super) struct Limits {
+pub(super) struct ConnectionLimits {
     pub(super) request_bytes_max: usize,
     pub(super) queued_requests_max: usize,
     pub(super) idle_max: Option<Duration>,
 }
 
 /// One open connection.
-pub(super) struct Connection {
+pub(super) struct ServerConnection {
     info: Arc<ConnectionInfo>,
     services: Arc<Services>,
     /// How the client called itself last; most clients never change it.
@@ -96,14 +96,14 @@ pub(super) struct Connection {
     received: BytesMut,
     /// The size of the last request with its length, if it had at least [`ALONE_BYTES_MIN`]. The next one is likely as large.
     last_large: Option<NonZero<usize>>,
-    answers: Answers<Answer>,
+    responses: ResponseQueue<ResponseAction>,
     /// False once a request closes the connection: the answers before it are still sent.
     reading: bool,
     /// Answers on their way out, gathered for one write.
     sending: BytesMut,
     budget: Arc<RequestBudget>,
-    share: Share,
-    turn: Option<HeldTurn>,
+    share: BudgetShare,
+    overdraft: Option<HeldOverdraft>,
     running: Option<RunningRequest>,
     /// When the last whole request arrived, or the last answer left.
     active: Instant,
@@ -111,21 +111,21 @@ pub(super) struct Connection {
 }
 
 /// The right to complete one request although the budget is spent.
-struct HeldTurn {
-    _turn: Turn,
+struct HeldOverdraft {
+    _permit: OverdraftPermit,
     since: Instant,
     last_read: Instant,
 }
 
-impl HeldTurn {
+impl HeldOverdraft {
     fn deadline(&self) -> Instant {
-        (self.since + TURN_MAX).min(self.last_read + TURN_STALL_MAX)
+        (self.since + OVERDRAFT_MAX).min(self.last_read + OVERDRAFT_STALL_MAX)
     }
 }
 
 /// The task of a request with [`Outcome::Running`]. It ends with the connection: a late append could follow the client's retry.
 struct RunningRequest {
-    task: task::JoinHandle<Outcome>,
+    task: task::JoinHandle<HandlerResult>,
     deadline: Instant,
     /// When the connection is closed if it still runs: sooner if it has the turn, for which others wait.
     overdue_at: Instant,
@@ -138,21 +138,21 @@ impl Drop for RunningRequest {
 }
 
 /// What woke a connection.
-enum Woken {
-    Turn(Turn),
-    Outcome(Outcome, Instant),
-    Answer,
+enum Wakeup {
+    Overdraft(OverdraftPermit),
+    Outcome(HandlerResult, Instant),
+    Response,
     Received(usize),
     Alarm,
 }
 
-impl Connection {
+impl ServerConnection {
     /// A connection that was just accepted.
     pub(super) fn new(
         stream: Stream,
         info: ConnectionInfo,
         services: Arc<Services>,
-        limits: &Limits,
+        limits: &ConnectionLimits,
         budget: Arc<RequestBudget>,
     ) -> Self {
         let (reader, writer) = stream.into_split();
@@ -167,50 +167,50 @@ impl Connection {
             frames: FrameReader::new(limits.request_bytes_max),
             received: BytesMut::new(),
             last_large: None,
-            answers: Answers::new(limits.queued_requests_max),
+            responses: ResponseQueue::new(limits.queued_requests_max),
             reading: true,
             sending: BytesMut::new(),
             share: budget.share(),
             budget,
-            turn: None,
+            overdraft: None,
             running: None,
             active,
-            timer: time::sleep_until(active + limits.idle_max.unwrap_or(LONG)),
+            timer: time::sleep_until(active + limits.idle_max.unwrap_or(TIMER_INTERVAL)),
         }
     }
 
     /// Serves it until it ends, and says why it did.
-    pub(super) async fn serve(mut self, stop: Arc<Notify>) -> Closed {
+    pub(super) async fn serve(mut self, stop: Arc<Notify>) -> CloseReason {
         let mut stopped = pin!(stop.notified());
         stopped.as_mut().enable();
         loop {
             self.handle_requests();
-            if let Err(closed) = self.send_answers(stopped.as_mut()).await {
+            if let Err(closed) = self.send_responses(stopped.as_mut()).await {
                 return closed;
             }
             // Sending may have made room for requests that have arrived already.
-            if self.takes_requests() && matches!(self.frames.missing(&self.received), Ok(0) | Err(_)) {
+            if self.accepts_requests() && matches!(self.frames.bytes_needed(&self.received), Ok(0) | Err(_)) {
                 task::yield_now().await;
                 task::yield_to_cheap_work().await;
                 continue;
             }
             match self.wait(stopped.as_mut()).await {
-                Ok(Woken::Answer) => {}
-                Ok(Woken::Received(0)) => return Closed::Peer,
-                Ok(Woken::Received(_)) => {
-                    if let Some(turn) = &mut self.turn {
-                        turn.last_read = time::now();
+                Ok(Wakeup::Response) => {}
+                Ok(Wakeup::Received(0)) => return CloseReason::Peer,
+                Ok(Wakeup::Received(_)) => {
+                    if let Some(overdraft) = &mut self.overdraft {
+                        overdraft.last_read = time::now();
                     }
                 }
-                Ok(Woken::Turn(turn)) => {
+                Ok(Wakeup::Overdraft(overdraft)) => {
                     let now = time::now();
-                    self.turn = Some(HeldTurn { _turn: turn, since: now, last_read: now });
+                    self.overdraft = Some(HeldOverdraft { _permit: overdraft, since: now, last_read: now });
                 }
-                Ok(Woken::Outcome(outcome, deadline)) => {
+                Ok(Wakeup::Outcome(outcome, deadline)) => {
                     self.running = None;
                     self.push_outcome(outcome, deadline, 0, None);
                 }
-                Ok(Woken::Alarm) => {
+                Ok(Wakeup::Alarm) => {
                     if let Some(closed) = self.on_alarm() {
                         return closed;
                     }
@@ -220,13 +220,13 @@ impl Connection {
         }
     }
 
-    fn takes_requests(&self) -> bool {
-        self.reading && self.running.is_none() && self.answers.takes_more()
+    fn accepts_requests(&self) -> bool {
+        self.reading && self.running.is_none() && self.responses.has_capacity()
     }
 
     /// Handles what has arrived, as far as requests may begin.
     fn handle_requests(&mut self) {
-        while self.takes_requests() {
+        while self.accepts_requests() {
             match self.handle_next() {
                 Ok(true) => {}
                 Ok(false) => break,
@@ -237,10 +237,10 @@ impl Connection {
             }
         }
         self.share.set(self.received.len());
-        if self.turn.is_some() && !self.budget.is_spent() {
-            self.turn = None;
+        if self.overdraft.is_some() && !self.budget.is_exhausted() {
+            self.overdraft = None;
         }
-        if self.received.is_empty() && self.received.capacity() > KEPT_BYTES_MAX {
+        if self.received.is_empty() && self.received.capacity() > RETAINED_BYTES_MAX {
             self.received = BytesMut::new();
         }
     }
@@ -249,8 +249,8 @@ impl Connection {
     fn handle_next(&mut self) -> Result<bool, FrameError> {
         let Some(frame) = self.frames.next(&mut self.received)? else { return Ok(false) };
         self.active = time::now();
-        let (frame_bytes, turn) = (frame.len(), self.turn.take());
-        self.last_large = NonZero::new(size_of::<i32>() + frame.len()).filter(|_| frame.len() >= ALONE_BYTES_MIN);
+        let (frame_bytes, overdraft) = (frame.len(), self.overdraft.take());
+        self.last_large = NonZero::new(size_of::<i32>() + frame.len()).filter(|_| frame.len() >= UNSHARED_BYTES_MIN);
         if self.last_large.is_some() && self.received.len() < frame.len() {
             // A large request has its memory for itself, so that its records can be stamped in place: the smaller part is copied.
             self.received = BytesMut::from(&self.received[..]);
@@ -258,10 +258,10 @@ impl Connection {
         let head = parse_request_head(frame, self.info.plane)?;
         if head.is_unsupported_api_versions() {
             let head = encode_unsupported_api_versions(head.correlation_id).freeze();
-            self.push_ready(Answer::Send { head, body: Vec::new() });
+            self.push_ready(ResponseAction::Send { head, body: Vec::new() });
             return Ok(true);
         }
-        let deadline = self.active + longest(head.api_key);
+        let deadline = self.active + request_timeout(head.api_key);
         if self.client_id.as_deref() != head.client_id.as_deref() {
             self.client_id = head.client_id.as_deref().map(Arc::from);
         }
@@ -271,22 +271,32 @@ impl Connection {
             task::before_long_step();
         }
         let outcome = handlers::handle(&self.services, context, head)?;
-        self.push_outcome(outcome, deadline, frame_bytes, turn);
+        self.push_outcome(outcome, deadline, frame_bytes, overdraft);
         Ok(true)
     }
 
     /// A request that is still running keeps its part of the budget, and the turn that let it exceed the budget.
-    fn push_outcome(&mut self, outcome: Outcome, deadline: Instant, frame_bytes: usize, turn: Option<HeldTurn>) {
+    fn push_outcome(
+        &mut self,
+        outcome: HandlerResult,
+        deadline: Instant,
+        frame_bytes: usize,
+        overdraft: Option<HeldOverdraft>,
+    ) {
         match outcome {
-            Outcome::Done(answer) => self.push_ready(answer),
-            Outcome::Parked(answer) => self.answers.push_waiting(answer, Behind::Proceeds, millis(deadline)),
-            Outcome::Waiting(answer) => self.answers.push_waiting(answer, Behind::Waits, millis(deadline)),
-            Outcome::Running(work) => {
+            HandlerResult::Done(response) => self.push_ready(response),
+            HandlerResult::Delayed(response) => {
+                self.responses.push_waiting(response, Pipelining::Allowed, millis(deadline))
+            }
+            HandlerResult::Waiting(response) => {
+                self.responses.push_waiting(response, Pipelining::Blocked, millis(deadline))
+            }
+            HandlerResult::Running(work) => {
                 let mut share = self.budget.share();
                 share.set(frame_bytes);
-                let overdue_at = if turn.is_some() { time::now() + TURN_MAX } else { deadline + GRACE };
+                let overdue_at = if overdraft.is_some() { time::now() + OVERDRAFT_MAX } else { deadline + GRACE };
                 let task = task::spawn(async move {
-                    let _held = (share, turn);
+                    let _held = (share, overdraft);
                     work.await
                 });
                 self.running = Some(RunningRequest { task, deadline, overdue_at });
@@ -294,31 +304,31 @@ impl Connection {
         }
     }
 
-    fn push_ready(&mut self, answer: Answer) {
-        let bytes = answer.memory_bytes();
-        self.answers.push_ready(answer, bytes);
+    fn push_ready(&mut self, response: ResponseAction) {
+        let bytes = response.memory_bytes();
+        self.responses.push_ready(response, bytes);
     }
 
     /// Reads no more, and ends the connection once the answers before this have left.
-    fn close(&mut self, why: &'static str) {
+    fn close(&mut self, reason: &'static str) {
         self.reading = false;
-        self.push_ready(Answer::Close(why));
+        self.push_ready(ResponseAction::Close(reason));
     }
 
     /// Sends every answer whose turn it is.
-    async fn send_answers(&mut self, mut stopped: Pin<&mut impl Future<Output = ()>>) -> Result<(), Closed> {
+    async fn send_responses(&mut self, mut stopped: Pin<&mut impl Future<Output = ()>>) -> Result<(), CloseReason> {
         let mut close = None;
-        while let Some(answer) = self.answers.pop_ready() {
-            match answer {
-                Answer::Send { head, body } => {
+        while let Some(response) = self.responses.pop_ready() {
+            match response {
+                ResponseAction::Send { head, body } => {
                     self.sending.extend_from_slice(&head);
                     if !body.is_empty() {
                         self.send(&body, stopped.as_mut()).await?;
                     }
                 }
-                Answer::Nothing => {}
-                Answer::Close(why) => {
-                    close = Some(Closed::Answer(why));
+                ResponseAction::NoOp => {}
+                ResponseAction::Close(reason) => {
+                    close = Some(CloseReason::Requested(reason));
                     break;
                 }
             }
@@ -330,9 +340,14 @@ impl Connection {
     }
 
     /// Sends what is gathered and these slices after it.
-    async fn send(&mut self, body: &[Slice], mut stopped: Pin<&mut impl Future<Output = ()>>) -> Result<(), Closed> {
-        let begun = time::now();
-        let deadline = self.turn.as_ref().map_or(begun + self.idle_max.unwrap_or(LONG), HeldTurn::deadline);
+    async fn send(
+        &mut self,
+        body: &[BodySlice],
+        mut stopped: Pin<&mut impl Future<Output = ()>>,
+    ) -> Result<(), CloseReason> {
+        let started = time::now();
+        let deadline =
+            self.overdraft.as_ref().map_or(started + self.idle_max.unwrap_or(TIMER_INTERVAL), HeldOverdraft::deadline);
         let deadline = self.running.as_ref().map_or(deadline, |running| running.overdue_at.min(deadline));
         if deadline < self.timer.deadline() {
             self.timer.reset(deadline);
@@ -343,67 +358,67 @@ impl Connection {
                 let sent = runtime::select! {
                     sent = sending.as_mut() => Some(sent),
                     () = &mut self.timer => None,
-                    () = stopped.as_mut() => return Err(Closed::Stopping),
+                    () = stopped.as_mut() => return Err(CloseReason::Stopping),
                 };
                 match sent {
                     Some(sent) => break sent?,
-                    None if time::now() >= deadline => return Err(Closed::Stuck),
+                    None if time::now() >= deadline => return Err(CloseReason::SendTimeout),
                     None => self.timer.reset(deadline),
                 }
             }
         }
         self.sending.clear();
-        if self.sending.capacity() > KEPT_BYTES_MAX {
+        if self.sending.capacity() > RETAINED_BYTES_MAX {
             self.sending = BytesMut::new();
         }
-        self.active = begun;
+        self.active = started;
         Ok(())
     }
 
     /// Waits until there is something to do.
-    async fn wait(&mut self, stopped: Pin<&mut impl Future<Output = ()>>) -> Result<Woken, Closed> {
+    async fn wait(&mut self, stopped: Pin<&mut impl Future<Output = ()>>) -> Result<Wakeup, CloseReason> {
         let alarm = self.next_alarm();
         if alarm < self.timer.deadline() {
             self.timer.reset(alarm);
         }
-        let may_read = self.takes_requests();
-        let owes = !self.answers.is_empty();
-        let needs_turn = self.turn.is_none() && self.has_large_request() && self.budget.is_spent();
+        let may_read = self.accepts_requests();
+        let has_pending = !self.responses.is_empty();
+        let needs_permit = self.overdraft.is_none() && self.has_large_request() && self.budget.is_exhausted();
         let wanted_bytes = self.wanted_bytes();
         let is_in_large_request = self.has_large_request() || (wanted_bytes.is_some() && !self.received.is_empty());
-        let Self { answers, reader, received, budget, timer, running, .. } = self;
+        let Self { responses, reader, received, budget, timer, running, .. } = self;
         let running = async {
             let Some(running) = running else { return std::future::pending().await };
-            let outcome = (&mut running.task).await.map_err(|_| Closed::Answer("its handler panicked"))?;
-            Ok(Woken::Outcome(outcome, running.deadline))
+            let outcome = (&mut running.task).await.map_err(|_| CloseReason::Requested("its handler panicked"))?;
+            Ok(Wakeup::Outcome(outcome, running.deadline))
         };
         let reading = async {
-            if needs_turn {
-                Ok(Woken::Turn(budget.turn().await))
+            if needs_permit {
+                Ok(Wakeup::Overdraft(budget.overdraft().await))
             } else {
                 let is_low_priority = || is_in_large_request && budget.is_busy();
-                reader.read_wanted(received, wanted_bytes, is_low_priority).await.map(Woken::Received)
+                reader.read_wanted(received, wanted_bytes, is_low_priority).await.map(Wakeup::Received)
             }
         };
         runtime::select! {
-            () = poll_fn(|context| answers.poll_oldest(context)), if owes => Ok(Woken::Answer),
+            () = poll_fn(|context| responses.poll_oldest(context)), if has_pending => Ok(Wakeup::Response),
             read = reading, if may_read => Ok(read?),
             outcome = running => outcome,
-            () = timer => Ok(Woken::Alarm),
-            () = stopped => Err(Closed::Stopping),
+            () = timer => Ok(Wakeup::Alarm),
+            () = stopped => Err(CloseReason::Stopping),
         }
     }
 
     /// How much to read, so that a large request ends where its buffer does. With the budget spent, no length reserves memory.
     fn wanted_bytes(&self) -> Option<NonZero<usize>> {
-        if self.budget.is_spent() {
+        if self.budget.is_exhausted() {
             return None;
         }
         if self.received.is_empty() {
             return self.last_large;
         }
-        let missing = self.frames.missing(&self.received).ok()?;
-        NonZero::new(missing).filter(|_| self.received.len() + missing >= ALONE_BYTES_MIN)
+        let missing = self.frames.bytes_needed(&self.received).ok()?;
+        NonZero::new(missing).filter(|_| self.received.len() + missing >= UNSHARED_BYTES_MIN)
     }
 
     /// By the bytes that have arrived: announcing a length costs a client nothing.
@@ -413,34 +428,39 @@ impl Connection {
 
     /// A connection that waits for a response is not idle.
     fn idle_deadline(&self) -> Option<Instant> {
-        self.idle_max.filter(|_| self.answers.is_empty() && self.running.is_none()).map(|limit| self.active + limit)
+        self.idle_max.filter(|_| self.responses.is_empty() && self.running.is_none()).map(|limit| self.active + limit)
     }
 
     /// When the clock must be looked at next, if nothing else happens.
     fn next_alarm(&self) -> Instant {
         let idle = self.idle_deadline();
         // A stalled request must notice when the budget is spent: it then gets the turn, and is closed.
-        let stalled = (self.has_large_request() && !self.budget.is_spent()).then(|| time::now() + TURN_STALL_MAX);
-        let unanswered = self.answers.oldest_deadline().map(|deadline| instant(deadline) + GRACE);
-        let turn = self.turn.as_ref().map(HeldTurn::deadline);
+        let stalled =
+            (self.has_large_request() && !self.budget.is_exhausted()).then(|| time::now() + OVERDRAFT_STALL_MAX);
+        let overdue = self.responses.oldest_deadline().map(|deadline| instant(deadline) + GRACE);
+        let overdraft = self.overdraft.as_ref().map(HeldOverdraft::deadline);
         let running = self.running.as_ref().map(|running| running.overdue_at);
-        [idle, stalled, unanswered, turn, running].into_iter().flatten().min().unwrap_or_else(|| time::now() + LONG)
+        [idle, stalled, overdue, overdraft, running]
+            .into_iter()
+            .flatten()
+            .min()
+            .unwrap_or_else(|| time::now() + TIMER_INTERVAL)
     }
 
     /// The clock is looked at: is anything overdue?
-    fn on_alarm(&mut self) -> Option<Closed> {
+    fn on_alarm(&mut self) -> Option<CloseReason> {
         let now = time::now();
         let overdue = |since: Instant, limit| now >= since + limit;
-        if self.answers.oldest_deadline().is_some_and(|deadline| overdue(instant(deadline), GRACE))
+        if self.responses.oldest_deadline().is_some_and(|deadline| overdue(instant(deadline), GRACE))
             || self.running.as_ref().is_some_and(|running| now >= running.overdue_at)
         {
-            return Some(Closed::Unanswered);
+            return Some(CloseReason::RequestTimeout);
         }
-        if self.turn.as_ref().is_some_and(|turn| now >= turn.deadline()) {
-            return Some(Closed::SlowRequest);
+        if self.overdraft.as_ref().is_some_and(|overdraft| now >= overdraft.deadline()) {
+            return Some(CloseReason::SlowRequest);
         }
         if self.idle_deadline().is_some_and(|deadline| now >= deadline) {
-            return Some(Closed::Idle);
+            return Some(CloseReason::Idle);
         }
         self.timer.reset(self.next_alarm());
         None
@@ -449,7 +469,7 @@ impl Connection {
 
 /// By when a request has its answer. Who joins a group waits for the others, and they may take as long as their rebalance timeout
 /// says (`max.poll.interval.ms`): the group's own clocks end that.
-fn longest(api_key: ApiKey) -> Duration {
+fn request_timeout(api_key: ApiKey) -> Duration {
     if [JOIN_GROUP, SYNC_GROUP].contains(&api_key) { GROUP_MAX } else { REQUEST_MAX }
 }
 

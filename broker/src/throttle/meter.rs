@@ -5,14 +5,14 @@ use std::collections::VecDeque;
 
 /// A rate over the last windows.
 #[derive(Clone, Debug)]
-pub struct Meter {
+pub struct RateMeter {
     window_ms: u64,
     windows: usize,
     /// When each window began, and what fell into it; the oldest first.
     samples: VecDeque<(MonotonicMillis, u64)>,
 }
 
-impl Meter {
+impl RateMeter {
     /// Nothing yet, in so many windows of this length.
     pub fn new(windows: usize, window_ms: u64) -> Self {
         Self { window_ms: window_ms.max(1), windows: windows.max(1), samples: VecDeque::new() }
@@ -50,8 +50,8 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_is_exceeded_by_more_than_it_and_no_longer_once_time_has_passed() {
-        let mut meter = Meter::new(11, 1_000);
+    fn meter_exceeds_quota_above_rate_and_recovers_over_time() {
+        let mut meter = RateMeter::new(11, 1_000);
         assert!(!meter.exceeds(0, at(0)), "nothing is not more than nothing");
         meter.record(1_000, at(0));
         assert!(!meter.exceeds(1_000, at(0)));
@@ -62,16 +62,16 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_is_paid_for_until_its_window_is_forgotten() {
-        let mut meter = Meter::new(11, 1_000);
+    fn burst_exceeds_quota_until_its_window_expires() {
+        let mut meter = RateMeter::new(11, 1_000);
         meter.record(50_000, at(0));
         assert!(meter.exceeds(1_000, at(10_999)));
         assert!(!meter.exceeds(1_000, at(11_000)));
     }
 
     #[test]
-    fn what_keeps_within_the_rate_never_exceeds_it() {
-        let mut meter = Meter::new(11, 1_000);
+    fn steady_traffic_at_quota_never_exceeds_it() {
+        let mut meter = RateMeter::new(11, 1_000);
         for second in 0..60 {
             assert!(!meter.exceeds(1_000, at(second * 1_000)));
             meter.record(1_000, at(second * 1_000));

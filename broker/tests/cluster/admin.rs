@@ -19,7 +19,7 @@ fn text(text: &'static str) -> StrBytes {
 fn kafka_topics_creates_lists_describes_and_deletes() {
     run(1, || async {
         let cluster = Cluster::start(3);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(2).await;
         let software = ApiVersionsRequest::default()
             .with_client_software_name(text("apache-kafka-java"))
@@ -38,9 +38,9 @@ fn kafka_topics_creates_lists_describes_and_deletes() {
         let names: Vec<_> = listed.topics.iter().map(|topic| topic.name.as_ref().unwrap().to_string()).collect();
         assert_eq!(names, ["orders"]);
 
-        let asked = TopicRequest::default().with_name(topic_name("orders"));
+        let wanted = TopicRequest::default().with_name(topic_name("orders"));
         let request = DescribeTopicPartitionsRequest::default()
-            .with_topics(vec![asked])
+            .with_topics(vec![wanted])
             .with_response_partition_limit(2_000)
             .with_cursor(None);
         let described = connection.call_at(0, &request).await.unwrap();
@@ -63,16 +63,16 @@ fn kafka_topics_creates_lists_describes_and_deletes() {
         let request = DeleteTopicsRequest::default().with_topics(vec![state]).with_timeout_ms(20_000);
         let deleted = connection.call_at(6, &request).await.unwrap();
         assert_eq!((deleted.responses[0].error_code, deleted.responses[0].topic_id), (0, id.0));
-        let gone = &metadata(&connection, &["orders"]).await.topics[0];
-        assert_eq!(ErrorCode::from_wire(gone.error_code), ErrorCode::UnknownTopicOrPartition);
+        let deleted_topic = &metadata(&connection, &["orders"]).await.topics[0];
+        assert_eq!(ErrorCode::from_wire(deleted_topic.error_code), ErrorCode::UnknownTopicOrPartition);
     });
 }
 
 #[test]
-fn any_broker_forwards_what_the_controller_decides() {
+fn every_broker_forwards_create_topics_to_controller() {
     run(2, || async {
         let cluster = Cluster::start(3);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         for id in 1..=3 {
             let connection = Cluster::connect(id).await;
             let name = format!("by-{id}");
@@ -90,9 +90,9 @@ fn any_broker_forwards_what_the_controller_decides() {
         let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(20_000);
         for version in [2, 5, 7] {
             let response = connection.call_at(version, &request).await.unwrap();
-            let told: Vec<_> = response.topics.iter().map(|topic| ErrorCode::from_wire(topic.error_code)).collect();
+            let codes: Vec<_> = response.topics.iter().map(|topic| ErrorCode::from_wire(topic.error_code)).collect();
             assert_eq!(
-                told,
+                codes,
                 [
                     ErrorCode::TopicAlreadyExists,
                     ErrorCode::InvalidTopicException,
@@ -105,32 +105,32 @@ fn any_broker_forwards_what_the_controller_decides() {
 }
 
 #[test]
-fn a_topic_that_is_asked_for_is_created_once_and_only_where_that_is_wanted() {
+fn metadata_auto_creates_topic_once_and_only_when_allowed() {
     run(3, || async {
         let cluster = Cluster::start(1);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
-        let ask = |allow| {
+        let metadata_request = |allow| {
             let topic = MetadataRequestTopic::default().with_name(Some(topic_name("wanted")));
             MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(allow)
         };
-        let unknown = connection.call_at(9, &ask(false)).await.unwrap();
+        let unknown = connection.call_at(9, &metadata_request(false)).await.unwrap();
         assert_eq!(ErrorCode::from_wire(unknown.topics[0].error_code), ErrorCode::UnknownTopicOrPartition);
         let other = Cluster::connect(1).await;
-        let request = ask(true);
+        let request = metadata_request(true);
         let (one, two) = futures_util::join!(connection.call_at(9, &request), other.call_at(12, &request));
-        for answer in [one.unwrap(), two.unwrap()] {
-            assert_eq!(ErrorCode::from_wire(answer.topics[0].error_code), ErrorCode::None);
-            assert_eq!(answer.topics[0].partitions.len(), 1);
+        for response in [one.unwrap(), two.unwrap()] {
+            assert_eq!(ErrorCode::from_wire(response.topics[0].error_code), ErrorCode::None);
+            assert_eq!(response.topics[0].partitions.len(), 1);
         }
     });
 }
 
 #[test]
-fn a_broker_describes_itself_and_nobody_else() {
+fn describe_configs_returns_only_local_broker_configs() {
     run(4, || async {
         let cluster = Cluster::start(2);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         let resource = |kind: i8, name: &'static str| {
             DescribeConfigsResource::default()
@@ -143,9 +143,9 @@ fn a_broker_describes_itself_and_nobody_else() {
         let request = DescribeConfigsRequest::default().with_resources(resources);
         for version in 1..=4 {
             let response = connection.call_at(version, &request).await.unwrap();
-            let told: Vec<_> = response.results.iter().map(|result| ErrorCode::from_wire(result.error_code)).collect();
+            let codes: Vec<_> = response.results.iter().map(|result| ErrorCode::from_wire(result.error_code)).collect();
             assert_eq!(
-                told,
+                codes,
                 [
                     ErrorCode::None,
                     ErrorCode::InvalidRequest,
@@ -161,10 +161,10 @@ fn a_broker_describes_itself_and_nobody_else() {
 }
 
 #[test]
-fn one_listener_in_the_configuration_still_gives_brokers_one_of_their_own() {
+fn client_listener_rejects_inter_broker_apis_when_one_listener_is_configured() {
     run(5, || async {
         let cluster = Cluster::start(1);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         let described = connection.call_at(2, &DescribeClusterRequest::default()).await.unwrap();
         assert_eq!((described.brokers[0].host.as_str(), described.brokers[0].port), ("10.0.0.1", 9092));
@@ -178,21 +178,21 @@ fn one_listener_in_the_configuration_still_gives_brokers_one_of_their_own() {
 }
 
 #[test]
-fn controllers_probe_brokers_on_their_own_listener() {
+fn inter_broker_listener_serves_probes_but_not_metadata() {
     run(6, || async {
         let cluster = Cluster::start(3);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = connect(&Cluster::inter_broker_address(2)).await;
         let probe = |cluster_id: &str| protocol::internal::BrokerProbeRequest {
             principal: "User:controller-1".to_owned(),
             cluster_id: cluster_id.to_owned(),
             controller_id: protocol::ids::BrokerId(1),
         };
-        let answer = connection.call(&probe(CLUSTER)).await.unwrap();
-        assert_eq!((answer.error_code, answer.broker_id.0), (0, 2));
-        assert!(answer.broker_epoch.0 >= 0);
-        let answer = connection.call(&probe("AAAAAAAAAAAAAAAAAAAAAg")).await.unwrap();
-        assert_eq!(ErrorCode::from_wire(answer.error_code), ErrorCode::InconsistentClusterId);
+        let response = connection.call(&probe(CLUSTER)).await.unwrap();
+        assert_eq!((response.error_code, response.broker_id.0), (0, 2));
+        assert!(response.broker_epoch.0 >= 0);
+        let response = connection.call(&probe("AAAAAAAAAAAAAAAAAAAAAg")).await.unwrap();
+        assert_eq!(ErrorCode::from_wire(response.error_code), ErrorCode::InconsistentClusterId);
         eventually("metadata on the brokers' listener is not served", async || {
             connection.call(&MetadataRequest::default()).await.is_err()
         })

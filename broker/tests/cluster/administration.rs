@@ -22,10 +22,10 @@ use runtime::{sync, task, time};
 use std::{collections::BTreeMap, time::Duration};
 
 #[test]
-fn any_broker_adds_partitions_and_knows_them_when_it_answers() {
+fn create_partitions_is_visible_in_metadata_when_broker_responds() {
     run(1, || async {
         let cluster = Cluster::start(3);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(2).await;
         create_topic(&connection, "orders", 1, 3, &[]).await;
         for (version, count) in (0..=3).zip(2..) {
@@ -38,13 +38,13 @@ fn any_broker_adds_partitions_and_knows_them_when_it_answers() {
             let validated = request.clone().with_validate_only(true);
             for request in [validated, request.clone(), request] {
                 let response = connection.call_at(version, &request).await.unwrap();
-                let told: Vec<_> =
+                let codes: Vec<_> =
                     response.results.iter().map(|topic| ErrorCode::from_wire(topic.error_code)).collect();
-                let there = metadata(&connection, &["orders"]).await.topics[0].partitions.len() as i32;
-                let before = if request.validate_only { count - 1 } else { count };
-                assert_eq!(there, before, "version {version}");
-                assert_eq!(told[1], ErrorCode::UnknownTopicOrPartition);
-                assert!(matches!(told[0], ErrorCode::None | ErrorCode::InvalidPartitions), "{told:?}");
+                let actual = metadata(&connection, &["orders"]).await.topics[0].partitions.len() as i32;
+                let expected = if request.validate_only { count - 1 } else { count };
+                assert_eq!(actual, expected, "version {version}");
+                assert_eq!(codes[1], ErrorCode::UnknownTopicOrPartition);
+                assert!(matches!(codes[0], ErrorCode::None | ErrorCode::InvalidPartitions), "{codes:?}");
             }
         }
         eventually("leaders of the new partitions", async || {
@@ -56,10 +56,10 @@ fn any_broker_adds_partitions_and_knows_them_when_it_answers() {
 }
 
 #[test]
-fn a_leader_that_is_not_preferred_gives_way_on_demand() {
+fn elect_leaders_restores_preferred_leader() {
     run(2, || async {
         let mut cluster = Cluster::start_with(3, &[("auto.leader.rebalance.enable", "false")]);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         create_topic(&connection, "orders", 1, 3, &[]).await;
         let preferred = leader(&connection, "orders", 0).await;
@@ -75,20 +75,20 @@ fn a_leader_that_is_not_preferred_gives_way_on_demand() {
         };
         eventually("the preferred leader", async || {
             let response = connection.call_at(2, &elect(0)).await.unwrap();
-            let told = ErrorCode::from_wire(response.replica_election_results[0].partition_result[0].error_code);
-            assert!(matches!(told, ErrorCode::None | ErrorCode::PreferredLeaderNotAvailable), "{told:?}");
-            told == ErrorCode::None
+            let result = ErrorCode::from_wire(response.replica_election_results[0].partition_result[0].error_code);
+            assert!(matches!(result, ErrorCode::None | ErrorCode::PreferredLeaderNotAvailable), "{result:?}");
+            result == ErrorCode::None
         })
         .await;
         eventually("what was elected", async || leader(&connection, "orders", 0).await == preferred).await;
         for version in 0..=2 {
-            let told = connection.call_at(version, &elect(0)).await.unwrap();
-            let told = told.replica_election_results[0].partition_result[0].error_code;
-            assert_eq!(ErrorCode::from_wire(told), ErrorCode::ElectionNotNeeded, "version {version}");
+            let result = connection.call_at(version, &elect(0)).await.unwrap();
+            let result = result.replica_election_results[0].partition_result[0].error_code;
+            assert_eq!(ErrorCode::from_wire(result), ErrorCode::ElectionNotNeeded, "version {version}");
         }
         let all = ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(20_000);
-        let told = connection.call_at(1, &all).await.unwrap();
-        assert!(told.replica_election_results.iter().all(|topic| topic.partition_result.is_empty()));
+        let result = connection.call_at(1, &all).await.unwrap();
+        assert!(result.replica_election_results.iter().all(|topic| topic.partition_result.is_empty()));
     });
 }
 
@@ -104,7 +104,7 @@ async fn reassign(connection: &Connection, topic: &str, replicas: Option<&[i32]>
 }
 
 /// Who comes and who leaves, while partition 0 is moved.
-async fn moving(connection: &Connection) -> Option<(Vec<i32>, Vec<i32>)> {
+async fn ongoing_reassignment(connection: &Connection) -> Option<(Vec<i32>, Vec<i32>)> {
     let request = ListPartitionReassignmentsRequest::default().with_topics(None).with_timeout_ms(20_000);
     let response = connection.call(&request).await.unwrap();
     let partition = response.topics.first()?.partitions.first()?.clone();
@@ -119,24 +119,24 @@ async fn replicas(connection: &Connection, topic: &str) -> Vec<i32> {
 
 /// Writes values one after another, wherever the leader is, until it is told to end; returns them with their offsets.
 async fn write(mut stop: sync::oneshot::Receiver<()>) -> BTreeMap<i64, String> {
-    let asked = Cluster::connect(1).await;
+    let bootstrap = Cluster::connect(1).await;
     let mut acknowledged = BTreeMap::new();
-    let mut leading = Cluster::connect(leader(&asked, "orders", 0).await).await;
+    let mut to_leader = Cluster::connect(leader(&bootstrap, "orders", 0).await).await;
     for number in 0.. {
         if stop.try_recv().is_ok() {
             break;
         }
         let value = format!("value {number}");
         loop {
-            let answer = produce(&leading, "orders", 0, batch(&[&value]), -1).await;
-            if ErrorCode::from_wire(answer.error_code) == ErrorCode::None {
-                acknowledged.insert(answer.base_offset, value);
+            let response = produce(&to_leader, "orders", 0, batch(&[&value]), -1).await;
+            if ErrorCode::from_wire(response.error_code) == ErrorCode::None {
+                acknowledged.insert(response.base_offset, value);
                 break;
             }
             time::sleep(Duration::from_millis(20)).await;
-            let id = leader(&asked, "orders", 0).await;
+            let id = leader(&bootstrap, "orders", 0).await;
             if id > 0 {
-                leading = Cluster::connect(id).await;
+                to_leader = Cluster::connect(id).await;
             }
         }
         time::sleep(Duration::from_millis(5)).await;
@@ -158,8 +158,8 @@ async fn read(connection: &Connection, topic_id: TopicId, end: i64) -> BTreeMap<
             .with_max_bytes(1 << 20)
             .with_session_epoch(-1)
             .with_topics(vec![topic]);
-        let answer = connection.call_at(13, &request).await.unwrap();
-        let data = &answer.responses[0].partitions[0];
+        let response = connection.call_at(13, &request).await.unwrap();
+        let data = &response.responses[0].partitions[0];
         assert_eq!(ErrorCode::from_wire(data.error_code), ErrorCode::None);
         let mut bytes = data.records.clone().unwrap_or_default();
         assert!(!bytes.is_empty(), "nothing at {next}, and {end} records are acknowledged");
@@ -177,11 +177,11 @@ async fn read(connection: &Connection, topic_id: TopicId, end: i64) -> BTreeMap<
 }
 
 #[test]
-fn a_partition_moves_under_load_and_nothing_is_lost() {
+fn reassignment_loses_no_acknowledged_record_under_load() {
     for seed in [11, 12, 13] {
         run(seed, || async {
             let cluster = Cluster::start(4);
-            cluster.whole().await;
+            cluster.await_brokers().await;
             let connection = Cluster::connect(1).await;
             let id = create_topic(&connection, "orders", 1, 2, &[("file.delete.delay.ms", "1000")]).await;
             let from = replicas(&connection, "orders").await;
@@ -190,31 +190,33 @@ fn a_partition_moves_under_load_and_nothing_is_lost() {
             let writing = task::spawn(write(ended));
             time::sleep(Duration::from_secs(1)).await;
             assert_eq!(reassign(&connection, "orders", Some(&to)).await, ErrorCode::None);
-            eventually("the end of the move", async || moving(&connection).await.is_none()).await;
+            eventually("the end of the move", async || ongoing_reassignment(&connection).await.is_none()).await;
             eventually("the new replicas", async || replicas(&connection, "orders").await == to).await;
             time::sleep(Duration::from_secs(1)).await;
             end.send(()).unwrap();
             let acknowledged = writing.await.unwrap();
             assert!(acknowledged.len() > 50, "{}", acknowledged.len());
             assert!(to.contains(&leader(&connection, "orders", 0).await));
-            let leading = connect_to_leader(&connection, "orders").await;
+            let to_leader = connect_to_leader(&connection, "orders").await;
             let last = *acknowledged.keys().next_back().unwrap();
-            let found = read(&leading, id, last + 1).await;
+            let found = read(&to_leader, id, last + 1).await;
             for (offset, value) in &acknowledged {
                 assert_eq!(found.get(offset), Some(value), "at {offset}");
             }
-            eventually("the removal of the old logs", async || from.iter().all(|id| !cluster.has(*id, "orders-0")))
-                .await;
-            assert!(to.iter().all(|id| cluster.has(*id, "orders-0")));
+            eventually("the removal of the old logs", async || {
+                from.iter().all(|id| !cluster.has_directory(*id, "orders-0"))
+            })
+            .await;
+            assert!(to.iter().all(|id| cluster.has_directory(*id, "orders-0")));
         });
     }
 }
 
 #[test]
-fn a_move_that_cannot_end_is_told_and_cancelled() {
+fn stalled_reassignment_is_listed_and_can_be_cancelled() {
     run(4, || async {
         let mut cluster = Cluster::start(3);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         create_topic(&connection, "orders", 1, 1, &[]).await;
         let from = replicas(&connection, "orders").await;
@@ -222,49 +224,49 @@ fn a_move_that_cannot_end_is_told_and_cancelled() {
         let down = if from == [2] { 3 } else { 2 };
         cluster.stop(down).await;
         assert_eq!(reassign(&connection, "orders", Some(&[down])).await, ErrorCode::None);
-        assert_eq!(moving(&connection).await, Some((vec![down], from.clone())));
+        assert_eq!(ongoing_reassignment(&connection).await, Some((vec![down], from.clone())));
         assert_eq!(reassign(&connection, "orders", Some(&[9])).await, ErrorCode::InvalidReplicaAssignment);
         assert_eq!(reassign(&connection, "orders", None).await, ErrorCode::None);
-        assert_eq!(moving(&connection).await, None);
+        assert_eq!(ongoing_reassignment(&connection).await, None);
         eventually("the old replicas", async || replicas(&connection, "orders").await == from).await;
         assert_eq!(leader(&connection, "orders", 0).await, from[0]);
     });
 }
 
 #[test]
-fn the_quorum_is_described_by_its_leader_through_any_broker() {
+fn describe_quorum_is_forwarded_to_active_controller() {
     run(5, || async {
         let cluster = Cluster::start(3);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(2).await;
-        let asked = |topic: &str, partition: i32| {
+        let request = |topic: &str, partition: i32| {
             let partition = QuorumPartition::default().with_partition_index(partition);
             let topic = QuorumTopic::default().with_topic_name(topic_name(topic)).with_partitions(vec![partition]);
             DescribeQuorumRequest::default().with_topics(vec![topic])
         };
         for version in 0..=2 {
-            let told = connection.call_at(version, &asked("__cluster_metadata", 0)).await.unwrap();
-            let partition = &told.topics[0].partitions[0];
-            assert_eq!((told.error_code, partition.error_code), (0, 0));
+            let response = connection.call_at(version, &request("__cluster_metadata", 0)).await.unwrap();
+            let partition = &response.topics[0].partitions[0];
+            assert_eq!((response.error_code, partition.error_code), (0, 0));
             assert!((1..=3).contains(&partition.leader_id.0) && partition.leader_epoch > 0);
             let voters: Vec<i32> = partition.current_voters.iter().map(|voter| voter.replica_id.0).collect();
             assert_eq!(voters, [1, 2, 3]);
             assert!(partition.high_watermark > 0);
             let leader = partition.current_voters.iter().find(|voter| voter.replica_id == partition.leader_id).unwrap();
             assert!(leader.log_end_offset >= partition.high_watermark);
-            assert_eq!(told.nodes.len(), if version < 2 { 0 } else { 3 });
+            assert_eq!(response.nodes.len(), if version < 2 { 0 } else { 3 });
         }
-        let told = connection.call_at(2, &asked("orders", 0)).await.unwrap();
-        let code = told.topics[0].partitions[0].error_code;
+        let response = connection.call_at(2, &request("orders", 0)).await.unwrap();
+        let code = response.topics[0].partitions[0].error_code;
         assert_eq!(ErrorCode::from_wire(code), ErrorCode::UnknownTopicOrPartition);
     });
 }
 
 #[test]
-fn a_broker_that_is_gone_for_good_is_unregistered() {
+fn controller_unregisters_stopped_broker_and_validates_feature_updates() {
     run(6, || async {
         let mut cluster = Cluster::start(3);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         cluster.stop(3).await;
         let connection = Cluster::connect(1).await;
         let request = UnregisterBrokerRequest::default().with_broker_id(3.into());
@@ -279,8 +281,8 @@ fn a_broker_that_is_gone_for_good_is_unregistered() {
             UpdateFeaturesRequest::default().with_feature_updates(vec![update]).with_timeout_ms(20_000)
         };
         for version in 0..=2 {
-            let told = connection.call_at(version, &update(99)).await.unwrap();
-            assert_eq!(ErrorCode::from_wire(told.error_code), ErrorCode::InvalidUpdateVersion);
+            let response = connection.call_at(version, &update(99)).await.unwrap();
+            assert_eq!(ErrorCode::from_wire(response.error_code), ErrorCode::InvalidUpdateVersion);
             let same = connection.call_at(version, &update(metadata::image::METADATA_VERSION_RANGE.max)).await.unwrap();
             assert_eq!((same.error_code, same.results.len()), (0, if version < 2 { 1 } else { 0 }));
         }

@@ -48,34 +48,38 @@ async fn described_value(connection: &Connection, kind: i8, name: &str, key: &st
     Some((config.value.as_ref()?.to_string(), config.config_source))
 }
 
-async fn produced(connection: &Connection, value: &str) -> ErrorCode {
-    let answer = connection.call_at(9, &produce_request("orders", 0, batch(&[value]), -1)).await.unwrap();
-    ErrorCode::from_wire(answer.responses[0].partition_responses[0].error_code)
+async fn produce_error(connection: &Connection, value: &str) -> ErrorCode {
+    let response = connection.call_at(9, &produce_request("orders", 0, batch(&[value]), -1)).await.unwrap();
+    ErrorCode::from_wire(response.responses[0].partition_responses[0].error_code)
 }
 
 #[test]
-fn a_changed_setting_holds_without_a_restart() {
+fn dynamic_config_takes_effect_without_restart() {
     run(1, || async {
         let cluster = Cluster::start(3);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(2).await;
         create_topic(&connection, "orders", 1, 3, &[]).await;
         let to_leader = connect_to_leader(&connection, "orders").await;
         let large = "x".repeat(2_000);
-        assert_eq!(produced(&to_leader, &large).await, ErrorCode::None);
+        assert_eq!(produce_error(&to_leader, &large).await, ErrorCode::None);
 
         assert_eq!(set(&connection, TOPIC, "orders", "max.message.bytes", Some("1000")).await, ErrorCode::None);
-        eventually("the topic's own limit", async || produced(&to_leader, &large).await == ErrorCode::MessageTooLarge)
-            .await;
+        eventually("the topic's own limit", async || {
+            produce_error(&to_leader, &large).await == ErrorCode::MessageTooLarge
+        })
+        .await;
         assert_eq!(set(&connection, TOPIC, "orders", "max.message.bytes", None).await, ErrorCode::None);
-        eventually("no limit again", async || produced(&to_leader, &large).await == ErrorCode::None).await;
+        eventually("no limit again", async || produce_error(&to_leader, &large).await == ErrorCode::None).await;
 
         assert_eq!(set(&connection, BROKER, "", "message.max.bytes", Some("1500")).await, ErrorCode::None);
-        eventually("all brokers' limit", async || produced(&to_leader, &large).await == ErrorCode::MessageTooLarge)
-            .await;
-        let leads = leader(&connection, "orders", 0).await.to_string();
-        assert_eq!(set(&to_leader, BROKER, &leads, "message.max.bytes", Some("5000")).await, ErrorCode::None);
-        eventually("the broker's own limit", async || produced(&to_leader, &large).await == ErrorCode::None).await;
+        eventually("all brokers' limit", async || {
+            produce_error(&to_leader, &large).await == ErrorCode::MessageTooLarge
+        })
+        .await;
+        let leader_id = leader(&connection, "orders", 0).await.to_string();
+        assert_eq!(set(&to_leader, BROKER, &leader_id, "message.max.bytes", Some("5000")).await, ErrorCode::None);
+        eventually("the broker's own limit", async || produce_error(&to_leader, &large).await == ErrorCode::None).await;
         assert_eq!(
             described_value(&to_leader, TOPIC, "orders", "max.message.bytes").await,
             Some(("5000".to_owned(), 2))
@@ -85,10 +89,10 @@ fn a_changed_setting_holds_without_a_restart() {
 }
 
 #[test]
-fn more_replicas_that_must_be_in_sync_are_asked_for_at_once() {
+fn produce_succeeds_when_min_isr_is_raised_above_replication_factor() {
     run(2, || async {
         let cluster = Cluster::start(2);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         create_topic(&connection, "orders", 1, 1, &[]).await;
         let to_leader = connect_to_leader(&connection, "orders").await;
@@ -97,15 +101,15 @@ fn more_replicas_that_must_be_in_sync_are_asked_for_at_once() {
             described_value(&to_leader, TOPIC, "orders", "min.insync.replicas").await == Some(("2".to_owned(), 1))
         })
         .await;
-        assert_eq!(produced(&to_leader, "one").await, ErrorCode::None, "no more than there are replicas");
+        assert_eq!(produce_error(&to_leader, "one").await, ErrorCode::None, "no more than there are replicas");
     });
 }
 
 #[test]
-fn another_brokers_settings_are_refused_and_the_older_way_is_served() {
+fn broker_rejects_invalid_config_changes_and_serves_legacy_alter_configs() {
     run(3, || async {
         let cluster = Cluster::start(2);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         assert_eq!(set(&connection, BROKER, "2", "log.retention.ms", Some("5")).await, ErrorCode::InvalidRequest);
         assert_eq!(set(&connection, BROKER, "1", "node.id", Some("5")).await, ErrorCode::InvalidRequest);
@@ -146,11 +150,11 @@ async fn heartbeat_interval_ms(coordinator: &Connection) -> i32 {
 }
 
 #[test]
-fn coordinator_applies_the_heartbeat_interval_of_a_group_when_it_loads_and_when_it_changes() {
+fn coordinator_applies_group_heartbeat_interval_on_load_and_on_change() {
     run(4, || async {
-        let settings = [("offsets.topic.num.partitions", "2"), ("offsets.topic.replication.factor", "1")];
-        let cluster = Cluster::start_with(1, &settings);
-        cluster.whole().await;
+        let configs = [("offsets.topic.num.partitions", "2"), ("offsets.topic.replication.factor", "1")];
+        let cluster = Cluster::start_with(1, &configs);
+        cluster.await_brokers().await;
         let (connection, key) = (Cluster::connect(1).await, "consumer.heartbeat.interval.ms");
         // Before `__consumer_offsets` exists, so the coordinator finds the setting when it loads.
         assert_eq!(set(&connection, GROUP, "g", key, Some("7000")).await, ErrorCode::None);

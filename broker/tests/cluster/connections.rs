@@ -1,6 +1,8 @@
 //! Frames, order, and what closes a connection.
 
-use crate::support::{Cluster, Raw, batch, connect_to_leader, create_topic, leader, metadata, produce_request, run};
+use crate::support::{
+    Cluster, RawConnection, batch, connect_to_leader, create_topic, leader, metadata, produce_request, run,
+};
 use bytes::{Buf, BufMut, BytesMut};
 use protocol::{
     error_code::ErrorCode,
@@ -33,23 +35,23 @@ fn api_versions() -> ApiVersionsRequest {
 }
 
 #[test]
-fn an_api_versions_request_from_the_future_is_answered_in_the_oldest_layout() {
+fn api_versions_responds_in_v0_when_request_version_is_unsupported() {
     run(1, || async {
         let _cluster = Cluster::start(1);
-        let mut raw = Raw::connect(&Cluster::address(1)).await;
+        let mut raw = RawConnection::connect(&Cluster::address(1)).await;
         raw.send(&frame(18, 99, &[1, 2, 3])).await;
-        let mut answer = raw.next().await.unwrap();
-        assert_eq!((answer.get_i32(), answer.get_i16()), (7, ErrorCode::UnsupportedVersion.code()));
-        assert_eq!((answer.get_i32(), answer.get_i16(), answer.get_i16(), answer.get_i16()), (1, 18, 0, 4));
-        assert!(answer.is_empty());
-        raw.ask(8, 4, &api_versions()).await;
-        let answer = decode_response::<ApiVersionsRequest>(4, raw.next().await.unwrap()).unwrap();
-        assert_eq!(answer.error_code, 0, "the connection goes on");
+        let mut response = raw.next().await.unwrap();
+        assert_eq!((response.get_i32(), response.get_i16()), (7, ErrorCode::UnsupportedVersion.code()));
+        assert_eq!((response.get_i32(), response.get_i16(), response.get_i16(), response.get_i16()), (1, 18, 0, 4));
+        assert!(response.is_empty());
+        raw.send_request(8, 4, &api_versions()).await;
+        let response = decode_response::<ApiVersionsRequest>(4, raw.next().await.unwrap()).unwrap();
+        assert_eq!(response.error_code, 0, "the connection goes on");
     });
 }
 
 #[test]
-fn what_is_not_served_closes_the_connection() {
+fn broker_closes_connection_on_unsupported_or_malformed_request() {
     run(2, || async {
         let _cluster = Cluster::start(1);
         let bad = [
@@ -61,7 +63,7 @@ fn what_is_not_served_closes_the_connection() {
             ("a length that is negative", BytesMut::from(&(-1i32).to_be_bytes()[..])),
         ];
         for (what, bytes) in bad {
-            let mut raw = Raw::connect(&Cluster::address(1)).await;
+            let mut raw = RawConnection::connect(&Cluster::address(1)).await;
             raw.send(&bytes).await;
             assert_eq!(raw.next().await, None, "{what}");
         }
@@ -69,26 +71,26 @@ fn what_is_not_served_closes_the_connection() {
 }
 
 #[test]
-fn a_client_that_gives_no_name_is_told_so() {
+fn api_versions_returns_invalid_request_without_client_software_name() {
     run(3, || async {
         let _cluster = Cluster::start(1);
-        let mut raw = Raw::connect(&Cluster::address(1)).await;
-        raw.ask(1, 3, &ApiVersionsRequest::default()).await;
-        let answer = decode_response::<ApiVersionsRequest>(3, raw.next().await.unwrap()).unwrap();
-        assert_eq!(ErrorCode::from_wire(answer.error_code), ErrorCode::InvalidRequest);
+        let mut raw = RawConnection::connect(&Cluster::address(1)).await;
+        raw.send_request(1, 3, &ApiVersionsRequest::default()).await;
+        let response = decode_response::<ApiVersionsRequest>(3, raw.next().await.unwrap()).unwrap();
+        assert_eq!(ErrorCode::from_wire(response.error_code), ErrorCode::InvalidRequest);
     });
 }
 
 #[test]
-fn requests_that_arrive_at_once_are_answered_in_their_order() {
+fn pipelined_requests_get_responses_in_request_order() {
     run(4, || async {
         let cluster = Cluster::start(3);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         create_topic(&connection, "orders", 1, 3, &[]).await;
         let leader = leader(&connection, "orders", 0).await;
         connect_to_leader(&connection, "orders").await;
-        let mut raw = Raw::connect(&Cluster::address(leader)).await;
+        let mut raw = RawConnection::connect(&Cluster::address(leader)).await;
         let mut bytes = BytesMut::new();
         let encode = |id, version, request: &ProduceRequest| {
             protocol::frame::encode_request(id, Some("raw"), version, request).unwrap()
@@ -106,10 +108,10 @@ fn requests_that_arrive_at_once_are_answered_in_their_order() {
         raw.send(two).await;
         let mut order = Vec::new();
         for _ in 0..6 {
-            let answer = raw.next().await.unwrap();
-            let id = response_correlation_id(&answer).unwrap();
+            let response = raw.next().await.unwrap();
+            let id = response_correlation_id(&response).unwrap();
             if id % 10 == 0 {
-                let produced = decode_response::<ProduceRequest>(9, answer).unwrap();
+                let produced = decode_response::<ProduceRequest>(9, response).unwrap();
                 let partition = &produced.responses[0].partition_responses[0];
                 assert_eq!((partition.error_code, partition.base_offset), (0, i64::from(id) / 10));
             }
@@ -120,14 +122,14 @@ fn requests_that_arrive_at_once_are_answered_in_their_order() {
 }
 
 #[test]
-fn a_parked_fetch_holds_what_is_behind_it() {
+fn delayed_fetch_blocks_later_requests_on_its_connection() {
     run(5, || async {
         let cluster = Cluster::start(1);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         create_topic(&connection, "orders", 1, 1, &[]).await;
         connect_to_leader(&connection, "orders").await;
-        let mut raw = Raw::connect(&Cluster::address(1)).await;
+        let mut raw = RawConnection::connect(&Cluster::address(1)).await;
         let partition = FetchPartition::default().with_partition(0).with_partition_max_bytes(1 << 20);
         let topic = FetchTopic::default().with_topic(topic_name("orders")).with_partitions(vec![partition]);
         let fetch = FetchRequest::default()
@@ -135,24 +137,24 @@ fn a_parked_fetch_holds_what_is_behind_it() {
             .with_min_bytes(1)
             .with_session_epoch(-1)
             .with_topics(vec![topic]);
-        let begun = time::now();
-        raw.ask(1, 12, &fetch).await;
-        raw.ask(2, 9, &MetadataRequest::default().with_topics(None)).await;
+        let started = time::now();
+        raw.send_request(1, 12, &fetch).await;
+        raw.send_request(2, 9, &MetadataRequest::default().with_topics(None)).await;
         assert_eq!(response_correlation_id(&raw.next().await.unwrap()).unwrap(), 1);
-        assert!(time::now() - begun >= Duration::from_millis(400));
+        assert!(time::now() - started >= Duration::from_millis(400));
         assert_eq!(response_correlation_id(&raw.next().await.unwrap()).unwrap(), 2);
     });
 }
 
 #[test]
-fn connections_beyond_the_limit_of_an_address_are_closed() {
+fn broker_closes_connections_above_per_ip_limit() {
     run(6, || async {
         let _cluster = Cluster::start_with(1, &[("max.connections.per.ip", "3")]);
         // The harness's address; the broker's own connections come from its own.
         let mut raw = Vec::new();
         for _ in 0..3 {
-            let mut one = Raw::connect(&Cluster::address(1)).await;
-            one.ask(1, 4, &api_versions()).await;
+            let mut one = RawConnection::connect(&Cluster::address(1)).await;
+            one.send_request(1, 4, &api_versions()).await;
             assert!(one.next().await.is_some());
             raw.push(one);
         }
@@ -165,36 +167,36 @@ fn connections_beyond_the_limit_of_an_address_are_closed() {
 }
 
 #[test]
-fn a_connection_that_asks_nothing_is_closed() {
+fn broker_closes_connection_after_idle_timeout() {
     run(7, || async {
         let _cluster = Cluster::start_with(1, &[("connections.max.idle.ms", "2000")]);
-        let mut raw = Raw::connect(&Cluster::address(1)).await;
-        raw.ask(1, 4, &api_versions()).await;
+        let mut raw = RawConnection::connect(&Cluster::address(1)).await;
+        raw.send_request(1, 4, &api_versions()).await;
         assert!(raw.next().await.is_some());
-        let begun = time::now();
+        let started = time::now();
         assert_eq!(raw.next().await, None);
-        let silent = time::now() - begun;
-        assert!(silent >= Duration::from_millis(1_900) && silent < Duration::from_secs(4), "{silent:?}");
+        let idle = time::now() - started;
+        assert!(idle >= Duration::from_millis(1_900) && idle < Duration::from_secs(4), "{idle:?}");
     });
 }
 
 #[test]
-fn requests_larger_than_the_memory_for_all_of_them_still_get_through() {
+fn requests_complete_when_larger_than_queued_max_request_bytes() {
     run(8, || async {
         let cluster = Cluster::start_with(1, &[("queued.max.request.bytes", "1000")]);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         create_topic(&connection, "orders", 1, 1, &[]).await;
         connect_to_leader(&connection, "orders").await;
         let large = "x".repeat(200_000);
         let mut writers = Vec::new();
         for _ in 0..6 {
-            let mut raw = Raw::connect(&Cluster::address(1)).await;
+            let mut raw = RawConnection::connect(&Cluster::address(1)).await;
             let request = produce_request("orders", 0, batch(&[&large]), 1);
             writers.push(runtime::task::spawn(async move {
-                raw.ask(1, 9, &request).await;
-                let answer = decode_response::<ProduceRequest>(9, raw.next().await.unwrap()).unwrap();
-                answer.responses[0].partition_responses[0].base_offset
+                raw.send_request(1, 9, &request).await;
+                let response = decode_response::<ProduceRequest>(9, raw.next().await.unwrap()).unwrap();
+                response.responses[0].partition_responses[0].base_offset
             }));
         }
         let mut offsets = Vec::new();
@@ -207,28 +209,28 @@ fn requests_larger_than_the_memory_for_all_of_them_still_get_through() {
 }
 
 #[test]
-fn a_client_that_does_not_read_its_answers_is_let_go() {
+fn broker_closes_connection_when_client_does_not_read_responses() {
     run(9, || async {
         let cluster = Cluster::start_with(1, &[("connections.max.idle.ms", "3000")]);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         create_topic(&connection, "orders", 1, 1, &[]).await;
         connect_to_leader(&connection, "orders").await;
         let large = "x".repeat(900_000);
-        let answer = connection.call_at(9, &produce_request("orders", 0, batch(&[&large]), 1)).await.unwrap();
-        assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
-        let mut raw = Raw::connect(&Cluster::address(1)).await;
+        let response = connection.call_at(9, &produce_request("orders", 0, batch(&[&large]), 1)).await.unwrap();
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+        let mut raw = RawConnection::connect(&Cluster::address(1)).await;
         let partition = FetchPartition::default().with_partition(0).with_partition_max_bytes(1 << 20);
         let topic = FetchTopic::default().with_topic(topic_name("orders")).with_partitions(vec![partition]);
         let fetch = FetchRequest::default().with_min_bytes(1).with_session_epoch(-1).with_topics(vec![topic]);
         for id in 0..4 {
-            raw.ask(id, 12, &fetch).await;
+            raw.send_request(id, 12, &fetch).await;
         }
         time::sleep(Duration::from_secs(8)).await;
-        let mut answers = 0;
+        let mut responses = 0;
         while raw.next().await.is_some() {
-            answers += 1;
+            responses += 1;
         }
-        assert!(answers < 4, "the broker did not wait for ever to send {answers} answers");
+        assert!(responses < 4, "the broker did not wait for ever to send {responses} answers");
     });
 }

@@ -1,8 +1,8 @@
 //! Records in and out.
 
 use crate::support::{
-    Cluster, Raw, batch, batch_of, connect, connect_to_leader, create_topic, eventually, leader, list_offset, metadata,
-    produce, produce_request, run,
+    Cluster, RawConnection, batch, batch_of, connect, connect_to_leader, create_topic, eventually, leader, list_offset,
+    metadata, produce, produce_request, run,
 };
 use protocol::{
     compression::Compression,
@@ -57,10 +57,10 @@ fn values(response: &FetchResponse) -> Vec<String> {
 }
 
 #[test]
-fn records_are_read_as_they_were_written_in_every_version() {
+fn produce_and_fetch_round_trip_in_every_version() {
     run(1, || async {
         let cluster = Cluster::start(3);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         let id = create_topic(&connection, "orders", 1, 3, &[]).await;
         let connection = connect_to_leader(&connection, "orders").await;
@@ -77,9 +77,9 @@ fn records_are_read_as_they_were_written_in_every_version() {
                 .with_acks(acks)
                 .with_timeout_ms(10_000)
                 .with_topic_data(vec![topic]);
-            let answer = connection.call_at(version, &request).await.unwrap();
-            let answer = &answer.responses[0].partition_responses[0];
-            assert_eq!((answer.error_code, answer.base_offset), (0, written.len() as i64), "version {version}");
+            let response = connection.call_at(version, &request).await.unwrap();
+            let response = &response.responses[0].partition_responses[0];
+            assert_eq!((response.error_code, response.base_offset), (0, written.len() as i64), "version {version}");
             written.push(value);
         }
         eventually("the high watermark", async || {
@@ -87,10 +87,10 @@ fn records_are_read_as_they_were_written_in_every_version() {
         })
         .await;
         for version in 4..=18 {
-            let answer = connection.call_at(version, &fetch_request("orders", id, 0, 1, 1_000)).await.unwrap();
-            assert_eq!(values(&answer), written, "version {version}");
-            let answer = connection.call_at(version, &fetch_request("orders", id, 9, 1, 1_000)).await.unwrap();
-            assert_eq!(values(&answer), written[9..], "version {version}");
+            let response = connection.call_at(version, &fetch_request("orders", id, 0, 1, 1_000)).await.unwrap();
+            assert_eq!(values(&response), written, "version {version}");
+            let response = connection.call_at(version, &fetch_request("orders", id, 9, 1, 1_000)).await.unwrap();
+            assert_eq!(values(&response), written[9..], "version {version}");
         }
         for version in 1..=10 {
             assert_eq!(list_offset(&connection, "orders", -2, version).await, (0, 0));
@@ -100,17 +100,17 @@ fn records_are_read_as_they_were_written_in_every_version() {
 }
 
 #[test]
-fn a_fetch_waits_for_a_record_and_for_no_longer_than_it_may() {
+fn delayed_fetch_completes_on_append_or_after_max_wait() {
     run(2, || async {
         let cluster = Cluster::start(1);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         let id = create_topic(&connection, "orders", 1, 1, &[]).await;
         connect_to_leader(&connection, "orders").await;
-        let begun = time::now();
+        let started = time::now();
         let empty = connection.call_at(13, &fetch_request("orders", id, 0, 1, 300)).await.unwrap();
         assert_eq!(values(&empty), [""; 0]);
-        assert!(time::now() - begun >= Duration::from_millis(300));
+        assert!(time::now() - started >= Duration::from_millis(300));
 
         let other = Cluster::connect(1).await;
         let request = fetch_request("orders", id, 0, 1, 20_000);
@@ -118,22 +118,22 @@ fn a_fetch_waits_for_a_record_and_for_no_longer_than_it_may() {
         time::sleep(Duration::from_millis(500)).await;
         let written = time::now();
         produce(&connection, "orders", 0, batch(&["at last"]), 1).await;
-        let (answer, at) = waiting.await.unwrap();
-        assert_eq!(values(&answer), ["at last"]);
+        let (response, at) = waiting.await.unwrap();
+        assert_eq!(values(&response), ["at last"]);
         assert!(at - written < Duration::from_millis(100), "an append wakes the fetch: {:?}", at - written);
 
-        let begun = time::now();
-        let answer = connection.call_at(13, &fetch_request("orders", id, 0, 10_000, 300)).await.unwrap();
-        assert_eq!(values(&answer), ["at last"], "too little is better than nothing");
-        assert!(time::now() - begun >= Duration::from_millis(300));
+        let started = time::now();
+        let response = connection.call_at(13, &fetch_request("orders", id, 0, 10_000, 300)).await.unwrap();
+        assert_eq!(values(&response), ["at last"], "too little is better than nothing");
+        assert!(time::now() - started >= Duration::from_millis(300));
     });
 }
 
 #[test]
-fn what_is_refused_says_why_and_leaves_nothing() {
+fn invalid_produce_returns_error_code_and_appends_nothing() {
     run(3, || async {
         let cluster = Cluster::start_with(3, &[("auto.create.topics.enable", "false")]);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         create_topic(&connection, "orders", 1, 1, &[("max.message.bytes", "200")]).await;
         create_topic(&connection, "keyed", 1, 1, &[("cleanup.policy", "compact")]).await;
@@ -154,8 +154,8 @@ fn what_is_refused_says_why_and_leaves_nothing() {
             ),
         ];
         for (what, records, acks, expected) in cases {
-            let answer = produce(&connection, "orders", 0, records, acks).await;
-            assert_eq!((ErrorCode::from_wire(answer.error_code), answer.base_offset), (expected, -1), "{what}");
+            let response = produce(&connection, "orders", 0, records, acks).await;
+            assert_eq!((ErrorCode::from_wire(response.error_code), response.base_offset), (expected, -1), "{what}");
         }
         let unknown = produce(&connection, "none", 0, batch(&["a"]), 1).await;
         assert_eq!(ErrorCode::from_wire(unknown.error_code), ErrorCode::UnknownTopicOrPartition);
@@ -164,17 +164,17 @@ fn what_is_refused_says_why_and_leaves_nothing() {
         assert_eq!(list_offset(&connection, "orders", -1, 7).await, (0, 0));
 
         let keyed = connect_to_leader(&connection, "keyed").await;
-        let answer = produce(&keyed, "keyed", 0, batch(&["no key"]), 1).await;
-        assert_eq!(ErrorCode::from_wire(answer.error_code), ErrorCode::InvalidRecord);
-        assert_eq!(answer.record_errors[0].batch_index, 0);
+        let response = produce(&keyed, "keyed", 0, batch(&["no key"]), 1).await;
+        assert_eq!(ErrorCode::from_wire(response.error_code), ErrorCode::InvalidRecord);
+        assert_eq!(response.record_errors[0].batch_index, 0);
     });
 }
 
 #[test]
-fn a_broker_that_does_not_lead_says_who_does() {
+fn non_leader_returns_current_leader_and_its_endpoint() {
     run(4, || async {
         let cluster = Cluster::start(3);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         let id = create_topic(&connection, "orders", 1, 1, &[]).await;
         connect_to_leader(&connection, "orders").await;
@@ -182,52 +182,52 @@ fn a_broker_that_does_not_lead_says_who_does() {
         let other = Cluster::connect(at % 3 + 1).await;
         eventually("the topic on another broker", async || leader(&other, "orders", 0).await == at).await;
         let request = produce_request("orders", 0, batch(&["a"]), 1);
-        let answer = other.call_at(12, &request).await.unwrap();
-        let partition = &answer.responses[0].partition_responses[0];
+        let response = other.call_at(12, &request).await.unwrap();
+        let partition = &response.responses[0].partition_responses[0];
         assert_eq!(ErrorCode::from_wire(partition.error_code), ErrorCode::NotLeaderOrFollower);
         assert_eq!(partition.current_leader.leader_id.0, at);
-        let endpoint = &answer.node_endpoints[0];
+        let endpoint = &response.node_endpoints[0];
         assert_eq!((endpoint.node_id.0, endpoint.port), (at, 9092));
-        let answer = other.call_at(16, &fetch_request("orders", id, 0, 1, 100)).await.unwrap();
-        let partition = &answer.responses[0].partitions[0];
+        let response = other.call_at(16, &fetch_request("orders", id, 0, 1, 100)).await.unwrap();
+        let partition = &response.responses[0].partitions[0];
         assert_eq!(ErrorCode::from_wire(partition.error_code), ErrorCode::NotLeaderOrFollower);
-        assert_eq!((partition.current_leader.leader_id.0, answer.node_endpoints[0].node_id.0), (at, at));
+        assert_eq!((partition.current_leader.leader_id.0, response.node_endpoints[0].node_id.0), (at, at));
     });
 }
 
 #[test]
-fn a_produce_without_acks_is_not_answered_and_closes_the_connection_when_refused() {
+fn acks_zero_produce_gets_no_response_and_closes_connection_on_error() {
     run(5, || async {
         let cluster = Cluster::start(1);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         create_topic(&connection, "orders", 1, 1, &[]).await;
         connect_to_leader(&connection, "orders").await;
-        let mut raw = Raw::connect(&Cluster::address(1)).await;
-        raw.ask(1, 9, &produce_request("orders", 0, batch(&["a"]), 0)).await;
-        raw.ask(2, 9, &produce_request("orders", 0, batch(&["b"]), 1)).await;
-        let answer = protocol::frame::response_correlation_id(&raw.next().await.unwrap()).unwrap();
-        assert_eq!(answer, 2, "the first has no answer");
-        raw.ask(3, 9, &produce_request("none", 0, batch(&["c"]), 0)).await;
+        let mut raw = RawConnection::connect(&Cluster::address(1)).await;
+        raw.send_request(1, 9, &produce_request("orders", 0, batch(&["a"]), 0)).await;
+        raw.send_request(2, 9, &produce_request("orders", 0, batch(&["b"]), 1)).await;
+        let response = protocol::frame::response_correlation_id(&raw.next().await.unwrap()).unwrap();
+        assert_eq!(response, 2, "the first has no answer");
+        raw.send_request(3, 9, &produce_request("none", 0, batch(&["c"]), 0)).await;
         assert_eq!(raw.next().await, None);
         assert_eq!(list_offset(&connection, "orders", -1, 7).await, (0, 2));
     });
 }
 
 #[test]
-fn an_idempotent_producer_writes_each_batch_once() {
+fn idempotent_producer_writes_each_batch_once() {
     run(6, || async {
         let cluster = Cluster::start(3);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         create_topic(&connection, "orders", 1, 3, &[]).await;
         let connection = connect_to_leader(&connection, "orders").await;
         let mut ids = Vec::new();
         for node in [1, 2, 3, 1] {
             let request = InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(0);
-            let answer = Cluster::connect(node).await.call(&request).await.unwrap();
-            assert_eq!((answer.error_code, answer.producer_epoch), (0, 0));
-            ids.push(answer.producer_id.0);
+            let response = Cluster::connect(node).await.call(&request).await.unwrap();
+            assert_eq!((response.error_code, response.producer_epoch), (0, 0));
+            ids.push(response.producer_id.0);
         }
         let mut unique = ids.clone();
         unique.sort_unstable();
@@ -237,8 +237,8 @@ fn an_idempotent_producer_writes_each_batch_once() {
         let producer_id = ProducerId(ids[0]);
         let send = async |sequence: i32| {
             let records = batch_of(&["a", "b"], producer_id, ProducerEpoch(0), Sequence(sequence));
-            let answer = produce(&connection, "orders", 0, records, -1).await;
-            (ErrorCode::from_wire(answer.error_code), answer.base_offset)
+            let response = produce(&connection, "orders", 0, records, -1).await;
+            (ErrorCode::from_wire(response.error_code), response.base_offset)
         };
         assert_eq!(send(0).await, (ErrorCode::None, 0));
         assert_eq!(send(2).await, (ErrorCode::None, 2));
@@ -249,58 +249,58 @@ fn an_idempotent_producer_writes_each_batch_once() {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(TransactionalId(StrBytes::from_static_str("payments"))))
             .with_transaction_timeout_ms(1_000);
-        let answer = connection.call(&request).await.unwrap();
-        assert_eq!(ErrorCode::from_wire(answer.error_code), ErrorCode::UnsupportedVersion);
+        let response = connection.call(&request).await.unwrap();
+        assert_eq!(ErrorCode::from_wire(response.error_code), ErrorCode::UnsupportedVersion);
     });
 }
 
 #[test]
-fn a_fetch_session_tells_only_what_is_new() {
+fn incremental_fetch_returns_only_changed_partitions() {
     run(7, || async {
         let cluster = Cluster::start(1);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         let id = create_topic(&connection, "orders", 1, 1, &[]).await;
         connect_to_leader(&connection, "orders").await;
-        let whole = |session_id, epoch| {
+        let full = |session_id, epoch| {
             fetch_request("orders", id, 0, 0, 0).with_session_id(session_id).with_session_epoch(epoch)
         };
         // Names nothing: what the session knows is asked for.
-        let goes_on = |session_id, epoch| whole(session_id, epoch).with_topics(Vec::new());
-        let told = async |request: FetchRequest| {
-            let answer = connection.call_at(12, &request).await.unwrap();
-            let told = answer.responses.iter().flat_map(|topic| &topic.partitions);
-            let sizes: Vec<bool> =
-                told.map(|told| told.records.as_ref().is_some_and(|bytes| !bytes.is_empty())).collect();
-            (ErrorCode::from_wire(answer.error_code), answer.session_id, sizes)
+        let incremental = |session_id, epoch| full(session_id, epoch).with_topics(Vec::new());
+        let fetched = async |request: FetchRequest| {
+            let response = connection.call_at(12, &request).await.unwrap();
+            let fetched = response.responses.iter().flat_map(|topic| &topic.partitions);
+            let has_records: Vec<bool> =
+                fetched.map(|fetched| fetched.records.as_ref().is_some_and(|bytes| !bytes.is_empty())).collect();
+            (ErrorCode::from_wire(response.error_code), response.session_id, has_records)
         };
-        let (error, session, sizes) = told(whole(0, 0)).await;
-        assert_eq!((error, sizes), (ErrorCode::None, vec![false]));
+        let (error, session, has_records) = fetched(full(0, 0)).await;
+        assert_eq!((error, has_records), (ErrorCode::None, vec![false]));
         assert!(session > 0, "{session}");
-        assert_eq!(told(goes_on(session, 1)).await, (ErrorCode::None, session, vec![]));
+        assert_eq!(fetched(incremental(session, 1)).await, (ErrorCode::None, session, vec![]));
         produce(&connection, "orders", 0, batch(&["a"]), -1).await;
-        assert_eq!(told(goes_on(session, 2)).await, (ErrorCode::None, session, vec![true]));
-        assert_eq!(told(goes_on(session, 2)).await, (ErrorCode::InvalidFetchSessionEpoch, 0, vec![]));
-        assert_eq!(told(goes_on(session + 1, 1)).await, (ErrorCode::FetchSessionIdNotFound, 0, vec![]));
-        let with_ids = connection.call_at(13, &goes_on(session, 3)).await.unwrap();
+        assert_eq!(fetched(incremental(session, 2)).await, (ErrorCode::None, session, vec![true]));
+        assert_eq!(fetched(incremental(session, 2)).await, (ErrorCode::InvalidFetchSessionEpoch, 0, vec![]));
+        assert_eq!(fetched(incremental(session + 1, 1)).await, (ErrorCode::FetchSessionIdNotFound, 0, vec![]));
+        let with_ids = connection.call_at(13, &incremental(session, 3)).await.unwrap();
         assert_eq!(ErrorCode::from_wire(with_ids.error_code), ErrorCode::FetchSessionTopicIdError);
-        assert_eq!(told(whole(session, -1)).await, (ErrorCode::None, 0, vec![true]));
-        assert_eq!(told(goes_on(session, 3)).await, (ErrorCode::FetchSessionIdNotFound, 0, vec![]));
+        assert_eq!(fetched(full(session, -1)).await, (ErrorCode::None, 0, vec![true]));
+        assert_eq!(fetched(incremental(session, 3)).await, (ErrorCode::FetchSessionIdNotFound, 0, vec![]));
     });
 }
 
 #[test]
-fn fetches_are_refused_as_kafka_refuses_them() {
+fn invalid_fetch_returns_same_error_codes_as_kafka() {
     run(8, || async {
         let cluster = Cluster::start(1);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         let id = create_topic(&connection, "orders", 1, 1, &[]).await;
         connect_to_leader(&connection, "orders").await;
         produce(&connection, "orders", 0, batch(&["a"]), -1).await;
         let error = async |request: FetchRequest, version: i16| {
-            let answer = connection.call_at(version, &request).await.unwrap();
-            ErrorCode::from_wire(answer.responses[0].partitions[0].error_code)
+            let response = connection.call_at(version, &request).await.unwrap();
+            ErrorCode::from_wire(response.responses[0].partitions[0].error_code)
         };
         let good = || fetch_request("orders", id, 0, 1, 5_000);
         assert_eq!(
@@ -320,17 +320,17 @@ fn fetches_are_refused_as_kafka_refuses_them() {
 }
 
 #[test]
-fn a_leader_says_where_an_epoch_ends() {
+fn offset_for_leader_epoch_returns_epoch_end_offset() {
     run(9, || async {
         let cluster = Cluster::start(1);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         create_topic(&connection, "orders", 1, 1, &[]).await;
         connect_to_leader(&connection, "orders").await;
         produce(&connection, "orders", 0, batch(&["a", "b"]), -1).await;
         let leader_epoch = metadata(&connection, &["orders"]).await.topics[0].partitions[0].leader_epoch;
         for version in 2..=4 {
-            let ask = async |epoch: i32| {
+            let epoch_end = async |epoch: i32| {
                 let partition = OffsetForLeaderPartition::default()
                     .with_partition(0)
                     .with_current_leader_epoch(leader_epoch)
@@ -339,21 +339,21 @@ fn a_leader_says_where_an_epoch_ends() {
                     OffsetForLeaderTopic::default().with_topic(topic_name("orders")).with_partitions(vec![partition]);
                 let request =
                     OffsetForLeaderEpochRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
-                let answer = connection.call_at(version, &request).await.unwrap();
-                let end = &answer.topics[0].partitions[0];
+                let response = connection.call_at(version, &request).await.unwrap();
+                let end = &response.topics[0].partitions[0];
                 (end.error_code, end.leader_epoch, end.end_offset)
             };
-            assert_eq!(ask(leader_epoch).await, (0, leader_epoch, 2), "version {version}");
-            assert_eq!(ask(leader_epoch + 5).await, (0, -1, -1), "version {version}");
+            assert_eq!(epoch_end(leader_epoch).await, (0, leader_epoch, 2), "version {version}");
+            assert_eq!(epoch_end(leader_epoch + 5).await, (0, -1, -1), "version {version}");
         }
     });
 }
 
 #[test]
-fn followers_fetch_on_the_brokers_listener_only_there() {
+fn inter_broker_listener_serves_replication_but_not_produce() {
     run(10, || async {
         let cluster = Cluster::start(3);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         create_topic(&connection, "orders", 1, 3, &[]).await;
         let at = leader(&connection, "orders", 0).await;
@@ -367,17 +367,17 @@ fn followers_fetch_on_the_brokers_listener_only_there() {
 }
 
 #[test]
-fn a_topic_keeps_its_batches_in_the_codec_that_it_names() {
+fn broker_recompresses_batches_to_topic_compression_type() {
     run(1, || async {
         let cluster = Cluster::start(1);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         let id = create_topic(&connection, "orders", 1, 1, &[("compression.type", "gzip")]).await;
         let to_leader = connect_to_leader(&connection, "orders").await;
-        let answer = produce(&to_leader, "orders", 0, batch(&[&"x".repeat(2_000)]), -1).await;
-        assert_eq!(ErrorCode::from_wire(answer.error_code), ErrorCode::None);
-        let answer = to_leader.call(&fetch_request("orders", id, 0, 0, 0)).await.unwrap();
-        let records = answer.responses[0].partitions[0].records.clone().unwrap();
+        let response = produce(&to_leader, "orders", 0, batch(&[&"x".repeat(2_000)]), -1).await;
+        assert_eq!(ErrorCode::from_wire(response.error_code), ErrorCode::None);
+        let response = to_leader.call(&fetch_request("orders", id, 0, 0, 0)).await.unwrap();
+        let records = response.responses[0].partitions[0].records.clone().unwrap();
         let header = BatchHeader::parse(&records).unwrap();
         assert!(header.compression() == Some(Compression::Gzip) && header.size() < 500, "{header:?}");
         check_crc(&header, &records).unwrap();
@@ -385,10 +385,10 @@ fn a_topic_keeps_its_batches_in_the_codec_that_it_names() {
 }
 
 #[test]
-fn first_request_succeeds_when_the_topic_was_just_created() {
+fn first_request_succeeds_when_topic_was_just_created() {
     run(31, || async {
         let cluster = Cluster::start(3);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let brokers = [Cluster::connect(1).await, Cluster::connect(2).await, Cluster::connect(3).await];
         for number in 0..18 {
             let topic = format!("new-{number}");
@@ -412,10 +412,10 @@ fn first_request_succeeds_when_the_topic_was_just_created() {
 }
 
 #[test]
-fn produce_succeeds_when_this_cluster_never_issued_the_producer_id() {
+fn produce_succeeds_when_cluster_never_issued_producer_id() {
     run(32, || async {
         let cluster = Cluster::start(1);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         create_topic(&connection, "orders", 1, 1, &[]).await;
         connect_to_leader(&connection, "orders").await;
@@ -428,22 +428,23 @@ fn produce_succeeds_when_this_cluster_never_issued_the_producer_id() {
 }
 
 #[test]
-fn new_leader_detects_a_retry_when_it_never_had_the_deleted_batch() {
+fn new_leader_detects_retry_when_it_never_had_deleted_batch() {
     use protocol::messages::{DeleteRecordsRequest, delete_records_request as delete};
     // Offset 4 is the end of the log, and offset 3 is inside its last batch.
     for log_start in [4, 3] {
         run(33, move || async move {
             let mut cluster = Cluster::start(3);
-            cluster.whole().await;
+            cluster.await_brokers().await;
             let connection = Cluster::connect(1).await;
             create_topic(&connection, "orders", 1, 2, &[("min.insync.replicas", "1")]).await;
             let connection = connect_to_leader(&connection, "orders").await;
             let state = async || metadata(&connection, &["orders"]).await.topics[0].partitions[0].clone();
             let (old, new) = (state().await.replica_nodes[0].0, state().await.replica_nodes[1].0);
             cluster.stop(new).await;
-            let of = |producer_id| batch_of(&["a", "b"], ProducerId(producer_id), ProducerEpoch(0), Sequence(0));
+            let batch_from =
+                |producer_id| batch_of(&["a", "b"], ProducerId(producer_id), ProducerEpoch(0), Sequence(0));
             for (producer_id, offset) in [(7, 0), (8, 2)] {
-                assert_eq!(produce(&connection, "orders", 0, of(producer_id), -1).await.base_offset, offset);
+                assert_eq!(produce(&connection, "orders", 0, batch_from(producer_id), -1).await.base_offset, offset);
             }
             let partition = delete::DeleteRecordsPartition::default().with_offset(log_start);
             let topic =
@@ -455,7 +456,7 @@ fn new_leader_detects_a_retry_when_it_never_had_the_deleted_batch() {
             cluster.stop(old).await;
             let connection = Cluster::connect(new).await;
             eventually("the new leader", async || list_offset(&connection, "orders", -1, 7).await == (0, 4)).await;
-            let retried = produce(&connection, "orders", 0, of(7), -1).await;
+            let retried = produce(&connection, "orders", 0, batch_from(7), -1).await;
             assert_eq!((retried.error_code, retried.base_offset), (0, 0), "log start {log_start}");
         });
     }
@@ -465,35 +466,35 @@ fn new_leader_detects_a_retry_when_it_never_had_the_deleted_batch() {
 fn pipelined_requests_wait_only_once_when_their_topic_does_not_exist() {
     run(34, || async {
         let cluster = Cluster::start(1);
-        cluster.whole().await;
-        let mut raw = Raw::connect(&Cluster::address(1)).await;
-        let begun = time::now();
+        cluster.await_brokers().await;
+        let mut raw = RawConnection::connect(&Cluster::address(1)).await;
+        let started = time::now();
         for correlation_id in 0..20 {
-            raw.ask(correlation_id, 9, &produce_request("deleted", 0, batch(&["a"]), 1)).await;
+            raw.send_request(correlation_id, 9, &produce_request("deleted", 0, batch(&["a"]), 1)).await;
         }
         for _ in 0..20 {
             raw.next().await.unwrap();
         }
-        assert!(time::now() - begun < Duration::from_millis(500), "virtual time: {:?}", time::now() - begun);
+        assert!(time::now() - started < Duration::from_millis(500), "virtual time: {:?}", time::now() - started);
     });
 }
 
 #[test]
-fn follower_takes_the_leaders_producers_when_it_restarts_its_log_after_an_unclean_election() {
+fn follower_gets_producer_state_when_it_restarts_log_after_unclean_election() {
     use protocol::messages::{DeleteRecordsRequest, delete_records_request as delete};
     run(35, || async {
         let mut cluster = Cluster::start(5);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let configs = [("min.insync.replicas", "1"), ("unclean.leader.election.enable", "true")];
         let connection = Cluster::connect(1).await;
         create_topic(&connection, "orders", 1, 2, &configs).await;
         let connection = connect_to_leader(&connection, "orders").await;
         let replicas = metadata(&connection, &["orders"]).await.topics[0].partitions[0].replica_nodes.clone();
         let (first, second) = (replicas[0].0, replicas[1].0);
-        let of = |producer_id| batch_of(&["a", "b"], ProducerId(producer_id), ProducerEpoch(0), Sequence(0));
+        let batch_from = |producer_id| batch_of(&["a", "b"], ProducerId(producer_id), ProducerEpoch(0), Sequence(0));
         cluster.stop(second).await;
         for producer_id in [6, 7] {
-            assert_eq!(produce(&connection, "orders", 0, of(producer_id), -1).await.error_code, 0);
+            assert_eq!(produce(&connection, "orders", 0, batch_from(producer_id), -1).await.error_code, 0);
         }
         cluster.stop(first).await;
         cluster.boot(second);
@@ -501,7 +502,7 @@ fn follower_takes_the_leaders_producers_when_it_restarts_its_log_after_an_unclea
         let connection = Cluster::connect(second).await;
         eventually("the unclean leader", async || list_offset(&connection, "orders", -1, 7).await == (0, 0)).await;
         for producer_id in [8, 9] {
-            assert_eq!(produce(&connection, "orders", 0, of(producer_id), -1).await.error_code, 0);
+            assert_eq!(produce(&connection, "orders", 0, batch_from(producer_id), -1).await.error_code, 0);
         }
         let partition = delete::DeleteRecordsPartition::default().with_offset(2);
         let topic =
@@ -514,7 +515,7 @@ fn follower_takes_the_leaders_producers_when_it_restarts_its_log_after_an_unclea
         cluster.stop(second).await;
         let connection = Cluster::connect(first).await;
         eventually("the new leader", async || list_offset(&connection, "orders", -1, 7).await == (0, 4)).await;
-        let retried = produce(&connection, "orders", 0, of(8), -1).await;
+        let retried = produce(&connection, "orders", 0, batch_from(8), -1).await;
         assert_eq!((retried.error_code, retried.base_offset), (0, 0));
     });
 }

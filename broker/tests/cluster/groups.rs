@@ -19,7 +19,7 @@ use protocol::{
         topic_name,
     },
 };
-use runtime::{simulation::disk::Damage, task, time};
+use runtime::{simulation::disk::FileCorruption, task, time};
 use std::time::Duration;
 
 fn text(text: &str) -> StrBytes {
@@ -42,17 +42,17 @@ pub(crate) async fn coordinator_id(id: i32, name: &str) -> Result<i32, ErrorCode
 }
 
 /// A connection to a group's coordinator, once it has read its groups; not to node `gone`.
-pub(crate) async fn coordinator(asked: i32, name: &str, gone: Option<i32>) -> (i32, Connection) {
+pub(crate) async fn coordinator(bootstrap: i32, name: &str, excluded: Option<i32>) -> (i32, Connection) {
     let mut found = None;
     eventually("a coordinator", async || {
-        let Ok(id) = coordinator_id(asked, name).await else { return false };
-        if Some(id) == gone {
+        let Ok(id) = coordinator_id(bootstrap, name).await else { return false };
+        if Some(id) == excluded {
             return false;
         }
         let connection = Cluster::connect(id).await;
-        let is_there = fetch(&connection, name, 0).await.is_ok();
-        found = is_there.then_some((id, connection));
-        is_there
+        let is_loaded = fetch(&connection, name, 0).await.is_ok();
+        found = is_loaded.then_some((id, connection));
+        is_loaded
     })
     .await;
     found.unwrap()
@@ -71,7 +71,7 @@ fn join(name: &str, member: &str) -> JoinGroupRequest {
 }
 
 /// Joins as somebody new: first an id, then the group.
-async fn join_anew(connection: &Connection, name: &str) -> JoinGroupResponse {
+async fn join_as_new_member(connection: &Connection, name: &str) -> JoinGroupResponse {
     let first = connection.call(&join(name, "")).await.unwrap();
     assert_eq!(ErrorCode::from_wire(first.error_code), ErrorCode::MemberIdRequired);
     let joined = connection.call(&join(name, &first.member_id)).await.unwrap();
@@ -79,7 +79,7 @@ async fn join_anew(connection: &Connection, name: &str) -> JoinGroupResponse {
     joined
 }
 
-async fn sync(connection: &Connection, name: &str, joined: &JoinGroupResponse, given: &[&str]) -> SyncGroupResponse {
+async fn sync(connection: &Connection, name: &str, joined: &JoinGroupResponse, assigned: &[&str]) -> SyncGroupResponse {
     let assignment = |member: &&str| {
         let bytes = Bytes::from(format!("for {member}"));
         SyncGroupRequestAssignment::default().with_member_id(text(member)).with_assignment(bytes)
@@ -90,7 +90,7 @@ async fn sync(connection: &Connection, name: &str, joined: &JoinGroupResponse, g
         .with_member_id(joined.member_id.clone())
         .with_protocol_type(Some(text("consumer")))
         .with_protocol_name(Some(text("range")))
-        .with_assignments(given.iter().map(assignment).collect());
+        .with_assignments(assigned.iter().map(assignment).collect());
     connection.call(&request).await.unwrap()
 }
 
@@ -108,13 +108,13 @@ pub(crate) async fn commit(
     name: &str,
     (member, generation): (&str, i32),
     offset: i64,
-    note: &str,
+    offset_metadata: &str,
 ) -> (ErrorCode, ErrorCode) {
     let partition = |index| {
         OffsetCommitRequestPartition::default()
             .with_partition_index(index)
             .with_committed_offset(offset)
-            .with_committed_metadata(Some(text(note)))
+            .with_committed_metadata(Some(text(offset_metadata)))
     };
     let topic = OffsetCommitRequestTopic::default()
         .with_name(topic_name("orders"))
@@ -133,13 +133,13 @@ pub(crate) async fn commit(
 pub(crate) async fn fetch(connection: &Connection, name: &str, partition: i32) -> Result<(i64, String), ErrorCode> {
     let topic =
         OffsetFetchRequestTopics::default().with_name(topic_name("orders")).with_partition_indexes(vec![partition]);
-    let asked = OffsetFetchRequestGroup::default().with_group_id(group(name)).with_topics(Some(vec![topic]));
-    let request = OffsetFetchRequest::default().with_groups(vec![asked]);
+    let group_request = OffsetFetchRequestGroup::default().with_group_id(group(name)).with_topics(Some(vec![topic]));
+    let request = OffsetFetchRequest::default().with_groups(vec![group_request]);
     let response = connection.call_at(9, &request).await.unwrap();
     match ErrorCode::from_wire(response.groups[0].error_code) {
         ErrorCode::None => {
-            let told = &response.groups[0].topics[0].partitions[0];
-            Ok((told.committed_offset, told.metadata.as_ref().unwrap().to_string()))
+            let entry = &response.groups[0].topics[0].partitions[0];
+            Ok((entry.committed_offset, entry.metadata.as_ref().unwrap().to_string()))
         }
         error => Err(error),
     }
@@ -155,20 +155,20 @@ pub(crate) async fn cluster(nodes: i32) -> Cluster {
             ("group.initial.rebalance.delay.ms", "100"),
         ],
     );
-    cluster.whole().await;
+    cluster.await_brokers().await;
     let connection = Cluster::connect(1).await;
     create_topic(&connection, "orders", 1, nodes as i16, &[]).await;
     cluster
 }
 
 #[test]
-fn the_next_coordinator_knows_the_members_their_generation_and_what_they_committed() {
+fn members_generation_and_offsets_survive_coordinator_failover() {
     run(31, || async {
         let mut cluster = cluster(3).await;
         let (first, one) = coordinator(1, "g", None).await;
         let two = Cluster::connect(first).await;
-        let joining = task::spawn(async move { (join_anew(&two, "g").await, two) });
-        let leader = join_anew(&one, "g").await;
+        let joining = task::spawn(async move { (join_as_new_member(&two, "g").await, two) });
+        let leader = join_as_new_member(&one, "g").await;
         let (follower, two) = joining.await.unwrap();
         let (leader, follower, one, two) = match leader.members.is_empty() {
             true => (follower, leader, two, one),
@@ -185,8 +185,8 @@ fn the_next_coordinator_knows_the_members_their_generation_and_what_they_committ
         assert_eq!(committed, (ErrorCode::None, ErrorCode::UnknownTopicOrPartition));
 
         cluster.power_off(first);
-        let asked = if first == 1 { 2 } else { 1 };
-        let (second, other) = coordinator(asked, "g", Some(first)).await;
+        let bootstrap = if first == 1 { 2 } else { 1 };
+        let (second, other) = coordinator(bootstrap, "g", Some(first)).await;
         assert_ne!(second, first);
         assert_eq!(fetch(&other, "g", 0).await, Ok((42, "so far".to_owned())));
         assert_eq!(heartbeat(&other, "g", &leader.member_id, 1).await, ErrorCode::None);
@@ -198,15 +198,15 @@ fn the_next_coordinator_knows_the_members_their_generation_and_what_they_committ
 }
 
 #[test]
-fn whoever_falls_silent_is_missed_and_the_others_go_on() {
+fn group_rebalances_without_member_whose_session_expired() {
     run(32, || async {
         let _cluster = cluster(1).await;
         let (_, connection) = coordinator(1, "g", None).await;
-        let joined = join_anew(&connection, "g").await;
+        let joined = join_as_new_member(&connection, "g").await;
         let me = joined.member_id.to_string();
         assert_eq!(sync(&connection, "g", &joined, &[&me]).await.error_code, 0);
         let silent = Cluster::connect(1).await;
-        let joining = task::spawn(async move { join_anew(&silent, "g").await });
+        let joining = task::spawn(async move { join_as_new_member(&silent, "g").await });
         eventually("a rebalance", async || heartbeat(&connection, "g", &me, 1).await == ErrorCode::RebalanceInProgress)
             .await;
         let again = connection.call(&join("g", &me)).await.unwrap();
@@ -225,30 +225,30 @@ fn whoever_falls_silent_is_missed_and_the_others_go_on() {
 }
 
 #[test]
-fn what_is_wrong_is_said_to_be_wrong() {
+fn invalid_group_requests_return_matching_error_codes() {
     run(33, || async {
         let _cluster = cluster(1).await;
         let (_, connection) = coordinator(1, "g", None).await;
-        let nobody = ("", -1);
-        assert_eq!(commit(&connection, "g", nobody, 7, "").await.0, ErrorCode::None);
-        assert_eq!(commit(&connection, "g", nobody, 8, &"x".repeat(4_096)).await.0, ErrorCode::None);
+        let no_member = ("", -1);
+        assert_eq!(commit(&connection, "g", no_member, 7, "").await.0, ErrorCode::None);
+        assert_eq!(commit(&connection, "g", no_member, 8, &"x".repeat(4_096)).await.0, ErrorCode::None);
         let long = "x".repeat(4_097);
-        assert_eq!(commit(&connection, "g", nobody, 9, &long).await.0, ErrorCode::OffsetMetadataTooLarge);
+        assert_eq!(commit(&connection, "g", no_member, 9, &long).await.0, ErrorCode::OffsetMetadataTooLarge);
         assert_eq!(commit(&connection, "g", ("somebody", 3), 9, "").await.0, ErrorCode::UnknownMemberId);
         assert_eq!(commit(&connection, "other", ("somebody", 3), 9, "").await.0, ErrorCode::GroupIdNotFound);
         assert_eq!(fetch(&connection, "g", 0).await.unwrap().0, 8);
         assert_eq!(fetch(&connection, "g", 1).await.unwrap().0, -1);
         assert_eq!(heartbeat(&connection, "", "somebody", 1).await, ErrorCode::InvalidGroupId);
         assert_eq!(heartbeat(&connection, "g", "somebody", 1).await, ErrorCode::UnknownMemberId);
-        let refused =
+        let join_error =
             async |request: JoinGroupRequest| ErrorCode::from_wire(connection.call(&request).await.unwrap().error_code);
-        assert_eq!(refused(join("", "")).await, ErrorCode::InvalidGroupId);
-        assert_eq!(refused(join("g", "somebody")).await, ErrorCode::UnknownMemberId);
-        assert_eq!(refused(join("g", "").with_session_timeout_ms(1)).await, ErrorCode::InvalidSessionTimeout);
-        assert_eq!(refused(join("g", "").with_protocols(vec![])).await, ErrorCode::InconsistentGroupProtocol);
-        let of_transactions = FindCoordinatorRequest::default().with_key_type(1).with_coordinator_keys(vec![text("t")]);
-        let told = connection.call(&of_transactions).await.unwrap();
-        assert_eq!(ErrorCode::from_wire(told.coordinators[0].error_code), ErrorCode::UnsupportedVersion);
+        assert_eq!(join_error(join("", "")).await, ErrorCode::InvalidGroupId);
+        assert_eq!(join_error(join("g", "somebody")).await, ErrorCode::UnknownMemberId);
+        assert_eq!(join_error(join("g", "").with_session_timeout_ms(1)).await, ErrorCode::InvalidSessionTimeout);
+        assert_eq!(join_error(join("g", "").with_protocols(vec![])).await, ErrorCode::InconsistentGroupProtocol);
+        let transactional = FindCoordinatorRequest::default().with_key_type(1).with_coordinator_keys(vec![text("t")]);
+        let response = connection.call(&transactional).await.unwrap();
+        assert_eq!(ErrorCode::from_wire(response.coordinators[0].error_code), ErrorCode::UnsupportedVersion);
     });
 }
 
@@ -258,7 +258,7 @@ fn groups_are_listed_described_and_deleted() {
         let _cluster = cluster(1).await;
         let (_, connection) = coordinator(1, "busy", None).await;
         assert_eq!(commit(&connection, "idle", ("", -1), 7, "").await.0, ErrorCode::None);
-        let joined = join_anew(&connection, "busy").await;
+        let joined = join_as_new_member(&connection, "busy").await;
         let me = joined.member_id.to_string();
         assert_eq!(sync(&connection, "busy", &joined, &[&me]).await.error_code, 0);
 
@@ -269,10 +269,10 @@ fn groups_are_listed_described_and_deleted() {
         let stable = ListGroupsRequest::default().with_states_filter(vec![text("stable")]);
         assert_eq!(connection.call(&stable).await.unwrap().groups.len(), 1);
 
-        let asked = DescribeGroupsRequest::default()
+        let request = DescribeGroupsRequest::default()
             .with_groups(vec![group("busy"), group("nobody")])
             .with_include_authorized_operations(true);
-        let described = connection.call(&asked).await.unwrap().groups;
+        let described = connection.call(&request).await.unwrap().groups;
         assert_eq!((described[0].group_state.as_str(), described[0].protocol_data.as_str()), ("Stable", "range"));
         assert_eq!(described[0].members[0].member_assignment, Bytes::from(format!("for {me}")));
         assert_eq!(described[0].members[0].client_host.as_str().chars().next(), Some('/'));
@@ -291,44 +291,44 @@ fn groups_are_listed_described_and_deleted() {
             .with_members(vec![MemberIdentity::default().with_member_id(text(&me))]);
         assert_eq!(connection.call(&leave).await.unwrap().members[0].error_code, 0);
         assert_eq!(commit(&connection, "busy", ("", -1), 5, "").await.0, ErrorCode::None);
-        let forget = OffsetDeleteRequest::default().with_group_id(group("busy")).with_topics(vec![
+        let offset_delete = OffsetDeleteRequest::default().with_group_id(group("busy")).with_topics(vec![
             OffsetDeleteRequestTopic::default()
                 .with_name(topic_name("orders"))
                 .with_partitions(vec![OffsetDeleteRequestPartition::default().with_partition_index(0)]),
         ]);
-        assert_eq!(connection.call(&forget).await.unwrap().topics[0].partitions[0].error_code, 0);
+        assert_eq!(connection.call(&offset_delete).await.unwrap().topics[0].partitions[0].error_code, 0);
         assert_eq!(fetch(&connection, "busy", 0).await.unwrap().0, -1);
         assert!(metadata(&connection, &["__consumer_offsets"]).await.topics[0].is_internal);
     });
 }
 
 #[test]
-fn what_could_not_be_written_down_did_not_happen() {
+fn coordinator_is_unavailable_and_keeps_member_while_below_min_isr() {
     run(35, || async {
-        let settings = [
+        let configs = [
             ("offsets.topic.num.partitions", "1"),
             ("offsets.topic.replication.factor", "3"),
             ("min.insync.replicas", "2"),
             ("group.initial.rebalance.delay.ms", "100"),
         ];
-        let mut cluster = Cluster::start_with(5, &settings);
-        cluster.whole().await;
+        let mut cluster = Cluster::start_with(5, &configs);
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         create_topic(&connection, "orders", 1, 3, &[]).await;
         let (id, connection) = coordinator(1, "g", None).await;
-        let joined = join_anew(&connection, "g").await;
+        let joined = join_as_new_member(&connection, "g").await;
         let me = joined.member_id.to_string();
         assert_eq!(sync(&connection, "g", &joined, &[&me]).await.error_code, 0);
 
-        let told = metadata(&connection, &["__consumer_offsets"]).await;
-        let replicas: Vec<i32> = told.topics[0].partitions[0].replica_nodes.iter().map(|node| node.0).collect();
+        let response = metadata(&connection, &["__consumer_offsets"]).await;
+        let replicas: Vec<i32> = response.topics[0].partitions[0].replica_nodes.iter().map(|node| node.0).collect();
         let others: Vec<i32> = replicas.into_iter().filter(|node| *node != id).collect();
         others.iter().for_each(|node| cluster.power_off(*node));
         // It is appended while the two are still in sync by what is known, and nobody but the leader has it.
         assert_eq!(commit(&connection, "g", (&me, 1), 8, "").await.0, ErrorCode::CoordinatorNotAvailable);
         eventually("too few in sync", async || {
-            let told = metadata(&connection, &["__consumer_offsets"]).await;
-            told.topics[0].partitions[0].isr_nodes.len() == 1
+            let response = metadata(&connection, &["__consumer_offsets"]).await;
+            response.topics[0].partitions[0].isr_nodes.len() == 1
         })
         .await;
         assert_eq!(commit(&connection, "g", (&me, 1), 9, "").await.0, ErrorCode::CoordinatorNotAvailable);
@@ -348,40 +348,42 @@ fn what_could_not_be_written_down_did_not_happen() {
 }
 
 #[test]
-fn a_coordinator_whose_log_is_damaged_gives_way_to_one_whose_log_is_not() {
+fn coordinator_with_corrupt_log_fails_over_to_intact_replica() {
     run(36, || async {
-        let settings = [("offsets.topic.num.partitions", "1"), ("offsets.topic.replication.factor", "2")];
-        let mut cluster = Cluster::start_with(5, &settings);
-        cluster.whole().await;
-        let asked = Cluster::connect(1).await;
-        create_topic(&asked, "orders", 1, 3, &[]).await;
-        let (sound, connection) = coordinator(1, "g", None).await;
+        let configs = [("offsets.topic.num.partitions", "1"), ("offsets.topic.replication.factor", "2")];
+        let mut cluster = Cluster::start_with(5, &configs);
+        cluster.await_brokers().await;
+        let bootstrap = Cluster::connect(1).await;
+        create_topic(&bootstrap, "orders", 1, 3, &[]).await;
+        let (intact, connection) = coordinator(1, "g", None).await;
         assert_eq!(commit(&connection, "g", ("", -1), 42, "so far").await.0, ErrorCode::None);
-        let told =
-            async |asked: &Connection| metadata(asked, &["__consumer_offsets"]).await.topics[0].partitions[0].clone();
-        let nodes = told(&connection).await.replica_nodes;
-        let damaged = nodes.iter().map(|node| node.0).find(|node| *node != sound).unwrap();
-        let other = (1..=5).find(|node| ![sound, damaged].contains(node)).unwrap();
-        let asked = Cluster::connect(other).await;
+        let offsets_partition = async |bootstrap: &Connection| {
+            metadata(bootstrap, &["__consumer_offsets"]).await.topics[0].partitions[0].clone()
+        };
+        let nodes = offsets_partition(&connection).await.replica_nodes;
+        let corrupt = nodes.iter().map(|node| node.0).find(|node| *node != intact).unwrap();
+        let other = (1..=5).find(|node| ![intact, corrupt].contains(node)).unwrap();
+        let bootstrap = Cluster::connect(other).await;
 
-        cluster.stop(damaged).await;
-        let damage = Damage::FlipBit { position: 75, bit: 1 };
-        assert!(cluster.damage(damaged, "__consumer_offsets-0/00000000000000000000.log", damage));
-        cluster.boot(damaged);
-        eventually("both in sync", async || told(&asked).await.isr_nodes.len() == 2).await;
-        cluster.stop(sound).await;
-        eventually("the damaged one to lead", async || told(&asked).await.leader_id.0 == damaged).await;
+        cluster.stop(corrupt).await;
+        let corruption = FileCorruption::FlipBit { position: 75, bit: 1 };
+        assert!(cluster.corrupt(corrupt, "__consumer_offsets-0/00000000000000000000.log", corruption));
+        cluster.boot(corrupt);
+        eventually("both in sync", async || offsets_partition(&bootstrap).await.isr_nodes.len() == 2).await;
+        cluster.stop(intact).await;
+        eventually("the damaged one to lead", async || offsets_partition(&bootstrap).await.leader_id.0 == corrupt)
+            .await;
         time::sleep(Duration::from_secs(3)).await;
-        let connection = Cluster::connect(damaged).await;
+        let connection = Cluster::connect(corrupt).await;
         assert_eq!(fetch(&connection, "g", 0).await, Err(ErrorCode::CoordinatorLoadInProgress));
-        cluster.boot(sound);
+        cluster.boot(intact);
         let (id, connection) = coordinator(other, "g", None).await;
-        assert_eq!((id, fetch(&connection, "g", 0).await), (sound, Ok((42, "so far".to_owned()))));
+        assert_eq!((id, fetch(&connection, "g", 0).await), (intact, Ok((42, "so far".to_owned()))));
     });
 }
 
 /// A heartbeat of a consumer group: the answer's error, member epoch, and the partitions of `orders` that it names, if any.
-async fn beat(
+async fn consumer_heartbeat(
     connection: &Connection,
     member: &str,
     epoch: i32,
@@ -400,53 +402,53 @@ async fn beat(
         .with_rebalance_timeout_ms(if joins { 5_000 } else { -1 })
         .with_subscribed_topic_names(joins.then(|| vec![topic_name("orders")]))
         .with_topic_partitions(if joins { Some(vec![]) } else { owned.map(held) });
-    let answer = connection.call_at(1, &request).await.unwrap();
-    let partitions = answer.assignment.map(|given| {
-        given.topic_partitions.iter().flat_map(|topic| topic.partitions.iter().copied()).collect::<Vec<_>>()
+    let response = connection.call_at(1, &request).await.unwrap();
+    let partitions = response.assignment.map(|assigned| {
+        assigned.topic_partitions.iter().flat_map(|topic| topic.partitions.iter().copied()).collect::<Vec<_>>()
     });
-    (ErrorCode::from_wire(answer.error_code), answer.member_epoch, partitions)
+    (ErrorCode::from_wire(response.error_code), response.member_epoch, partitions)
 }
 
 #[test]
-fn a_consumer_group_moves_partitions_from_one_member_to_another_and_over_to_the_next_coordinator() {
+fn consumer_group_reconciles_assignment_and_survives_coordinator_failover() {
     run(37, || async {
-        let settings = [
+        let configs = [
             ("offsets.topic.num.partitions", "1"),
             ("group.consumer.session.timeout.ms", "6000"),
             ("group.consumer.heartbeat.interval.ms", "1000"),
         ];
-        let mut cluster = Cluster::start_with(3, &settings);
-        cluster.whole().await;
+        let mut cluster = Cluster::start_with(3, &configs);
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         create_topic(&connection, "orders", 2, 3, &[]).await;
         let (first, connection) = coordinator(1, "g", None).await;
-        assert_eq!(beat(&connection, "one", 0, None).await, (ErrorCode::None, 1, Some(vec![0, 1])));
+        assert_eq!(consumer_heartbeat(&connection, "one", 0, None).await, (ErrorCode::None, 1, Some(vec![0, 1])));
         // The second one waits for what the first one has to give back.
-        assert_eq!(beat(&connection, "two", 0, None).await, (ErrorCode::None, 2, Some(vec![])));
-        let (error, epoch, kept) = beat(&connection, "one", 1, Some(&[0, 1])).await;
+        assert_eq!(consumer_heartbeat(&connection, "two", 0, None).await, (ErrorCode::None, 2, Some(vec![])));
+        let (error, epoch, kept) = consumer_heartbeat(&connection, "one", 1, Some(&[0, 1])).await;
         assert_eq!((error, epoch, kept.as_ref().map(Vec::len)), (ErrorCode::None, 1, Some(1)));
-        assert_eq!(beat(&connection, "two", 2, None).await, (ErrorCode::None, 2, None));
+        assert_eq!(consumer_heartbeat(&connection, "two", 2, None).await, (ErrorCode::None, 2, None));
         let kept = kept.unwrap();
-        assert_eq!(beat(&connection, "one", 1, Some(&kept)).await.1, 2);
-        let (_, _, given) = beat(&connection, "two", 2, None).await;
-        assert_eq!(given.unwrap(), vec![1 - kept[0]]);
+        assert_eq!(consumer_heartbeat(&connection, "one", 1, Some(&kept)).await.1, 2);
+        let (_, _, assigned) = consumer_heartbeat(&connection, "two", 2, None).await;
+        assert_eq!(assigned.unwrap(), vec![1 - kept[0]]);
         assert_eq!(commit(&connection, "g", ("one", 1), 7, "").await.0, ErrorCode::StaleMemberEpoch);
         assert_eq!(commit(&connection, "g", ("one", 2), 7, "").await.0, ErrorCode::None);
 
         cluster.power_off(first);
-        let asked = if first == 1 { 2 } else { 1 };
-        let (_, connection) = coordinator(asked, "g", Some(first)).await;
-        assert_eq!(beat(&connection, "one", 2, None).await.0, ErrorCode::None);
-        assert_eq!(beat(&connection, "one", 5, None).await.0, ErrorCode::FencedMemberEpoch);
+        let bootstrap = if first == 1 { 2 } else { 1 };
+        let (_, connection) = coordinator(bootstrap, "g", Some(first)).await;
+        assert_eq!(consumer_heartbeat(&connection, "one", 2, None).await.0, ErrorCode::None);
+        assert_eq!(consumer_heartbeat(&connection, "one", 5, None).await.0, ErrorCode::FencedMemberEpoch);
         assert_eq!(fetch(&connection, "g", 0).await.unwrap().0, 7);
         // "two" is not heard of any more, and "one" gets everything in the end.
         let mut all = None;
         eventually("all partitions", async || {
             time::sleep(Duration::from_secs(1)).await;
             let epoch = if all.is_none() { 2 } else { 3 };
-            let (error, epoch, given) = beat(&connection, "one", epoch, None).await;
+            let (error, epoch, assigned) = consumer_heartbeat(&connection, "one", epoch, None).await;
             assert_eq!(error, ErrorCode::None);
-            all = given.filter(|_| epoch == 3).or(all.take());
+            all = assigned.filter(|_| epoch == 3).or(all.take());
             all == Some(vec![0, 1])
         })
         .await;

@@ -30,10 +30,10 @@ fn client() -> client::Cluster {
 }
 
 fn options(protocol: GroupProtocol) -> GroupOptions {
-    GroupOptions { protocol, commit_interval: Some(Duration::from_millis(500)), ..GroupOptions::new("g") }
+    GroupOptions { protocol, auto_commit_interval: Some(Duration::from_millis(500)), ..GroupOptions::new("g") }
 }
 
-fn modern() -> GroupOptions {
+fn consumer_protocol() -> GroupOptions {
     options(GroupProtocol::Consumer(ConsumerProtocol::default()))
 }
 
@@ -69,7 +69,7 @@ async fn produce_round(producer: &Producer) {
 }
 
 /// Waits until all of these rounds have been read, by anybody.
-async fn all_read(reads: &Reads, rounds: i64) {
+async fn await_consumed(reads: &Reads, rounds: i64) {
     let expected: BTreeSet<(i32, i64)> =
         (0..PARTITIONS).flat_map(|partition| (0..rounds).map(move |offset| (partition, offset))).collect();
     eventually("every record", async || {
@@ -80,7 +80,7 @@ async fn all_read(reads: &Reads, rounds: i64) {
 }
 
 /// Waits until the members have all partitions between them, as many each.
-async fn shared_by(members: &[&Consumer]) {
+async fn await_balanced(members: &[&Consumer]) {
     eventually("fair shares", async || {
         let shares: Vec<usize> = members.iter().map(|member| member.assignment().len()).collect();
         let all: BTreeSet<_> = members.iter().flat_map(|member| member.assignment()).collect();
@@ -96,32 +96,32 @@ async fn cluster() -> (Cluster, Producer) {
 
 /// The same, in which groups with members may go over to another protocol, or not.
 async fn cluster_with(migration_policy: &str) -> (Cluster, Producer) {
-    let settings = [
+    let configs = [
         ("group.consumer.migration.policy", migration_policy),
         ("offsets.topic.num.partitions", "1"),
         ("group.consumer.session.timeout.ms", "6000"),
         ("group.consumer.heartbeat.interval.ms", "1000"),
         ("group.initial.rebalance.delay.ms", "100"),
     ];
-    let cluster = Cluster::start_with(3, &settings);
-    cluster.whole().await;
+    let cluster = Cluster::start_with(3, &configs);
+    cluster.await_brokers().await;
     create_topic(&Cluster::connect(1).await, "orders", PARTITIONS, 3, &[]).await;
     (cluster, Producer::new(client(), ProducerOptions::default()))
 }
 
 #[test]
-fn three_members_share_a_topic_and_nothing_is_skipped_when_one_dies_and_then_their_coordinator() {
+fn group_skips_no_record_after_member_crash_and_coordinator_failover() {
     for seed in 51..54 {
         run(seed, || async {
             let (mut cluster, producer) = cluster().await;
             let reads: Reads = Arc::new(Lock::new(10, BTreeMap::new()));
-            let (_one, first) = reading("one", &reads, modern());
+            let (_one, first) = reading("one", &reads, consumer_protocol());
             produce_round(&producer).await;
-            let (_two, second) = reading("two", &reads, modern());
-            let (three, third) = reading("three", &reads, modern());
-            shared_by(&[&first, &second, &third]).await;
+            let (_two, second) = reading("two", &reads, consumer_protocol());
+            let (three, third) = reading("three", &reads, consumer_protocol());
+            await_balanced(&[&first, &second, &third]).await;
             produce_round(&producer).await;
-            all_read(&reads, 2).await;
+            await_consumed(&reads, 2).await;
 
             three.abort();
             drop(third);
@@ -129,8 +129,8 @@ fn three_members_share_a_topic_and_nothing_is_skipped_when_one_dies_and_then_the
                 produce_round(&producer).await;
                 time::sleep(SHORT).await;
             }
-            shared_by(&[&first, &second]).await;
-            all_read(&reads, 22).await;
+            await_balanced(&[&first, &second]).await;
+            await_consumed(&reads, 22).await;
 
             let coordinator = crate::groups::coordinator_id(1, "g").await.unwrap();
             cluster.power_off(coordinator);
@@ -139,8 +139,8 @@ fn three_members_share_a_topic_and_nothing_is_skipped_when_one_dies_and_then_the
                 time::sleep(SHORT).await;
             }
             first.close(LONG).await;
-            shared_by(&[&second]).await;
-            all_read(&reads, 42).await;
+            await_balanced(&[&second]).await;
+            await_consumed(&reads, 42).await;
         });
     }
 }
@@ -152,21 +152,21 @@ async fn stop(reading: JoinHandle<()>, member: &Consumer) {
 }
 
 #[test]
-fn a_group_that_may_not_go_over_does_once_its_members_have_left() {
+fn group_changes_protocol_only_when_empty_if_migration_is_disabled() {
     run(55, || async {
         let (_cluster, producer) = cluster_with("Disabled").await;
         produce_round(&producer).await;
         let reads: Reads = Arc::new(Lock::new(10, BTreeMap::new()));
         let (reading, member) = reading("before", &reads, classic());
-        shared_by(&[&member]).await;
-        all_read(&reads, 1).await;
-        let next = consumer(modern());
+        await_balanced(&[&member]).await;
+        await_consumed(&reads, 1).await;
+        let next = consumer(consumer_protocol());
         let error = next.poll(LONG).await.unwrap_err();
-        let is_refused = matches!(
+        let is_rejected = matches!(
             &error,
-            ConsumerError::Group(GroupError::Refused { code, .. }) if *code == ErrorCode::GroupIdNotFound
+            ConsumerError::Group(GroupError::Rejected { code, .. }) if *code == ErrorCode::GroupIdNotFound
         );
-        assert!(is_refused, "{error}");
+        assert!(is_rejected, "{error}");
         stop(reading, &member).await;
         eventually("all partitions", async || {
             // It is refused until the group has noticed that nobody is left.
@@ -180,43 +180,43 @@ fn a_group_that_may_not_go_over_does_once_its_members_have_left() {
 }
 
 #[test]
-fn a_group_goes_over_to_the_other_protocol_and_back_while_it_is_read() {
+fn group_upgrades_and_downgrades_online_while_consuming() {
     for seed in 56..58 {
         run(seed, || async {
             let (_cluster, producer) = cluster().await;
             let reads: Reads = Arc::new(Lock::new(10, BTreeMap::new()));
             let (one, first) = reading("one", &reads, classic());
             let (two, second) = reading("two", &reads, classic());
-            shared_by(&[&first, &second]).await;
+            await_balanced(&[&first, &second]).await;
             produce_round(&producer).await;
 
-            let (three, third) = reading("three", &reads, modern());
-            shared_by(&[&first, &second, &third]).await;
+            let (three, third) = reading("three", &reads, consumer_protocol());
+            await_balanced(&[&first, &second, &third]).await;
             produce_round(&producer).await;
-            all_read(&reads, 2).await;
+            await_consumed(&reads, 2).await;
 
             stop(one, &first).await;
-            shared_by(&[&second, &third]).await;
+            await_balanced(&[&second, &third]).await;
             stop(two, &second).await;
-            shared_by(&[&third]).await;
+            await_balanced(&[&third]).await;
             produce_round(&producer).await;
-            all_read(&reads, 3).await;
+            await_consumed(&reads, 3).await;
 
             let (_four, fourth) = reading("four", &reads, classic());
             let (_five, fifth) = reading("five", &reads, classic());
-            shared_by(&[&third, &fourth, &fifth]).await;
+            await_balanced(&[&third, &fourth, &fifth]).await;
             produce_round(&producer).await;
-            all_read(&reads, 4).await;
+            await_consumed(&reads, 4).await;
             stop(three, &third).await;
-            shared_by(&[&fourth, &fifth]).await;
+            await_balanced(&[&fourth, &fifth]).await;
             produce_round(&producer).await;
-            all_read(&reads, 5).await;
+            await_consumed(&reads, 5).await;
 
             // It is a classic group again: whoever makes it another finds one that it can make it of.
-            let (_six, sixth) = reading("six", &reads, modern());
-            shared_by(&[&fourth, &fifth, &sixth]).await;
+            let (_six, sixth) = reading("six", &reads, consumer_protocol());
+            await_balanced(&[&fourth, &fifth, &sixth]).await;
             produce_round(&producer).await;
-            all_read(&reads, 6).await;
+            await_consumed(&reads, 6).await;
         });
     }
 }

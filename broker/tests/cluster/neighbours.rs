@@ -3,8 +3,8 @@
 use crate::data::fetch_request;
 use crate::groups::{cluster, commit, coordinator, fetch};
 use crate::support::{
-    Cluster, Raw, batch, connect, connect_to_leader, create_topic, eventually, list_offset, metadata, produce,
-    produce_request, run,
+    Cluster, RawConnection, batch, connect, connect_to_leader, create_topic, eventually, list_offset, metadata,
+    produce, produce_request, run,
 };
 use bytes::Bytes;
 use client::Connection;
@@ -24,15 +24,15 @@ use protocol::{
     record_batch::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD, crc32c, patch_max_timestamp},
 };
 use runtime::{
-    simulation::{self, disk::Faults},
+    simulation::{self, disk::DiskFaults},
     time,
 };
 use std::{cell::Cell, rc::Rc, time::Duration};
 
 /// One node with the topic `orders`.
-async fn single_node(settings: &[(&str, &str)]) -> (Cluster, Connection) {
-    let cluster = Cluster::start_with(1, settings);
-    cluster.whole().await;
+async fn single_node(configs: &[(&str, &str)]) -> (Cluster, Connection) {
+    let cluster = Cluster::start_with(1, configs);
+    cluster.await_brokers().await;
     let connection = Cluster::connect(1).await;
     create_topic(&connection, "orders", 1, 1, &[]).await;
     (cluster, connect_to_leader(&connection, "orders").await)
@@ -54,7 +54,7 @@ async fn produce_error(connection: &Connection, batch: Bytes) -> ErrorCode {
 }
 
 #[test]
-fn broker_refuses_malformed_records_in_every_codec() {
+fn broker_rejects_malformed_records_in_every_codec() {
     run(1, || async {
         let (_cluster, connection) = single_node(&[]).await;
         // Zigzag varints: length, attributes, timestamp delta, offset delta, key length, value length, header count.
@@ -83,7 +83,7 @@ fn broker_refuses_malformed_records_in_every_codec() {
 }
 
 #[test]
-fn batch_may_decompress_to_64_times_the_largest_message() {
+fn batch_may_decompress_to_64_times_max_message_bytes() {
     run(2, || async {
         let (_cluster, connection) = single_node(&[("message.max.bytes", "10000")]).await;
         for (size, expected) in [(650_000, ErrorCode::MessageTooLarge), (630_000, ErrorCode::None)] {
@@ -94,11 +94,11 @@ fn batch_may_decompress_to_64_times_the_largest_message() {
 }
 
 #[test]
-fn admin_client_id_cannot_write_to_the_offsets_topic() {
+fn admin_client_id_cannot_write_to_offsets_topic() {
     run(3, || async {
         let _cluster = cluster(1).await;
         coordinator(1, "g", None).await;
-        let mut raw = Raw::connect(&Cluster::address(1)).await;
+        let mut raw = RawConnection::connect(&Cluster::address(1)).await;
         let request = produce_request("__consumer_offsets", 0, batch(&["a"]), 1);
         raw.send(&encode_request(1, Some("__admin_client"), 9, &request).unwrap()).await;
         let response = decode_response::<ProduceRequest>(9, raw.next().await.unwrap()).unwrap();
@@ -107,7 +107,7 @@ fn admin_client_id_cannot_write_to_the_offsets_topic() {
 }
 
 #[test]
-fn controller_refuses_to_grow_the_offsets_topic() {
+fn controller_rejects_create_partitions_for_offsets_topic() {
     run(4, || async {
         let _cluster = cluster(1).await;
         let (_, connection) = coordinator(1, "g", None).await;
@@ -121,22 +121,22 @@ fn controller_refuses_to_grow_the_offsets_topic() {
 fn unfinished_requests_do_not_delay_small_ones() {
     run(5, || async {
         let (_cluster, connection) = single_node(&[("queued.max.request.bytes", "1000")]).await;
-        let mut stalled = Raw::connect(&Cluster::address(1)).await;
+        let mut stalled = RawConnection::connect(&Cluster::address(1)).await;
         stalled.send(&[&10_000_000i32.to_be_bytes()[..], &vec![0; 70_000]].concat()).await;
         time::sleep(Duration::from_millis(50)).await;
-        let begun = time::now();
+        let started = time::now();
         for _ in 0..3 {
             metadata(&connection, &["orders"]).await;
         }
-        assert!(begun.elapsed() < Duration::from_millis(200), "{:?}", begun.elapsed());
+        assert!(started.elapsed() < Duration::from_millis(200), "{:?}", started.elapsed());
         assert_eq!(produce_error(&connection, batch(&[&"x".repeat(500_000)])).await, ErrorCode::None);
         assert_eq!(stalled.next().await, None);
-        assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
+        assert!(started.elapsed() < Duration::from_secs(3), "{:?}", started.elapsed());
     });
 }
 
 #[test]
-fn find_coordinator_takes_more_than_ten_thousand_groups() {
+fn find_coordinator_accepts_more_than_ten_thousand_groups() {
     run(6, || async {
         let _cluster = cluster(1).await;
         let groups = (0..20_000).map(|group| StrBytes::from_string(format!("g{group}"))).collect();
@@ -146,7 +146,7 @@ fn find_coordinator_takes_more_than_ten_thousand_groups() {
 }
 
 #[test]
-fn broker_responds_when_a_request_names_more_than_ten_thousand_topics_or_partitions() {
+fn broker_responds_when_request_lists_over_ten_thousand_topics_or_partitions() {
     const COUNT: usize = 12_000;
     run(20, || async {
         let (_cluster, connection) = single_node(&[]).await;
@@ -173,7 +173,7 @@ fn latin1<R: Request>(version: i16, request: &R) -> Vec<u8> {
 fn invalid_utf8_is_replaced() {
     run(7, || async {
         let _cluster = cluster(1).await;
-        let mut raw = Raw::connect(&Cluster::address(1)).await;
+        let mut raw = RawConnection::connect(&Cluster::address(1)).await;
         raw.send(&latin1(2, &FindCoordinatorRequest::default().with_key("~t~".into()))).await;
         assert!(raw.next().await.is_some());
         let keys = ["~t~", "plain", "caf~"].map(StrBytes::from_static_str).into();
@@ -189,7 +189,7 @@ fn coordinator_stores_replacement_characters_when_commit_metadata_is_not_utf8() 
     run(21, || async {
         let _cluster = cluster(1).await;
         let (_, connection) = coordinator(1, "g", None).await;
-        let mut raw = Raw::connect(&Cluster::address(1)).await;
+        let mut raw = RawConnection::connect(&Cluster::address(1)).await;
         // Strings are compact from version 8 on.
         for version in [7_i16, 9] {
             let offset = i64::from(version);
@@ -211,16 +211,16 @@ fn coordinator_stores_replacement_characters_when_commit_metadata_is_not_utf8() 
 }
 
 #[test]
-fn fetch_does_not_wait_at_the_end_of_a_segment() {
+fn fetch_does_not_wait_at_segment_end() {
     run(8, || async {
         let (_cluster, connection) = single_node(&[("log.segment.bytes", "1048576")]).await;
         for _ in 0..2 {
             assert_eq!(produce_error(&connection, batch(&[&"x".repeat(600_000)])).await, ErrorCode::None);
         }
         for (offset, waits) in [(0, false), (1, true)] {
-            let begun = time::now();
+            let started = time::now();
             connection.call_at(12, &fetch_request("orders", TopicId::ZERO, offset, 900_000, 5_000)).await.unwrap();
-            assert_eq!(begun.elapsed() >= Duration::from_secs(5), waits, "offset {offset}");
+            assert_eq!(started.elapsed() >= Duration::from_secs(5), waits, "offset {offset}");
         }
     });
 }
@@ -230,9 +230,9 @@ fn consumer_that_does_not_read_does_not_delay_shutdown() {
     run(9, || async {
         let (mut cluster, connection) = single_node(&[]).await;
         assert_eq!(produce_error(&connection, batch(&[&"x".repeat(900_000)])).await, ErrorCode::None);
-        let mut raw = Raw::connect(&Cluster::address(1)).await;
+        let mut raw = RawConnection::connect(&Cluster::address(1)).await;
         for id in 0..4 {
-            raw.ask(id, 12, &fetch_request("orders", TopicId::ZERO, 0, 1, 0)).await;
+            raw.send_request(id, 12, &fetch_request("orders", TopicId::ZERO, 0, 1, 0)).await;
         }
         time::sleep(Duration::from_secs(1)).await;
         assert!(time::timeout(Duration::from_secs(10), cluster.stop(1)).await.is_ok());
@@ -240,11 +240,11 @@ fn consumer_that_does_not_read_does_not_delay_shutdown() {
 }
 
 #[test]
-fn offsets_are_removed_when_their_topic_is_recreated_while_the_coordinator_is_down() {
+fn offsets_are_removed_when_topic_is_recreated_while_coordinator_is_down() {
     run(10, || async {
-        let settings = [("offsets.topic.num.partitions", "1"), ("offsets.topic.replication.factor", "1")];
-        let mut cluster = Cluster::start_with(3, &settings);
-        cluster.whole().await;
+        let configs = [("offsets.topic.num.partitions", "1"), ("offsets.topic.replication.factor", "1")];
+        let mut cluster = Cluster::start_with(3, &configs);
+        cluster.await_brokers().await;
         create_topic(&Cluster::connect(1).await, "orders", 1, 3, &[]).await;
         let (id, connection) = coordinator(1, "g", None).await;
         eventually("a commit", async || commit(&connection, "g", ("", -1), 505, "").await.0 == ErrorCode::None).await;
@@ -261,15 +261,15 @@ fn offsets_are_removed_when_their_topic_is_recreated_while_the_coordinator_is_do
 }
 
 #[test]
-fn coordinator_removes_offsets_when_their_topic_is_recreated_while_the_shard_loads() {
+fn coordinator_removes_offsets_when_topic_is_recreated_while_shard_loads() {
     run(22, || async {
-        let settings = [
+        let configs = [
             ("offsets.topic.num.partitions", "1"),
             ("offsets.topic.replication.factor", "1"),
             ("offsets.load.buffer.size", "1"),
         ];
-        let mut cluster = Cluster::start_on(1, 2, &settings);
-        cluster.whole().await;
+        let mut cluster = Cluster::start_on(1, 2, &configs);
+        cluster.await_brokers().await;
         create_topic(&Cluster::connect(1).await, "orders", 1, 1, &[]).await;
         let (_, connection) = coordinator(1, "g", None).await;
         // A segment keeps the positions of its last 128 batches in memory; only the others miss the page cache.
@@ -278,8 +278,8 @@ fn coordinator_removes_offsets_when_their_topic_is_recreated_while_the_shard_loa
         }
         cluster.stop(1).await;
         // The shard loads one batch at a time from the second disk, and waits more than a second for each miss.
-        assert!(!cluster.has(1, "__consumer_offsets-0"));
-        cluster.set_second_disk_faults(1, Faults { slow_read: 1_000, ..Faults::default() });
+        assert!(!cluster.has_directory(1, "__consumer_offsets-0"));
+        cluster.set_second_disk_faults(1, DiskFaults { slow_read: 1_000, ..DiskFaults::default() });
         cluster.boot(1);
         let connection = Cluster::connect(1).await;
         let is_loading = async || fetch(&connection, "g", 0).await == Err(ErrorCode::CoordinatorLoadInProgress);
@@ -292,17 +292,17 @@ fn coordinator_removes_offsets_when_their_topic_is_recreated_while_the_shard_loa
         let topic_id = async || TopicId(metadata(&connection, &["orders"]).await.topics[0].topic_id);
         eventually("the new topic", async || topic_id().await == recreated).await;
         assert!(is_loading().await, "the shard was loaded before the topic was recreated");
-        cluster.set_second_disk_faults(1, Faults::default());
+        cluster.set_second_disk_faults(1, DiskFaults::default());
         let (_, connection) = coordinator(1, "g", None).await;
         assert_eq!(fetch(&connection, "g", 0).await, Ok((-1, String::new())));
     });
 }
 
 #[test]
-fn pipelined_batches_keep_their_order_when_some_are_validated_off_the_connection() {
+fn pipelined_batches_keep_order_when_some_are_validated_on_blocking_threads() {
     run(11, || async {
         let (_cluster, _) = single_node(&[]).await;
-        let mut raw = Raw::connect(&Cluster::address(1)).await;
+        let mut raw = RawConnection::connect(&Cluster::address(1)).await;
         let zstd = |size| {
             batch_with(
                 Compression::Zstd,
@@ -320,11 +320,11 @@ fn pipelined_batches_keep_their_order_when_some_are_validated_off_the_connection
 }
 
 #[test]
-fn member_stays_while_the_offsets_partition_is_below_min_isr() {
+fn member_stays_while_offsets_partition_is_below_min_isr() {
     run(12, || async {
         let mut cluster =
             Cluster::start_with(3, &[("offsets.topic.num.partitions", "1"), ("min.insync.replicas", "3")]);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let (id, connection) = coordinator(1, "g", None).await;
         let join = ConsumerGroupHeartbeatRequest::default()
             .with_group_id(GroupId("g".into()))
@@ -349,7 +349,7 @@ fn member_stays_while_the_offsets_partition_is_below_min_isr() {
 }
 
 #[test]
-fn cold_fetches_and_delayed_fetches_do_not_stall_the_broker() {
+fn cold_fetches_and_delayed_fetches_do_not_stall_broker() {
     // A delayed fetch that verified its backlog at each append would miss the cache again and again.
     for (seed, bytes_min) in [(13, 1), (14, 900_000)] {
         run(seed, move || async move {
@@ -359,17 +359,17 @@ fn cold_fetches_and_delayed_fetches_do_not_stall_the_broker() {
             }
             let mut readers = Vec::new();
             for _ in 0..40 {
-                readers.push(Raw::connect(&Cluster::address(1)).await);
+                readers.push(RawConnection::connect(&Cluster::address(1)).await);
             }
-            cluster.set_disk_faults(1, Faults { slow_read: 100, ..Faults::default() });
-            let begun = time::now();
+            cluster.set_disk_faults(1, DiskFaults { slow_read: 100, ..DiskFaults::default() });
+            let started = time::now();
             for reader in &mut readers {
-                reader.ask(1, 12, &fetch_request("orders", TopicId::ZERO, 0, bytes_min, 5_000)).await;
+                reader.send_request(1, 12, &fetch_request("orders", TopicId::ZERO, 0, bytes_min, 5_000)).await;
             }
             for _ in 0..5 {
                 assert_eq!(produce_error(&connection, batch(&["a"])).await, ErrorCode::None);
             }
-            assert!(begun.elapsed() < Duration::from_millis(100), "{:?}", begun.elapsed());
+            assert!(started.elapsed() < Duration::from_millis(100), "{:?}", started.elapsed());
             for reader in &mut readers {
                 assert!(reader.next().await.unwrap().len() > 200 * HEADER_BYTES);
             }
@@ -378,7 +378,7 @@ fn cold_fetches_and_delayed_fetches_do_not_stall_the_broker() {
 }
 
 #[test]
-fn broker_corrects_the_largest_timestamp_of_a_batch() {
+fn broker_corrects_max_timestamp_of_batch() {
     run(15, || async {
         let (_cluster, connection) = single_node(&[]).await;
         let mut bytes = batch(&["a"]).to_vec();
@@ -390,7 +390,7 @@ fn broker_corrects_the_largest_timestamp_of_a_batch() {
 }
 
 #[test]
-fn fetch_reads_a_repeated_partition_once() {
+fn fetch_reads_repeated_partition_once() {
     run(16, || async {
         let (_cluster, connection) = single_node(&[]).await;
         let mut request = fetch_request("orders", TopicId::ZERO, 0, 1, 0);
@@ -400,10 +400,10 @@ fn fetch_reads_a_repeated_partition_once() {
 }
 
 #[test]
-fn follower_catches_up_when_every_read_misses_the_page_cache() {
+fn follower_catches_up_when_every_read_misses_page_cache() {
     run(17, || async {
         let mut cluster = Cluster::start(3);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         create_topic(&Cluster::connect(1).await, "orders", 1, 3, &[]).await;
         let connection = connect_to_leader(&Cluster::connect(1).await, "orders").await;
         let leader = crate::support::leader(&connection, "orders", 0).await;
@@ -413,33 +413,33 @@ fn follower_catches_up_when_every_read_misses_the_page_cache() {
         }
         let isr = async || metadata(&connection, &["orders"]).await.topics[0].partitions[0].isr_nodes.len();
         eventually("a smaller ISR", async || isr().await == 2).await;
-        cluster.set_disk_faults(leader, Faults { slow_read: 1_000, ..Faults::default() });
+        cluster.set_disk_faults(leader, DiskFaults { slow_read: 1_000, ..DiskFaults::default() });
         cluster.boot(leader % 3 + 1);
         eventually("a full ISR", async || isr().await == 3).await;
     });
 }
 
 #[test]
-fn timestamp_lookups_do_not_stall_the_broker_when_they_miss_the_page_cache() {
+fn timestamp_lookups_do_not_stall_broker_on_page_cache_miss() {
     run(18, || async {
         let (cluster, connection) = single_node(&[]).await;
         assert_eq!(produce_error(&connection, batch(&["a"])).await, ErrorCode::None);
         let mut readers = Vec::new();
         for _ in 0..80 {
-            readers.push(Raw::connect(&Cluster::address(1)).await);
+            readers.push(RawConnection::connect(&Cluster::address(1)).await);
         }
         let partition = ListOffsetsPartition::default().with_timestamp(0).with_current_leader_epoch(-1);
         let topic = ListOffsetsTopic::default().with_name(topic_name("orders")).with_partitions(vec![partition]);
         let lookup = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
-        cluster.set_disk_faults(1, Faults { slow_read: 100, ..Faults::default() });
-        let begun = time::now();
+        cluster.set_disk_faults(1, DiskFaults { slow_read: 100, ..DiskFaults::default() });
+        let started = time::now();
         for reader in &mut readers {
-            reader.ask(1, 7, &lookup).await;
+            reader.send_request(1, 7, &lookup).await;
         }
         for _ in 0..5 {
             assert_eq!(produce_error(&connection, batch(&["a"])).await, ErrorCode::None);
         }
-        assert!(begun.elapsed() < Duration::from_millis(100), "{:?}", begun.elapsed());
+        assert!(started.elapsed() < Duration::from_millis(100), "{:?}", started.elapsed());
         for reader in &mut readers {
             let response = decode_response::<ListOffsetsRequest>(7, reader.next().await.unwrap()).unwrap();
             let found = &response.topics[0].partitions[0];
@@ -449,14 +449,14 @@ fn timestamp_lookups_do_not_stall_the_broker_when_they_miss_the_page_cache() {
 }
 
 #[test]
-fn inter_broker_listener_reads_a_large_request_when_clients_have_spent_their_budget() {
+fn inter_broker_listener_reads_large_request_when_client_budget_is_exhausted() {
     run(19, || async {
         let cluster = Cluster::start_with(3, &[("queued.max.request.bytes", "1000")]);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let follower = connect(&Cluster::inter_broker_address(1)).await;
         let mut clients = Vec::new();
         for _ in 0..10 {
-            clients.push(Raw::connect(&Cluster::address(1)).await);
+            clients.push(RawConnection::connect(&Cluster::address(1)).await);
         }
         // Each of them holds the turn for a second.
         for client in &mut clients {
@@ -467,25 +467,25 @@ fn inter_broker_listener_reads_a_large_request_when_clients_have_spent_their_bud
         let mut request = fetch_request("orders", TopicId::ZERO, 0, 1, 0);
         let first = request.topics[0].partitions[0].clone();
         request.topics[0].partitions = (0..9_000).map(|index| first.clone().with_partition(index)).collect();
-        let begun = time::now();
+        let started = time::now();
         assert_eq!(follower.call_at(12, &request).await.unwrap().responses[0].partitions.len(), 9_000);
-        assert!(begun.elapsed() < Duration::from_secs(2), "{:?}", begun.elapsed());
+        assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());
     });
 }
 
 #[test]
-fn node_creates_topics_and_leads_on_a_healthy_directory_while_the_syncs_of_another_hang() {
+fn healthy_directory_serves_new_topics_while_fsync_hangs_on_another() {
     run(23, || async {
         let cluster = Cluster::start_on(1, 2, &[]);
-        cluster.whole().await;
+        cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
-        cluster.set_second_disk_faults(1, Faults { stalled_sync: true, ..Faults::default() });
+        cluster.set_second_disk_faults(1, DiskFaults { stalled_sync: true, ..DiskFaults::default() });
         // Half of them go to the second directory: more than the 64 logs that a directory creates at once.
         create_topic(&connection, "audit", 140, 1, &[]).await;
         time::sleep(Duration::from_millis(500)).await;
         create_topic(&connection, "orders", 10, 1, &[]).await;
         time::sleep(Duration::from_millis(500)).await;
-        let healthy: Vec<i32> = (0..10).filter(|index| cluster.has(1, &format!("orders-{index}"))).collect();
+        let healthy: Vec<i32> = (0..10).filter(|index| cluster.has_directory(1, &format!("orders-{index}"))).collect();
         assert!(!healthy.is_empty(), "the healthy directory has no new log");
         for index in healthy {
             assert_eq!(produce(&connection, "orders", index, batch(&["a"]), 1).await.error_code, 0, "orders-{index}");
@@ -494,7 +494,7 @@ fn node_creates_topics_and_leads_on_a_healthy_directory_while_the_syncs_of_anoth
 }
 
 #[test]
-fn client_evicts_no_fetch_session_when_it_claims_to_be_a_follower() {
+fn client_evicts_no_fetch_session_when_it_poses_as_follower() {
     run(24, || async {
         let (_cluster, connection) = single_node(&[]).await;
         let mut request =

@@ -24,7 +24,7 @@ use runtime::{
     disk::Disk,
     net::Stream,
     observe::NodeId,
-    simulation::{self, Crash, disk},
+    simulation::{self, CrashKind, disk},
     sync::{self, ShutdownTrigger},
     time::{self, Instant},
 };
@@ -36,42 +36,42 @@ const INTER_BROKER_PORT: u16 = 9091;
 const CONTROLLER_PORT: u16 = 9093;
 
 /// A machine with a controller and a broker on it.
-struct Machine {
+struct Host {
     node: NodeId,
-    disk: disk::Disk,
+    disk: disk::SimDisk,
     /// Log directories beside the first.
-    others: Vec<disk::Disk>,
+    other_disks: Vec<disk::SimDisk>,
     stop: Option<ShutdownTrigger>,
 }
 
 /// A cluster of combined nodes, 1 to n, at 10.0.0.1 and so on.
 pub struct Cluster {
-    machines: BTreeMap<i32, Machine>,
+    hosts: BTreeMap<i32, Host>,
     properties: Arc<Properties>,
     /// Whether brokers have no listener of their own configured.
     one_listener: bool,
 }
 
 /// Runs a story with one seed.
-pub fn run<T, F>(seed: u64, story: impl FnOnce() -> F + Send + 'static) -> T
+pub fn run<T, F>(seed: u64, test: impl FnOnce() -> F + Send + 'static) -> T
 where
     T: Send + 'static,
     F: Future<Output = T> + 'static,
 {
-    match simulation::run(seed, simulation::Options::default(), story).result {
-        Ok(told) => told,
+    match simulation::run(seed, simulation::SimOptions::default(), test).result {
+        Ok(output) => output,
         Err(failure) => panic!("seed {seed}: {failure}"),
     }
 }
 
 /// Far enough ahead that only something broken takes longer.
-pub fn soon() -> Instant {
+pub fn default_deadline() -> Instant {
     time::now() + Duration::from_secs(30)
 }
 
 /// Waits until something holds.
 pub async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let deadline = soon();
+    let deadline = default_deadline();
     while !condition().await {
         assert!(time::now() < deadline, "{what} never came");
         time::sleep(Duration::from_millis(20)).await;
@@ -85,25 +85,25 @@ impl Cluster {
     }
 
     /// As [`Cluster::start`], with these settings.
-    pub fn start_with(nodes: i32, settings: &[(&str, &str)]) -> Self {
-        Self::start_on(nodes, 1, settings)
+    pub fn start_with(nodes: i32, configs: &[(&str, &str)]) -> Self {
+        Self::start_on(nodes, 1, configs)
     }
 
     /// As [`Cluster::start_with`], each node with this many log directories.
-    pub fn start_on(nodes: i32, directories: u64, settings: &[(&str, &str)]) -> Self {
+    pub fn start_on(nodes: i32, directories: u64, configs: &[(&str, &str)]) -> Self {
         let mut properties = Properties::new();
-        for (name, value) in [("replica.lag.time.max.ms", "2000")].iter().chain(settings) {
+        for (name, value) in [("replica.lag.time.max.ms", "2000")].iter().chain(configs) {
             properties = properties.with(name, value).unwrap();
         }
         // A node's metadata log and its partitions lie in one directory, as they do by default.
-        let machine = |id: i32| Machine {
+        let host = |id: i32| Host {
             node: simulation::add_node(&format!("node-{id}"), [10, 0, 0, id as u8].into()),
-            disk: disk::Disk::new(id as u64),
-            others: (1..directories).map(|more| disk::Disk::new(id as u64 + 100 * more)).collect(),
+            disk: disk::SimDisk::new(id as u64),
+            other_disks: (1..directories).map(|more| disk::SimDisk::new(id as u64 + 100 * more)).collect(),
             stop: None,
         };
-        let machines = (1..=nodes).map(|id| (id, machine(id))).collect();
-        let mut cluster = Self { machines, properties: Arc::new(properties), one_listener: nodes == 1 };
+        let hosts = (1..=nodes).map(|id| (id, host(id))).collect();
+        let mut cluster = Self { hosts, properties: Arc::new(properties), one_listener: nodes == 1 };
         (1..=nodes).for_each(|id| cluster.boot(id));
         cluster
     }
@@ -111,12 +111,12 @@ impl Cluster {
     /// Starts a node that is down.
     pub fn boot(&mut self, id: i32) {
         let (broker, controller) = (self.broker_config(id), self.controller_config(id));
-        let machine = self.machines.get_mut(&id).unwrap();
+        let host = self.hosts.get_mut(&id).unwrap();
         let (trigger, stop) = sync::shutdown();
-        machine.stop = Some(trigger);
-        let metadata = Disk::simulated(machine.disk.clone());
-        let logs = [&machine.disk].into_iter().chain(&machine.others).cloned().map(Disk::simulated).collect();
-        simulation::start(machine.node, async move {
+        host.stop = Some(trigger);
+        let metadata = Disk::simulated(host.disk.clone());
+        let logs = [&host.disk].into_iter().chain(&host.other_disks).cloned().map(Disk::simulated).collect();
+        simulation::start(host.node, async move {
             let controller = Controller::start(controller, metadata).await.unwrap();
             let broker = Broker::start(broker, logs).await.unwrap();
             stop.requested().await;
@@ -127,50 +127,50 @@ impl Cluster {
 
     /// Asks a node to stop in good order, and waits until it has.
     pub async fn stop(&mut self, id: i32) {
-        let machine = self.machines.get_mut(&id).unwrap();
-        machine.stop.take().unwrap().request();
-        let node = machine.node;
+        let host = self.hosts.get_mut(&id).unwrap();
+        host.stop.take().unwrap().request();
+        let node = host.node;
         eventually("the end of a node", async || !simulation::is_running(node)).await;
     }
 
     /// Takes a node's power.
     pub fn power_off(&mut self, id: i32) {
-        let machine = self.machines.get_mut(&id).unwrap();
-        machine.stop = None;
-        simulation::crash(machine.node, Crash::Power);
-        machine.disk.power_loss();
-        machine.others.iter().for_each(disk::Disk::power_loss);
+        let host = self.hosts.get_mut(&id).unwrap();
+        host.stop = None;
+        simulation::crash(host.node, CrashKind::Power);
+        host.disk.power_loss();
+        host.other_disks.iter().for_each(disk::SimDisk::power_loss);
     }
 
     /// A node's second log directory fails for good.
     pub fn fail_second_disk(&self, id: i32) {
-        self.machines[&id].others[0].set_faults(disk::Faults { offline: true, ..disk::Faults::default() });
+        self.hosts[&id].other_disks[0].set_faults(disk::DiskFaults { offline: true, ..disk::DiskFaults::default() });
     }
 
     /// Sets the faults of a node's first log directory.
-    pub fn set_disk_faults(&self, id: i32, faults: disk::Faults) {
-        self.machines[&id].disk.set_faults(faults);
+    pub fn set_disk_faults(&self, id: i32, faults: disk::DiskFaults) {
+        self.hosts[&id].disk.set_faults(faults);
     }
 
     /// Sets the faults of a node's second log directory, which does not hold the metadata log.
-    pub fn set_second_disk_faults(&self, id: i32, faults: disk::Faults) {
-        self.machines[&id].others[0].set_faults(faults);
+    pub fn set_second_disk_faults(&self, id: i32, faults: disk::DiskFaults) {
+        self.hosts[&id].other_disks[0].set_faults(faults);
     }
 
     /// Whether there are files in a directory of a node's disk.
-    pub fn has(&self, id: i32, directory: &str) -> bool {
-        let files = self.machines[&id].disk.files();
+    pub fn has_directory(&self, id: i32, directory: &str) -> bool {
+        let files = self.hosts[&id].disk.files();
         files.iter().any(|file| file.strip_prefix(directory).is_some_and(|rest| rest.starts_with('/')))
     }
 
     /// Breaks a file of a node that is down. Answers whether it is there.
-    pub fn damage(&self, id: i32, path: &str, damage: disk::Damage) -> bool {
-        self.machines[&id].disk.damage(path, damage)
+    pub fn corrupt(&self, id: i32, path: &str, corrupt: disk::FileCorruption) -> bool {
+        self.hosts[&id].disk.corrupt(path, corrupt)
     }
 
     /// The files on a node's disk.
     pub fn files(&self, id: i32) -> Vec<String> {
-        self.machines[&id].disk.files()
+        self.hosts[&id].disk.files()
     }
 
     /// Where clients find a node.
@@ -184,7 +184,7 @@ impl Cluster {
     }
 
     fn controllers(&self) -> BTreeMap<BrokerId, String> {
-        self.machines.keys().map(|id| (BrokerId(*id), format!("10.0.0.{id}:{CONTROLLER_PORT}"))).collect()
+        self.hosts.keys().map(|id| (BrokerId(*id), format!("10.0.0.{id}:{CONTROLLER_PORT}"))).collect()
     }
 
     fn controller_config(&self, id: i32) -> ControllerConfig {
@@ -221,11 +221,11 @@ impl Cluster {
     }
 
     /// Waits until clients of node 1 see every node.
-    pub async fn whole(&self) {
+    pub async fn await_brokers(&self) {
         let connection = Self::connect(1).await;
         eventually("every broker", async || {
             let brokers = metadata(&connection, &[]).await.brokers;
-            brokers.len() == self.machines.len()
+            brokers.len() == self.hosts.len()
         })
         .await;
     }
@@ -233,7 +233,7 @@ impl Cluster {
 
 /// A connection to an address, as soon as somebody listens there.
 pub async fn connect(address: &str) -> Connection {
-    let deadline = soon();
+    let deadline = default_deadline();
     loop {
         let options = ConnectionOptions { client_id: "test".to_owned(), ..ConnectionOptions::default() };
         match Connection::connect(address, options).await {
@@ -279,9 +279,9 @@ pub async fn create_topic(
 
 /// A connection to the broker that leads partition 0, once it serves.
 pub async fn connect_to_leader(connection: &Connection, topic: &str) -> Connection {
-    let leading = Cluster::connect(leader(connection, topic, 0).await).await;
-    eventually("a leader that serves", async || list_offset(&leading, topic, -1, 5).await.0 == 0).await;
-    leading
+    let to_leader = Cluster::connect(leader(connection, topic, 0).await).await;
+    eventually("a leader that serves", async || list_offset(&to_leader, topic, -1, 5).await.0 == 0).await;
+    to_leader
 }
 
 /// Looks up an offset of partition 0: the error, and the offset.
@@ -337,12 +337,12 @@ pub async fn produce(
 }
 
 /// Bytes on a connection of their own, without a client in between.
-pub struct Raw {
+pub struct RawConnection {
     stream: Stream,
     buffer: BytesMut,
 }
 
-impl Raw {
+impl RawConnection {
     /// Connects, once somebody listens there.
     pub async fn connect(address: &str) -> Self {
         // Waits until clients are served; this connection's first request may be anything.
@@ -356,7 +356,7 @@ impl Raw {
     }
 
     /// Sends a request.
-    pub async fn ask<R: Request>(&mut self, correlation_id: i32, version: i16, request: &R) {
+    pub async fn send_request<R: Request>(&mut self, correlation_id: i32, version: i16, request: &R) {
         let frame = protocol::frame::encode_request(correlation_id, Some("raw"), version, request).unwrap();
         self.send(&frame).await;
     }

@@ -18,12 +18,12 @@ fn text(text: &str) -> StrBytes {
 
 async fn connect_to_one_broker() -> (Cluster, Connection) {
     let cluster = Cluster::start(1);
-    cluster.whole().await;
+    cluster.await_brokers().await;
     (cluster, Cluster::connect(1).await)
 }
 
 #[test]
-fn acl_requests_return_security_disabled_without_an_authorizer() {
+fn acl_requests_return_security_disabled_without_authorizer() {
     run(1, || async {
         let (_cluster, connection) = connect_to_one_broker().await;
         let describe = DescribeAclsRequest::default()
@@ -56,7 +56,7 @@ fn acl_requests_return_security_disabled_without_an_authorizer() {
 }
 
 #[test]
-fn broker_lists_no_quotas_users_or_transactions_and_validates_the_filters() {
+fn broker_lists_no_quotas_users_or_transactions_and_validates_filters() {
     run(2, || async {
         let (_cluster, connection) = connect_to_one_broker().await;
         for version in 0..=1 {

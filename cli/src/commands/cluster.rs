@@ -8,8 +8,8 @@ mod upgrade;
 
 use super::topic::describe_partitions;
 use crate::{
-    local_cluster::{LocalCluster, LocalNode, Size},
-    output::{self, Failure, Format},
+    local_cluster::{ClusterSize, LocalCluster, LocalNode},
+    output::{self, CliError, OutputFormat},
 };
 use clap::Subcommand;
 use client::{
@@ -19,15 +19,15 @@ use client::{
 use runtime::task::block_on_real;
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
-const ALL_KNOWN_WITHIN: Duration = Duration::from_secs(30);
-const WHOLE_WITHIN: Duration = Duration::from_secs(120);
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(30);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Starts, breaks and stops real nodes on this machine
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor cluster start -n 3\n  gregor cluster start -n 3 --controllers 3\n  gregor cluster kill 1\n  gregor cluster status --watch\n  gregor cluster restart --rolling"
 )]
-pub struct LocalNodes {
+pub struct ClusterArgs {
     /// Where the nodes keep their data; gregor-data/cluster by default
     #[arg(long, global = true)]
     dir: Option<PathBuf>,
@@ -53,13 +53,13 @@ enum Command {
         foreground: bool,
         /// How to print the nodes
         #[arg(short, long, value_enum, default_value = "table")]
-        output: Format,
+        output: OutputFormat,
     },
     /// Shows the nodes and the partitions
     Status {
         /// How to print it
         #[arg(short, long, value_enum, default_value = "table")]
-        output: Format,
+        output: OutputFormat,
         /// Prints it again and again, this often, until it is interrupted
         #[arg(short, long, value_parser = super::duration, value_name = "TIME", num_args = 0..=1, default_missing_value = "1s")]
         watch: Option<Duration>,
@@ -80,9 +80,9 @@ enum Command {
     },
     /// Runs a scenario of the simulator on real processes, and judges what its clients were told
     #[cfg(madsim)]
-    Run(run::Run),
+    Run(run::ClusterRunArgs),
     /// Finalizes a higher metadata.version, on any cluster whose nodes all run the new build
-    Upgrade(upgrade::Upgrade),
+    Upgrade(upgrade::UpgradeArgs),
     /// Stops all nodes in good order, or one
     Stop {
         /// The node's id
@@ -90,31 +90,31 @@ enum Command {
     },
 }
 
-impl LocalNodes {
+impl ClusterArgs {
     /// Runs the command.
-    pub fn run(self) -> Result<ExitCode, Failure> {
+    pub fn run(self) -> Result<ExitCode, CliError> {
         let dir = self.dir.clone().unwrap_or_else(|| PathBuf::from("gregor-data/cluster"));
         block_on_real(async move {
             match self.command {
                 #[cfg(madsim)]
                 Command::Run(run) => return run.run().await,
                 Command::Start { nodes, controllers, base_port, foreground, output } => {
-                    let size = Size { brokers: nodes, controllers };
+                    let size = ClusterSize { brokers: nodes, controllers };
                     let cluster = LocalCluster::open_or_create(&dir, size, base_port).await?;
                     start(&cluster, output).await?;
                     if foreground {
                         eprintln!("Ctrl-C stops them");
                         runtime::task::termination_requested().await?;
                         stop(&cluster, None).await?;
-                    } else if output == Format::Table {
+                    } else if output == OutputFormat::Table {
                         println!("next: gregor topic create orders -p 3 -r {}", nodes.min(3));
                     }
                 }
                 Command::Status { output, watch } => {
                     let cluster = LocalCluster::open(&dir)?;
                     status(&cluster, output).await?;
-                    while let Some(every) = watch {
-                        runtime::time::sleep(every).await;
+                    while let Some(interval) = watch {
+                        runtime::time::sleep(interval).await;
                         println!();
                         status(&cluster, output).await?;
                     }
@@ -128,7 +128,7 @@ impl LocalNodes {
                     let cluster = LocalCluster::open(&dir)?;
                     match node {
                         Some(node) => restart(&cluster, cluster.node(node)?.id).await?,
-                        None => roll(&cluster).await?,
+                        None => rolling_restart(&cluster).await?,
                     }
                 }
                 Command::Upgrade(upgrade) => upgrade.run(self.dir.as_deref()).await?,
@@ -144,14 +144,14 @@ fn quorum(text: &str) -> Result<i32, String> {
     text.parse().ok().filter(|count| [1, 3, 5].contains(count)).ok_or_else(|| "a quorum has 1, 3 or 5".to_owned())
 }
 
-async fn start(cluster: &LocalCluster, format: Format) -> Result<(), Failure> {
+async fn start(cluster: &LocalCluster, format: OutputFormat) -> Result<(), CliError> {
     start_quietly(cluster).await?;
     let rows = node_rows(cluster, cluster.active_controller().await);
     output::print_rows(format, &NODE_HEADINGS, &rows)
 }
 
 /// Starts all nodes, and waits until they serve and know each other.
-async fn start_quietly(cluster: &LocalCluster) -> Result<(), Failure> {
+async fn start_quietly(cluster: &LocalCluster) -> Result<(), CliError> {
     for node in &cluster.nodes {
         cluster.start(node.id).await?;
     }
@@ -159,14 +159,14 @@ async fn start_quietly(cluster: &LocalCluster) -> Result<(), Failure> {
         cluster
             .wait_ready(node.id)
             .await
-            .map_err(|failure| Failure::new(format!("{failure}\n{}", cluster.log_tail(node.id).trim_end())))?;
+            .map_err(|failure| CliError::new(format!("{failure}\n{}", cluster.log_tail(node.id).trim_end())))?;
     }
-    wait_for_all(cluster).await
+    wait_for_discovery(cluster).await
 }
 
 /// Waits until the nodes know each other: whoever asks for a replica on each of them next is to get it.
-async fn wait_for_all(cluster: &LocalCluster) -> Result<(), Failure> {
-    let deadline = runtime::time::now() + ALL_KNOWN_WITHIN;
+async fn wait_for_discovery(cluster: &LocalCluster) -> Result<(), CliError> {
+    let deadline = runtime::time::now() + DISCOVERY_TIMEOUT;
     for node in cluster.brokers() {
         let options = ClusterOptions::new([format!("localhost:{}", node.kafka_port)]);
         let admin = Admin::new(Cluster::new(options), super::ADMIN_TIMEOUT);
@@ -174,7 +174,7 @@ async fn wait_for_all(cluster: &LocalCluster) -> Result<(), Failure> {
             let described = admin.describe_cluster().await?;
             if described.cluster_id != cluster.cluster_id {
                 let port = node.kafka_port;
-                return Err(Failure::new(format!(
+                return Err(CliError::new(format!(
                     "port {port} is another cluster's: choose others with --base-port and --dir"
                 )));
             }
@@ -182,7 +182,7 @@ async fn wait_for_all(cluster: &LocalCluster) -> Result<(), Failure> {
                 break;
             }
             if runtime::time::now() > deadline {
-                return Err(Failure::new(format!("node {} does not know all others in time", node.id)));
+                return Err(CliError::new(format!("node {} does not know all others in time", node.id)));
             }
             runtime::time::sleep(Duration::from_millis(20)).await;
         }
@@ -190,7 +190,7 @@ async fn wait_for_all(cluster: &LocalCluster) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn restart(cluster: &LocalCluster, node: i32) -> Result<(), Failure> {
+async fn restart(cluster: &LocalCluster, node: i32) -> Result<(), CliError> {
     cluster.stop(node).await?;
     cluster.start(node).await?;
     cluster.wait_ready(node).await?;
@@ -200,35 +200,35 @@ async fn restart(cluster: &LocalCluster, node: i32) -> Result<(), Failure> {
 
 /// Restarts every node in good order, controllers of their own first. The next one waits until the controllers have a
 /// leader and every partition has all of its replicas in sync: no partition is ever without the replicas that it needs.
-async fn roll(cluster: &LocalCluster) -> Result<(), Failure> {
+async fn rolling_restart(cluster: &LocalCluster) -> Result<(), CliError> {
     let admin = Admin::new(Cluster::new(ClusterOptions::new(cluster.bootstrap())), super::ADMIN_TIMEOUT);
-    let alone = cluster.controllers().filter(|node| !node.is_broker());
-    let (nodes, since) = (alone.chain(cluster.brokers()).collect::<Vec<_>>(), runtime::time::now());
-    for (at, node) in nodes.iter().enumerate() {
+    let dedicated = cluster.controllers().filter(|node| !node.is_broker());
+    let (nodes, started_at) = (dedicated.chain(cluster.brokers()).collect::<Vec<_>>(), runtime::time::now());
+    for (index, node) in nodes.iter().enumerate() {
         restart(cluster, node.id).await?;
-        let deadline = runtime::time::now() + WHOLE_WITHIN;
+        let deadline = runtime::time::now() + RECOVERY_TIMEOUT;
         wait_for_leader(cluster, deadline).await?;
-        while let Some(partition) = not_in_sync(&admin).await? {
+        while let Some(partition) = find_unhealthy_partition(&admin).await? {
             if runtime::time::now() > deadline {
-                let what = format!(
+                let message = format!(
                     "after node {}, {partition} has not all of its replicas in sync: see `gregor cluster status`",
                     node.id
                 );
-                return Err(Failure::new(what));
+                return Err(CliError::new(message));
             }
             runtime::time::sleep(Duration::from_millis(50)).await;
         }
-        let seconds = since.elapsed().as_secs_f64();
-        eprintln!("t+{seconds:.1}s  {} of {} nodes restarted, every replica in sync", at + 1, nodes.len());
+        let seconds = started_at.elapsed().as_secs_f64();
+        eprintln!("t+{seconds:.1}s  {} of {} nodes restarted, every replica in sync", index + 1, nodes.len());
     }
     Ok(())
 }
 
 /// Waits until a controller says that it leads.
-async fn wait_for_leader(cluster: &LocalCluster, deadline: runtime::time::Instant) -> Result<(), Failure> {
+async fn wait_for_leader(cluster: &LocalCluster, deadline: runtime::time::Instant) -> Result<(), CliError> {
     while cluster.active_controller().await.is_none() {
         if runtime::time::now() > deadline {
-            return Err(Failure::new("the controllers have no leader: see `gregor cluster status`"));
+            return Err(CliError::new("the controllers have no leader: see `gregor cluster status`"));
         }
         runtime::time::sleep(Duration::from_millis(50)).await;
     }
@@ -236,22 +236,22 @@ async fn wait_for_leader(cluster: &LocalCluster, deadline: runtime::time::Instan
 }
 
 /// A partition that lacks a leader or a replica in sync, if there is one.
-async fn not_in_sync(admin: &Admin) -> Result<Option<String>, Failure> {
+async fn find_unhealthy_partition(admin: &Admin) -> Result<Option<String>, CliError> {
     let topics: Vec<String> = admin.list_topics().await?.into_iter().map(|topic| topic.name).collect();
     for (name, described) in admin.describe_topics(&topics).await? {
         // A topic that was just deleted lacks nothing.
         let Ok(topic) = described else { continue };
-        let lacks = |partition: &&PartitionDescription| {
+        let is_unhealthy = |partition: &&PartitionDescription| {
             partition.leader.is_none() || partition.isr.len() < partition.replicas.len()
         };
-        if let Some(partition) = topic.partitions.iter().find(lacks) {
+        if let Some(partition) = topic.partitions.iter().find(is_unhealthy) {
             return Ok(Some(format!("{name}-{}", partition.partition)));
         }
     }
     Ok(None)
 }
 
-async fn stop(cluster: &LocalCluster, only: Option<i32>) -> Result<(), Failure> {
+async fn stop(cluster: &LocalCluster, only: Option<i32>) -> Result<(), CliError> {
     let nodes: Vec<i32> = match only {
         Some(id) => vec![cluster.node(id)?.id],
         None => cluster.nodes.iter().map(|node| node.id).collect(),
@@ -259,12 +259,12 @@ async fn stop(cluster: &LocalCluster, only: Option<i32>) -> Result<(), Failure> 
     // Controllers of their own stay until the brokers have said goodbye to them.
     let (brokers, controllers): (Vec<i32>, Vec<i32>) =
         nodes.into_iter().partition(|id| cluster.node(*id).is_ok_and(LocalNode::is_broker));
-    stop_together(cluster, brokers).await?;
-    stop_together(cluster, controllers).await
+    stop_concurrently(cluster, brokers).await?;
+    stop_concurrently(cluster, controllers).await
 }
 
 /// All are asked together: a node that stops last has nobody left to hand its partitions to.
-async fn stop_together(cluster: &LocalCluster, nodes: Vec<i32>) -> Result<(), Failure> {
+async fn stop_concurrently(cluster: &LocalCluster, nodes: Vec<i32>) -> Result<(), CliError> {
     let stops: Vec<_> = nodes
         .into_iter()
         .map(|id| {
@@ -283,15 +283,15 @@ async fn stop_together(cluster: &LocalCluster, nodes: Vec<i32>) -> Result<(), Fa
 const NODE_HEADINGS: [&str; 7] = ["NODE", "ROLE", "KAFKA", "CONTROLLER", "HTTP", "PID", "STATE"];
 
 fn node_rows(cluster: &LocalCluster, active: Option<i32>) -> Vec<Vec<String>> {
-    let at = |port: u16| if port == 0 { "-".to_owned() } else { format!("localhost:{port}") };
+    let address = |port: u16| if port == 0 { "-".to_owned() } else { format!("localhost:{port}") };
     let row = |node: &LocalNode| {
         let pid = cluster.pid(node.id).map(|pid| pid.as_raw_nonzero().to_string());
         vec![
             node.id.to_string(),
             format!("{}{}", node.roles.name(), if active == Some(node.id) { "*" } else { "" }),
-            at(node.kafka_port),
-            at(node.controller_port),
-            at(node.http_port),
+            address(node.kafka_port),
+            address(node.controller_port),
+            address(node.http_port),
             pid.clone().unwrap_or_else(|| "-".into()),
             if pid.is_some() { "running".into() } else { "down".into() },
         ]
@@ -299,14 +299,14 @@ fn node_rows(cluster: &LocalCluster, active: Option<i32>) -> Vec<Vec<String>> {
     cluster.nodes.iter().map(row).collect()
 }
 
-async fn status(cluster: &LocalCluster, format: Format) -> Result<(), Failure> {
+async fn status(cluster: &LocalCluster, format: OutputFormat) -> Result<(), CliError> {
     output::print_rows(format, &NODE_HEADINGS, &node_rows(cluster, cluster.active_controller().await))?;
     let running: Vec<String> = cluster
         .brokers()
         .filter(|node| cluster.pid(node.id).is_some())
         .map(|node| format!("localhost:{}", node.kafka_port))
         .collect();
-    if format == Format::Table && !running.is_empty() {
+    if format == OutputFormat::Table && !running.is_empty() {
         let admin = Admin::new(Cluster::new(ClusterOptions::new(running)), super::ADMIN_TIMEOUT);
         println!();
         describe_partitions(&admin, &[], format).await?;

@@ -1,16 +1,16 @@
 //! `gregor config`: the settings of topics and brokers, changed while they run, and those that a node would start with.
 
-use super::{Bootstrap, server};
+use super::{BootstrapArgs, server};
 use crate::environment;
-use crate::output::{self, Failure, Format};
+use crate::output::{self, CliError, OutputFormat};
 use clap::Subcommand;
 use client::{
-    admin::{Admin, ConfigChange, ConfigChanges, ConfigEntry, ConfigResource},
+    admin::{Admin, AlterConfigOp, AlterConfigOps, ConfigEntry, ConfigResource},
     cluster::{Cluster, ClusterOptions},
 };
 use metadata::config::{
-    Origin, Properties,
-    keys::{self, Key, Scope},
+    Properties, PropertyOrigin,
+    keys::{self, ConfigKey, ConfigScope},
 };
 use protocol::ids::BrokerId;
 use runtime::task::block_on_real;
@@ -25,12 +25,12 @@ use std::{
 #[command(
     after_help = "Examples:\n  gregor config set min.insync.replicas=2 retention.ms=3600000 --topic orders\n  gregor config show --effective --config server.properties"
 )]
-pub struct Config {
+pub struct ConfigArgs {
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    bootstrap: BootstrapArgs,
     /// How to print what was found
     #[arg(long, short, value_enum, default_value = "table", global = true)]
-    output: Format,
+    output: OutputFormat,
     #[command(subcommand)]
     command: Command,
 }
@@ -43,7 +43,7 @@ enum Command {
     )]
     Describe {
         #[command(flatten)]
-        whose: Whose,
+        whose: ConfigResourceArgs,
         /// Those that have their default, too
         #[arg(long)]
         all: bool,
@@ -57,7 +57,7 @@ enum Command {
         #[arg(required = true, value_name = "KEY=VALUE")]
         settings: Vec<String>,
         #[command(flatten)]
-        whose: Whose,
+        whose: ConfigResourceArgs,
     },
     /// Takes the values of settings back, so that the brokers', or the default, hold again
     #[command(
@@ -68,7 +68,7 @@ enum Command {
         #[arg(required = true, value_name = "KEY")]
         keys: Vec<String>,
         #[command(flatten)]
-        whose: Whose,
+        whose: ConfigResourceArgs,
     },
     /// Shows what a node would start with: each setting, its value, and who gave it
     #[command(
@@ -96,7 +96,7 @@ enum Command {
 /// Whose settings.
 #[derive(clap::Args)]
 #[group(required = true, multiple = false)]
-struct Whose {
+struct ConfigResourceArgs {
     /// Those of a topic
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
@@ -108,7 +108,7 @@ struct Whose {
     brokers_default: bool,
 }
 
-impl Whose {
+impl ConfigResourceArgs {
     fn resource(self) -> ConfigResource {
         match self.topic {
             Some(topic) => ConfigResource::Topic(topic),
@@ -117,31 +117,32 @@ impl Whose {
     }
 }
 
-impl Config {
+impl ConfigArgs {
     /// Runs the command.
-    pub fn run(self) -> Result<ExitCode, Failure> {
+    pub fn run(self) -> Result<ExitCode, CliError> {
         let options = self.bootstrap.options()?;
         match self.command {
             Command::Describe { whose, all } => {
-                ask(options, async |admin| describe(admin, whose.resource(), all, self.output).await)?;
+                with_admin(options, async |admin| describe(admin, whose.resource(), all, self.output).await)?;
             }
             Command::Set { settings, whose } => {
-                let changes = settings.iter().map(|text| setting(text)).collect::<Result<ConfigChanges, _>>()?;
-                ask(options, async |admin| alter(admin, whose.resource(), changes).await)?;
+                let changes = settings.iter().map(|text| parse_change(text)).collect::<Result<AlterConfigOps, _>>()?;
+                with_admin(options, async |admin| alter(admin, whose.resource(), changes).await)?;
             }
             Command::Delete { keys, whose } => {
-                let changes = keys.into_iter().map(|key| (key, ConfigChange::Delete)).collect();
-                ask(options, async |admin| alter(admin, whose.resource(), changes).await)?;
+                let changes = keys.into_iter().map(|key| (key, AlterConfigOp::Delete)).collect();
+                with_admin(options, async |admin| alter(admin, whose.resource(), changes).await)?;
             }
             Command::Show { config, overrides, effective, ignored, dynamic } => {
                 let mut properties = server::load(&config)?;
-                server::override_by(&mut properties, &overrides)?;
-                let changed = match dynamic {
-                    true => ask(options, async |admin| changed(admin, &properties).await)?,
+                server::apply_overrides(&mut properties, &overrides)?;
+                let dynamic_configs = match dynamic {
+                    true => with_admin(options, async |admin| dynamic_configs(admin, &properties).await)?,
                     false => BTreeMap::new(),
                 };
-                warn_of_mistakes(&properties);
-                let rows = if ignored { without_effect(&properties) } else { rows(&properties, &changed, effective) };
+                warn_about_unused(&properties);
+                let rows =
+                    if ignored { ignored_rows(&properties) } else { rows(&properties, &dynamic_configs, effective) };
                 output::print_rows(self.output, &["KEY", "VALUE", "ORIGIN"], &rows)?;
             }
         }
@@ -150,7 +151,7 @@ impl Config {
 }
 
 /// Reports unknown keys, and `GREGOR_*` variables that have no effect.
-fn warn_of_mistakes(properties: &Properties) {
+fn warn_about_unused(properties: &Properties) {
     for (key, suggestion) in server::unknown_keys(properties) {
         match suggestion {
             Some(suggestion) => eprintln!("gregor: {key}: did you mean {suggestion}?"),
@@ -158,19 +159,22 @@ fn warn_of_mistakes(properties: &Properties) {
         }
     }
     for variable in server::unused_variables() {
-        let advice = environment::replacement(&variable).map(|meant| format!("; did you mean {meant}?"));
+        let advice = environment::replacement(&variable).map(|suggestion| format!("; did you mean {suggestion}?"));
         eprintln!("gregor: {variable}: environment variable has no effect{}", advice.unwrap_or_default());
     }
 }
 
 /// Asks a cluster, whose client needs the runtime from its first moment on.
-fn ask<T>(options: ClusterOptions, question: impl AsyncFnOnce(&Admin) -> Result<T, Failure>) -> Result<T, Failure> {
-    block_on_real(async { question(&Admin::new(Cluster::new(options), super::ADMIN_TIMEOUT)).await })
+fn with_admin<T>(
+    options: ClusterOptions,
+    action: impl AsyncFnOnce(&Admin) -> Result<T, CliError>,
+) -> Result<T, CliError> {
+    block_on_real(async { action(&Admin::new(Cluster::new(options), super::ADMIN_TIMEOUT)).await })
 }
 
-fn setting(text: &str) -> Result<(String, ConfigChange), Failure> {
-    let (key, value) = text.split_once('=').ok_or_else(|| Failure::usage(format!("'{text}' is not KEY=VALUE")))?;
-    Ok((key.trim().to_owned(), ConfigChange::Set(value.trim().to_owned())))
+fn parse_change(text: &str) -> Result<(String, AlterConfigOp), CliError> {
+    let (key, value) = text.split_once('=').ok_or_else(|| CliError::usage(format!("'{text}' is not KEY=VALUE")))?;
+    Ok((key.trim().to_owned(), AlterConfigOp::Set(value.trim().to_owned())))
 }
 
 fn name(resource: &ConfigResource) -> String {
@@ -184,7 +188,7 @@ fn name(resource: &ConfigResource) -> String {
 }
 
 /// What DescribeConfigs' number of a source means (`DescribeConfigsResponse.ConfigSource`).
-fn source(code: i8) -> &'static str {
+fn source_name(code: i8) -> &'static str {
     match code {
         1 => "topic",
         2 => "broker",
@@ -195,14 +199,14 @@ fn source(code: i8) -> &'static str {
     }
 }
 
-async fn entries(admin: &Admin, resource: ConfigResource) -> Result<BTreeMap<String, ConfigEntry>, Failure> {
-    let whose = name(&resource);
+async fn entries(admin: &Admin, resource: ConfigResource) -> Result<BTreeMap<String, ConfigEntry>, CliError> {
+    let target = name(&resource);
     let mut described = admin.describe_configs(&[resource]).await?;
-    let described = described.pop().ok_or_else(|| Failure::new(format!("{whose}: nothing is told of it")))?;
-    described.entries.map_err(|error| Failure::new(format!("{whose}: {error}")))
+    let described = described.pop().ok_or_else(|| CliError::new(format!("{target}: nothing is told of it")))?;
+    described.entries.map_err(|error| CliError::new(format!("{target}: {error}")))
 }
 
-async fn describe(admin: &Admin, resource: ConfigResource, all: bool, format: Format) -> Result<(), Failure> {
+async fn describe(admin: &Admin, resource: ConfigResource, all: bool, format: OutputFormat) -> Result<(), CliError> {
     const DEFAULT: i8 = 5;
     let entries = entries(admin, resource).await?;
     let rows: Vec<Vec<String>> = entries
@@ -211,24 +215,24 @@ async fn describe(admin: &Admin, resource: ConfigResource, all: bool, format: Fo
         .map(|(key, entry)| {
             let value = if entry.is_sensitive { HIDDEN.to_owned() } else { entry.value.unwrap_or_default() };
             // What would hold without the strongest value.
-            let otherwise = entry
+            let fallback = entry
                 .synonyms
                 .get(1)
-                .map(|next| format!("{} ({})", next.value.as_deref().unwrap_or(HIDDEN), source(next.source)));
-            let fixed = if entry.is_read_only { "yes" } else { "no" };
-            vec![key, value, source(entry.source).to_owned(), fixed.to_owned(), otherwise.unwrap_or_default()]
+                .map(|next| format!("{} ({})", next.value.as_deref().unwrap_or(HIDDEN), source_name(next.source)));
+            let read_only = if entry.is_read_only { "yes" } else { "no" };
+            vec![key, value, source_name(entry.source).to_owned(), read_only.to_owned(), fallback.unwrap_or_default()]
         })
         .collect();
     output::print_rows(format, &["KEY", "VALUE", "SOURCE", "READ ONLY", "OTHERWISE"], &rows)
 }
 
-async fn alter(admin: &Admin, resource: ConfigResource, changes: ConfigChanges) -> Result<(), Failure> {
-    let whose = name(&resource);
-    let outcomes = admin.alter_configs(&BTreeMap::from([(resource, changes)]), false).await?;
+async fn alter(admin: &Admin, resource: ConfigResource, changes: AlterConfigOps) -> Result<(), CliError> {
+    let target = name(&resource);
+    let outcomes = admin.incremental_alter_configs(&BTreeMap::from([(resource, changes)]), false).await?;
     for outcome in outcomes.into_values() {
-        outcome.map_err(|error| Failure::new(format!("{whose}: {error}")))?;
+        outcome.map_err(|error| CliError::new(format!("{target}: {error}")))?;
     }
-    println!("changed {whose}");
+    println!("changed {target}");
     Ok(())
 }
 
@@ -236,8 +240,8 @@ async fn alter(admin: &Admin, resource: ConfigResource, changes: ConfigChanges) 
 const HIDDEN: &str = "[hidden]";
 
 /// The settings of the running node that were changed since it started.
-async fn changed(admin: &Admin, properties: &Properties) -> Result<BTreeMap<String, String>, Failure> {
-    let node_id = properties.node_id().ok_or_else(|| Failure::new("node.id is missing: write node.id=1"))?;
+async fn dynamic_configs(admin: &Admin, properties: &Properties) -> Result<BTreeMap<String, String>, CliError> {
+    let node_id = properties.node_id().ok_or_else(|| CliError::new("node.id is missing: write node.id=1"))?;
     let entries = entries(admin, ConfigResource::Broker(Some(node_id))).await?;
     let dynamic = |(key, entry): (String, ConfigEntry)| {
         matches!(entry.source, 2 | 3).then(|| (key, entry.value.unwrap_or_else(|| HIDDEN.to_owned())))
@@ -246,48 +250,48 @@ async fn changed(admin: &Admin, properties: &Properties) -> Result<BTreeMap<Stri
 }
 
 /// A row for each setting that was given, and with `effective` for every one that has a value.
-fn rows(properties: &Properties, changed: &BTreeMap<String, String>, effective: bool) -> Vec<Vec<String>> {
-    let given = properties.iter().map(|(name, _)| name).chain(changed.keys().map(String::as_str));
-    let mut names: BTreeSet<&str> = given.collect();
+fn rows(properties: &Properties, dynamic_configs: &BTreeMap<String, String>, effective: bool) -> Vec<Vec<String>> {
+    let configured = properties.iter().map(|(name, _)| name).chain(dynamic_configs.keys().map(String::as_str));
+    let mut names: BTreeSet<&str> = configured.collect();
     if effective {
-        names.extend(keys::all(Scope::Broker).filter(|key| !key.internal).map(|key| key.name));
+        names.extend(keys::all(ConfigScope::Broker).filter(|key| !key.internal).map(|key| key.name));
     }
-    names.into_iter().map(|name| row(properties, changed, name)).collect()
+    names.into_iter().map(|name| row(properties, dynamic_configs, name)).collect()
 }
 
-fn row(properties: &Properties, changed: &BTreeMap<String, String>, name: &str) -> Vec<String> {
-    let key = keys::find(Scope::Broker, name);
+fn row(properties: &Properties, dynamic_configs: &BTreeMap<String, String>, name: &str) -> Vec<String> {
+    let key = keys::find(ConfigScope::Broker, name);
     // What nobody knows may be a secret, too.
     let show = |value: &str| match key {
         Some(key) if key.is_sensitive() => HIDDEN.to_owned(),
         None if name.contains("password") || name.contains("jaas") => HIDDEN.to_owned(),
         Some(_) | None => value.to_owned(),
     };
-    let (value, origin) = match (changed.get(name), properties.get(name)) {
+    let (value, origin) = match (dynamic_configs.get(name), properties.get(name)) {
         (Some(value), _) => (show(value), "dynamic".to_owned()),
         (None, Some(property)) => (show(&property.value), origin(property.origin).to_owned()),
-        (None, None) => (key.and_then(|key| key.default).unwrap_or_default().to_owned(), default_of(key)),
+        (None, None) => (key.and_then(|key| key.default).unwrap_or_default().to_owned(), default_origin(key)),
     };
     vec![name.to_owned(), value, origin]
 }
 
-fn origin(origin: Origin) -> &'static str {
+fn origin(origin: PropertyOrigin) -> &'static str {
     match origin {
-        Origin::DevelopmentMode => "development mode",
-        Origin::File => "file",
-        Origin::Environment => "environment",
-        Origin::CommandLine => "flag",
+        PropertyOrigin::DevelopmentMode => "development mode",
+        PropertyOrigin::File => "file",
+        PropertyOrigin::Environment => "environment",
+        PropertyOrigin::CommandLine => "flag",
     }
 }
 
-fn default_of(key: Option<&Key>) -> String {
-    match key.and_then(Key::kafka_default) {
-        Some(theirs) => format!("gregor's default (Kafka's: {theirs})"),
+fn default_origin(key: Option<&ConfigKey>) -> String {
+    match key.and_then(ConfigKey::kafka_default) {
+        Some(kafka_default) => format!("gregor's default (Kafka's: {kafka_default})"),
         None => "Kafka's default".to_owned(),
     }
 }
 
 /// A row for each setting that was given and has no effect.
-fn without_effect(properties: &Properties) -> Vec<Vec<String>> {
+fn ignored_rows(properties: &Properties) -> Vec<Vec<String>> {
     properties.without_effect().into_iter().map(|key| row(properties, &BTreeMap::new(), key.name)).collect()
 }

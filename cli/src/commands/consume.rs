@@ -1,16 +1,16 @@
 //! `gregor consume`: prints records, from now on or from the beginning.
 
-use super::Bootstrap;
+use super::BootstrapArgs;
 use crate::{
-    committer::Committer,
-    output::{BROKEN_PIPE, Failure, Format, write_failure},
+    committer::OffsetCommitter,
+    output::{BROKEN_PIPE, CliError, OutputFormat, stdout_error},
 };
 use client::{
     PartitionName,
     cluster::Cluster,
     consumer::{
         ClassicProtocol, Consumer, ConsumerOptions, ConsumerProtocol, ConsumerRecord, GroupOptions, GroupProtocol,
-        ResetTo,
+        OffsetResetStrategy,
     },
 };
 use protocol::ids::PartitionIndex;
@@ -32,9 +32,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 #[command(
     after_help = "Examples:\n  gregor consume orders --from-beginning -n 10\n  gregor consume orders -p 0 -o json\n  gregor consume orders --group billing\n  gregor consume orders --group billing --protocol consumer"
 )]
-pub struct Consume {
+pub struct ConsumeArgs {
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    bootstrap: BootstrapArgs,
     /// The topic
     topic: String,
     /// One partition only
@@ -45,7 +45,7 @@ pub struct Consume {
     group: Option<String>,
     /// By which protocol, as group.protocol: all members of a group take the same
     #[arg(long, value_enum, default_value = "classic", requires = "group")]
-    protocol: Protocol,
+    protocol: GroupProtocolArg,
     /// Begins with the first record instead of the next one; in a group, where it has committed nothing
     #[arg(long)]
     from_beginning: bool,
@@ -60,21 +60,21 @@ pub struct Consume {
     key_separator: Option<String>,
     /// `table` prints values, `json` an object for each record
     #[arg(long, short, value_enum, default_value = "table")]
-    output: Format,
+    output: OutputFormat,
 }
 
 /// Who shares the group's partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Protocol {
+enum GroupProtocolArg {
     /// The members
     Classic,
     /// The coordinator (KIP-848)
     Consumer,
 }
 
-impl Consume {
+impl ConsumeArgs {
     /// Runs the command.
-    pub fn run(self) -> Result<ExitCode, Failure> {
+    pub fn run(self) -> Result<ExitCode, CliError> {
         let result = block_on_real(async {
             match &self.group {
                 Some(group) => self.consume_in_group(group).await,
@@ -88,43 +88,44 @@ impl Consume {
     }
 
     /// Until it is told to end, it prints what the group gives it, and commits that once it is out.
-    async fn consume_in_group(&self, group: &str) -> Result<(), Failure> {
+    async fn consume_in_group(&self, group: &str) -> Result<(), CliError> {
         let cluster = Cluster::new(self.bootstrap.options()?);
         cluster.topic(&self.topic, METADATA_TIMEOUT).await?;
-        let reset = if self.from_beginning { ResetTo::Earliest } else { ResetTo::Latest };
+        let reset = if self.from_beginning { OffsetResetStrategy::Earliest } else { OffsetResetStrategy::Latest };
         let protocol = match self.protocol {
-            Protocol::Classic => GroupProtocol::Classic(ClassicProtocol::default()),
-            Protocol::Consumer => GroupProtocol::Consumer(ConsumerProtocol::default()),
+            GroupProtocolArg::Classic => GroupProtocol::Classic(ClassicProtocol::default()),
+            GroupProtocolArg::Consumer => GroupProtocol::Consumer(ConsumerProtocol::default()),
         };
-        let membership = GroupOptions { protocol, commit_interval: None, ..GroupOptions::new(group) };
-        let options = ConsumerOptions { reset: Some(reset), group: Some(membership), ..ConsumerOptions::default() };
+        let membership = GroupOptions { protocol, auto_commit_interval: None, ..GroupOptions::new(group) };
+        let options =
+            ConsumerOptions { auto_offset_reset: Some(reset), group: Some(membership), ..ConsumerOptions::default() };
         let consumer = Consumer::new(cluster, options);
         consumer.subscribe([&*self.topic])?;
-        let told = runtime::select! {
-            told = self.print_and_commit(&consumer) => told,
-            told = task::termination_requested() => told.map_err(Failure::from),
+        let result = runtime::select! {
+            result = self.print_and_commit(&consumer) => result,
+            result = task::termination_requested() => result.map_err(CliError::from),
         };
         consumer.close(CLOSE_TIMEOUT).await;
-        told
+        result
     }
 
-    async fn print_and_commit(&self, consumer: &Consumer) -> Result<(), Failure> {
-        let (mut left, mut out) = (self.max_records.unwrap_or(u64::MAX), BufWriter::new(std::io::stdout().lock()));
-        let mut committer = Committer::default();
-        while left > 0 {
+    async fn print_and_commit(&self, consumer: &Consumer) -> Result<(), CliError> {
+        let (mut remaining, mut out) = (self.max_records.unwrap_or(u64::MAX), BufWriter::new(std::io::stdout().lock()));
+        let mut committer = OffsetCommitter::default();
+        while remaining > 0 {
             let records = consumer.poll(Duration::from_millis(500)).await?;
-            let (printed, unprinted) = records.split_at(left.min(records.len() as u64) as usize);
+            let (printed, unprinted) = records.split_at(remaining.min(records.len() as u64) as usize);
             for record in printed {
-                self.print(record, &mut out).map_err(write_failure)?;
-                left -= 1;
+                self.print(record, &mut out).map_err(stdout_error)?;
+                remaining -= 1;
             }
-            out.flush().map_err(write_failure)?;
+            out.flush().map_err(stdout_error)?;
             committer.commit(consumer, printed, unprinted).await;
         }
         Ok(())
     }
 
-    async fn consume(self) -> Result<(), Failure> {
+    async fn consume(self) -> Result<(), CliError> {
         let cluster = Cluster::new(self.bootstrap.options()?);
         let topic = cluster.topic(&self.topic, METADATA_TIMEOUT).await?;
         let partitions: Vec<PartitionName> = match self.partition {
@@ -134,26 +135,26 @@ impl Consume {
                 .collect(),
         };
         let consumer = Consumer::new(cluster, ConsumerOptions::default());
-        let (begin, mut ends) = (
+        let (starts, mut ends) = (
             consumer.beginning_offsets(&partitions, METADATA_TIMEOUT).await?,
             consumer.end_offsets(&partitions, METADATA_TIMEOUT).await?,
         );
-        let from = if self.from_beginning { begin } else { ends.clone() };
+        let from = if self.from_beginning { starts } else { ends.clone() };
         consumer.assign(partitions.iter().cloned());
         for (partition, offset) in &from {
             consumer.seek(partition, *offset);
         }
         ends.retain(|partition, end| from.get(partition).is_some_and(|from| from < end));
-        let (mut left, mut out) = (self.max_records.unwrap_or(u64::MAX), BufWriter::new(std::io::stdout().lock()));
-        while left > 0 && !(self.exit && ends.is_empty()) {
+        let (mut remaining, mut out) = (self.max_records.unwrap_or(u64::MAX), BufWriter::new(std::io::stdout().lock()));
+        while remaining > 0 && !(self.exit && ends.is_empty()) {
             for record in consumer.poll(Duration::from_millis(500)).await? {
-                self.print(&record, &mut out).map_err(write_failure)?;
-                left -= 1;
-                if left == 0 {
+                self.print(&record, &mut out).map_err(stdout_error)?;
+                remaining -= 1;
+                if remaining == 0 {
                     break;
                 }
             }
-            out.flush().map_err(write_failure)?;
+            out.flush().map_err(stdout_error)?;
             // The position also moves past transaction markers and emptied batches.
             ends.retain(|partition, end| consumer.position(partition).is_none_or(|position| position.offset < *end));
         }
@@ -162,7 +163,7 @@ impl Consume {
 
     fn print(&self, record: &ConsumerRecord, out: &mut impl Write) -> std::io::Result<()> {
         let text = |bytes: &bytes::Bytes| String::from_utf8_lossy(bytes).into_owned();
-        if self.output == Format::Json {
+        if self.output == OutputFormat::Json {
             let headers: serde_json::Map<String, serde_json::Value> = record
                 .headers
                 .iter()

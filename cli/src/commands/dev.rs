@@ -2,32 +2,32 @@
 
 use crate::{
     node::{Node, NodeSignals, random_cluster_id},
-    output::Failure,
+    output::CliError,
 };
-use metadata::config::{Origin, Properties};
+use metadata::config::{Properties, PropertyOrigin};
 use runtime::{disk::Disk, task::block_on_real};
 use std::{path::Path, process::ExitCode};
 use storage::directory::MetaProperties;
 
-const DATA: &str = "gregor-data/dev";
+const DATA_DIR: &str = "gregor-data/dev";
 
 /// Runs the server until Ctrl-C.
-pub fn run() -> Result<ExitCode, Failure> {
-    let since = runtime::time::now();
+pub fn run() -> Result<ExitCode, CliError> {
+    let started_at = runtime::time::now();
     for variable in super::server::unused_variables() {
         tracing::warn!(variable = variable.as_str(), "environment variable has no effect");
     }
     let mut properties = Properties::new();
-    set(&mut properties, 9092, 9093, DATA)?;
+    set_defaults(&mut properties, 9092, 9093, DATA_DIR)?;
     let node = Node::new(properties)?;
     block_on_real(async {
-        let known = MetaProperties::read(&Disk::real(Path::new(DATA))?)?;
-        let cluster_id = known.map_or_else(random_cluster_id, |meta| meta.cluster_id);
+        let existing = MetaProperties::read(&Disk::real(Path::new(DATA_DIR))?)?;
+        let cluster_id = existing.map_or_else(random_cluster_id, |meta| meta.cluster_id);
         node.format(&cluster_id, true).await?;
         println!("gregor {}   DEVELOPMENT MODE: one node, this machine only", env!("CARGO_PKG_VERSION"));
         println!("  kafka  localhost:9092      http  http://localhost:9644");
-        println!("  data   ./{DATA}   stop  Ctrl-C");
-        node.serve(NodeSignals::install()?, |_| println!("ready in {} ms", since.elapsed().as_millis())).await
+        println!("  data   ./{DATA_DIR}   stop  Ctrl-C");
+        node.serve(NodeSignals::install()?, |_| println!("ready in {} ms", started_at.elapsed().as_millis())).await
     })?;
     Ok(ExitCode::SUCCESS)
 }
@@ -36,7 +36,7 @@ pub fn run() -> Result<ExitCode, Failure> {
 ///
 /// # Errors
 /// A path that no setting takes.
-pub fn set(properties: &mut Properties, port: u16, controller_port: u16, data: &str) -> Result<(), Failure> {
+pub fn set_defaults(properties: &mut Properties, port: u16, controller_port: u16, data: &str) -> Result<(), CliError> {
     for (key, value) in [
         ("process.roles", "broker,controller"),
         ("node.id", "1"),
@@ -50,7 +50,7 @@ pub fn set(properties: &mut Properties, port: u16, controller_port: u16, data: &
         ("offsets.topic.replication.factor", "1"),
         ("group.initial.rebalance.delay.ms", "0"),
     ] {
-        properties.set(key, value, Origin::DevelopmentMode)?;
+        properties.set(key, value, PropertyOrigin::DevelopmentMode)?;
     }
     Ok(())
 }

@@ -3,10 +3,10 @@
 mod describe;
 mod reset;
 
-use super::Bootstrap;
+use super::BootstrapArgs;
 use crate::{
-    consumer_groups::{ConsumerGroups, TopicScope},
-    output::{self, Failure, Format},
+    consumer_groups::{ConsumerGroupService, TopicScope},
+    output::{self, CliError, OutputFormat},
 };
 use clap::Subcommand;
 use client::{
@@ -23,12 +23,12 @@ use std::{collections::BTreeSet, process::ExitCode};
 #[command(
     after_help = "Examples:\n  gregor group list --state stable,empty\n  gregor group describe billing\n  gregor group reset-offsets billing --topic orders --to-earliest --execute\n  gregor group delete billing"
 )]
-pub struct Group {
+pub struct GroupArgs {
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    bootstrap: BootstrapArgs,
     /// How to print what was found
     #[arg(long, short, value_enum, default_value = "table", global = true)]
-    output: Format,
+    output: OutputFormat,
     #[command(subcommand)]
     command: Command,
 }
@@ -47,8 +47,8 @@ enum Command {
         #[arg(long = "type", value_name = "TYPE,..", value_delimiter = ',', value_parser = kind)]
         types: Vec<GroupType>,
     },
-    Describe(describe::Describe),
-    ResetOffsets(reset::ResetOffsets),
+    Describe(describe::DescribeGroupsArgs),
+    ResetOffsets(reset::ResetOffsetsArgs),
     /// Deletes groups without members, and everything that they have committed
     #[command(after_help = "Examples:\n  gregor group delete billing\n  gregor group delete billing reports")]
     Delete {
@@ -88,12 +88,12 @@ fn kind(text: &str) -> Result<GroupType, String> {
     }
 }
 
-impl Group {
+impl GroupArgs {
     /// Runs the command.
-    pub fn run(self) -> Result<ExitCode, Failure> {
+    pub fn run(self) -> Result<ExitCode, CliError> {
         let options = self.bootstrap.options()?;
         block_on_real(async move {
-            let groups = ConsumerGroups::new(options, super::ADMIN_TIMEOUT);
+            let groups = ConsumerGroupService::new(options, super::ADMIN_TIMEOUT);
             match self.command {
                 Command::List { state, types } => list(&groups, state, types, self.output).await,
                 Command::Describe(describe) => Box::pin(describe.run(&groups, self.output)).await,
@@ -107,11 +107,11 @@ impl Group {
 }
 
 async fn list(
-    groups: &ConsumerGroups,
+    groups: &ConsumerGroupService,
     states: Vec<GroupState>,
     types: Vec<GroupType>,
-    format: Format,
-) -> Result<(), Failure> {
+    format: OutputFormat,
+) -> Result<(), CliError> {
     let listed = groups.admin.list_groups(&states.into_iter().collect(), &types.into_iter().collect()).await?;
     let rows: Vec<Vec<Value>> = listed
         .into_iter()
@@ -128,8 +128,8 @@ async fn list(
 }
 
 /// What a coordinator has against one group, in a line.
-fn refused(group: &str, error: &client::ClientError) -> Failure {
-    Failure::new(match error.code() {
+fn group_failure(group: &str, error: &client::ClientError) -> CliError {
+    CliError::new(match error.code() {
         Some(ErrorCode::GroupIdNotFound) => format!("there is no group {group}"),
         Some(ErrorCode::NonEmptyGroup) => {
             format!("group {group} has members: stop them first (gregor group describe {group} --members)")
@@ -139,14 +139,14 @@ fn refused(group: &str, error: &client::ClientError) -> Failure {
 }
 
 /// Does what it can, tells of what went wrong, and fails with the last of that.
-fn all_of(outcomes: impl IntoIterator<Item = Result<String, Failure>>) -> Result<(), Failure> {
+fn report_all(outcomes: impl IntoIterator<Item = Result<String, CliError>>) -> Result<(), CliError> {
     let mut last = Ok(());
     for outcome in outcomes {
         match outcome {
-            Ok(done) => println!("{done}"),
+            Ok(message) => println!("{message}"),
             Err(failure) => {
-                if let Err(before) = std::mem::replace(&mut last, Err(failure)) {
-                    eprintln!("gregor: {before}");
+                if let Err(previous) = std::mem::replace(&mut last, Err(failure)) {
+                    eprintln!("gregor: {previous}");
                 }
             }
         }
@@ -154,37 +154,38 @@ fn all_of(outcomes: impl IntoIterator<Item = Result<String, Failure>>) -> Result
     last
 }
 
-async fn delete(groups: &ConsumerGroups, names: Vec<String>) -> Result<(), Failure> {
+async fn delete(groups: &ConsumerGroupService, names: Vec<String>) -> Result<(), CliError> {
     let outcomes = groups.admin.delete_groups(&names.into_iter().collect()).await;
-    all_of(outcomes.into_iter().map(|(group, outcome)| match outcome {
+    report_all(outcomes.into_iter().map(|(group, outcome)| match outcome {
         Ok(()) => Ok(format!("deleted group {group}")),
-        Err(error) => Err(refused(&group, &error)),
+        Err(error) => Err(group_failure(&group, &error)),
     }))
 }
 
-async fn delete_offsets(groups: &ConsumerGroups, group: &str, topics: &[TopicScope]) -> Result<(), Failure> {
-    let mut committed = groups.admin.group_offsets(&BTreeSet::from([group.to_owned()])).await;
-    let committed = committed.remove(group).transpose().map_err(|error| refused(group, &error))?.unwrap_or_default();
+async fn delete_offsets(groups: &ConsumerGroupService, group: &str, topics: &[TopicScope]) -> Result<(), CliError> {
+    let mut committed = groups.admin.list_group_offsets(&BTreeSet::from([group.to_owned()])).await;
+    let committed =
+        committed.remove(group).transpose().map_err(|error| group_failure(group, &error))?.unwrap_or_default();
     let mut partitions: BTreeSet<PartitionName> = BTreeSet::new();
     for topic in topics {
-        let meant = topic.of(committed.keys());
-        let unknown = meant.iter().find(|partition| !committed.contains_key(partition));
+        let selected = topic.select(committed.keys());
+        let unknown = selected.iter().find(|partition| !committed.contains_key(partition));
         if let Some(partition) = unknown {
-            return Err(Failure::new(format!("group {group} has committed nothing of {partition}")));
+            return Err(CliError::new(format!("group {group} has committed nothing of {partition}")));
         }
-        if meant.is_empty() {
-            return Err(Failure::new(format!("group {group} has committed nothing of topic {}", topic.topic)));
+        if selected.is_empty() {
+            return Err(CliError::new(format!("group {group} has committed nothing of topic {}", topic.topic)));
         }
-        partitions.extend(meant);
+        partitions.extend(selected);
     }
     let outcomes =
-        groups.admin.delete_group_offsets(group, &partitions).await.map_err(|error| refused(group, &error))?;
-    all_of(outcomes.into_iter().map(|(partition, outcome)| match outcome {
+        groups.admin.delete_group_offsets(group, &partitions).await.map_err(|error| group_failure(group, &error))?;
+    report_all(outcomes.into_iter().map(|(partition, outcome)| match outcome {
         Ok(()) => Ok(format!("group {group} has forgotten {partition}")),
         Err(error) if error.code() == Some(ErrorCode::GroupSubscribedToTopic) => {
-            Err(Failure::new(format!("{partition}: a member of group {group} reads it: stop that first")))
+            Err(CliError::new(format!("{partition}: a member of group {group} reads it: stop that first")))
         }
-        Err(error) => Err(Failure::new(format!("{partition}: {error}"))),
+        Err(error) => Err(CliError::new(format!("{partition}: {error}"))),
     }))
 }
 
@@ -193,9 +194,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn states_and_types_are_known_or_refused() {
+    fn group_filters_reject_unknown_states_and_types() {
         assert_eq!(state("stable"), Ok(GroupState::Stable));
-        assert!(state("happy").is_err_and(|said| said.contains("no group is ever happy: write Empty, ")));
+        assert!(state("happy").is_err_and(|message| message.contains("no group is ever happy: write Empty, ")));
         assert_eq!(kind("Classic"), Ok(GroupType::Classic));
         assert_eq!(kind("share"), Ok(GroupType::Other("share".to_owned())));
         assert!(kind("modern").is_err());

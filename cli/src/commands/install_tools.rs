@@ -1,6 +1,6 @@
 //! `gregor install-tools`: links by which gregor is called as Kafka's scripts are.
 
-use crate::{kafka_tools, output::Failure};
+use crate::{kafka_tools, output::CliError};
 use runtime::disk::Disk;
 use std::{path::PathBuf, process::ExitCode};
 
@@ -9,25 +9,25 @@ use std::{path::PathBuf, process::ExitCode};
 #[command(
     after_help = "Examples:\n  gregor install-tools ~/.local/bin\n  gregor install-tools ./tools && ./tools/kafka-topics.sh --bootstrap-server localhost:9092 --list"
 )]
-pub struct InstallTools {
+pub struct InstallToolsArgs {
     /// The folder, which is made if it is not there
     folder: PathBuf,
 }
 
-impl InstallTools {
+impl InstallToolsArgs {
     /// Runs the command.
-    pub fn run(self) -> Result<ExitCode, Failure> {
+    pub fn run(self) -> Result<ExitCode, CliError> {
         let program = std::env::current_exe()?;
         let disk = Disk::real(&self.folder)?;
         let names: Vec<String> = kafka_tools::names().map(|name| format!("{name}.sh")).collect();
         for name in &names {
             let link = self.folder.join(name);
             match std::fs::symlink_metadata(&link) {
-                Ok(there) if there.is_symlink() => disk.remove_file(name)?,
+                Ok(existing) if existing.is_symlink() => disk.remove_file(name)?,
                 Ok(_) => {
-                    let place = link.display();
-                    return Err(Failure::new(format!(
-                        "{place} is there and is no link: remove it first, or name another folder"
+                    let path = link.display();
+                    return Err(CliError::new(format!(
+                        "{path} is there and is no link: remove it first, or name another folder"
                     )));
                 }
                 Err(_) => {}

@@ -1,6 +1,6 @@
 //! What a partition without a leader waits for, and what an operator can do.
 
-use super::topic::list;
+use super::topic::broker_list;
 use client::admin::PartitionDescription;
 
 /// Says it in a line; nothing of a partition that has a leader.
@@ -8,26 +8,26 @@ pub fn advise(topic: &str, partition: &PartitionDescription) -> Option<String> {
     if partition.leader.is_some() {
         return None;
     }
-    let (index, away) = (partition.partition, &partition.offline_replicas);
-    let begin = format!("{topic}-{index} has no leader");
-    let complete = partition.eligible_leader_replicas.as_deref().unwrap_or_default();
-    if !complete.is_empty() {
+    let (index, offline) = (partition.partition, &partition.offline_replicas);
+    let prefix = format!("{topic}-{index} has no leader");
+    let eligible = partition.eligible_leader_replicas.as_deref().unwrap_or_default();
+    if !eligible.is_empty() {
         return Some(format!(
-            "{begin}: it waits for a broker that has all its records: start one of {}",
-            list(complete)
+            "{prefix}: it waits for a broker that has all its records: start one of {}",
+            broker_list(eligible)
         ));
     }
     let elect = format!(
         "by Kafka's own `kafka-leader-election.sh --election-type unclean --topic {topic} --partition {index}`"
     );
-    Some(match away.is_empty() {
+    Some(match offline.is_empty() {
         true => format!(
-            "{begin}, and no replica is known to be complete: the most complete one leads in some seconds, or once you elect it, if \
+            "{prefix}, and no replica is known to be complete: the most complete one leads in some seconds, or once you elect it, if \
              unclean.recovery.strategy is None: {elect}"
         ),
         false => format!(
-            "{begin}, and no replica is known to be complete: it waits for what broker {} may have. Start it, or give that up: {elect}",
-            list(away)
+            "{prefix}, and no replica is known to be complete: it waits for what broker {} may have. Start it, or give that up: {elect}",
+            broker_list(offline)
         ),
     })
 }
@@ -38,9 +38,9 @@ mod tests {
     use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex};
 
     #[test]
-    fn whom_a_partition_waits_for_is_named() {
+    fn advice_names_brokers_that_leaderless_partition_waits_for() {
         let broker = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
-        let partition = |leader: Option<i32>, eligible: &[i32], away: &[i32]| PartitionDescription {
+        let partition = |leader: Option<i32>, eligible: &[i32], offline: &[i32]| PartitionDescription {
             partition: PartitionIndex(2),
             leader: leader.map(BrokerId),
             leader_epoch: LeaderEpoch(3),
@@ -48,20 +48,21 @@ mod tests {
             isr: Vec::new(),
             eligible_leader_replicas: Some(broker(eligible)),
             last_known_eligible_leader_replicas: None,
-            offline_replicas: broker(away),
+            offline_replicas: broker(offline),
         };
-        let said = |leader, eligible: &[i32], away: &[i32]| advise("orders", &partition(leader, eligible, away));
-        assert_eq!(said(Some(1), &[], &[2]), None);
+        let advice =
+            |leader, eligible: &[i32], offline: &[i32]| advise("orders", &partition(leader, eligible, offline));
+        assert_eq!(advice(Some(1), &[], &[2]), None);
         insta::assert_snapshot!(
-            said(None, &[2], &[2]).unwrap(),
+            advice(None, &[2], &[2]).unwrap(),
             @"orders-2 has no leader: it waits for a broker that has all its records: start one of 2"
         );
         insta::assert_snapshot!(
-            said(None, &[], &[2, 3]).unwrap(),
+            advice(None, &[], &[2, 3]).unwrap(),
             @"orders-2 has no leader, and no replica is known to be complete: it waits for what broker 2,3 may have. Start it, or give that up: by Kafka's own `kafka-leader-election.sh --election-type unclean --topic orders --partition 2`"
         );
         insta::assert_snapshot!(
-            said(None, &[], &[]).unwrap(),
+            advice(None, &[], &[]).unwrap(),
             @"orders-2 has no leader, and no replica is known to be complete: the most complete one leads in some seconds, or once you elect it, if unclean.recovery.strategy is None: by Kafka's own `kafka-leader-election.sh --election-type unclean --topic orders --partition 2`"
         );
     }

@@ -3,7 +3,7 @@
 mod dump;
 mod indexes;
 
-use crate::output::Failure;
+use crate::output::CliError;
 use clap::Subcommand;
 use std::{path::PathBuf, process::ExitCode};
 
@@ -12,7 +12,7 @@ use std::{path::PathBuf, process::ExitCode};
 #[command(
     after_help = "Examples:\n  gregor log dump data/orders-0/00000000000000000000.log\n  gregor log dump --print-data-log data/orders-0/*.log"
 )]
-pub struct LogFiles {
+pub struct LogArgs {
     #[command(subcommand)]
     command: Command,
 }
@@ -23,12 +23,12 @@ enum Command {
     #[command(
         after_help = "Examples:\n  gregor log dump data/orders-0/00000000000000000000.log\n  gregor log dump --index-sanity-check data/orders-0/*index"
     )]
-    Dump(Dump),
+    Dump(DumpArgs),
 }
 
 /// What is printed of which files.
 #[derive(clap::Args)]
-pub struct Dump {
+pub struct DumpArgs {
     /// The files: .log, .index, .timeindex, .txnindex or .snapshot
     #[arg(required = true)]
     pub files: Vec<PathBuf>,
@@ -52,9 +52,9 @@ pub struct Dump {
     pub max_bytes: Option<u64>,
 }
 
-impl LogFiles {
+impl LogArgs {
     /// Runs the command.
-    pub fn run(self) -> Result<ExitCode, Failure> {
+    pub fn run(self) -> Result<ExitCode, CliError> {
         match self.command {
             Command::Dump(dump) => dump.run(),
         }

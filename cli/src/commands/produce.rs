@@ -1,7 +1,7 @@
 //! `gregor produce`: a record for each line of standard input.
 
-use super::Bootstrap;
-use crate::{deliveries::Deliveries, logging::say, output::Failure};
+use super::BootstrapArgs;
+use crate::{deliveries::DeliveryReporter, logging::announce, output::CliError};
 use client::{
     cluster::{Cluster, ClusterOptions},
     producer::{Acks, Producer, ProducerOptions, ProducerRecord},
@@ -22,9 +22,9 @@ use std::{
 #[command(
     after_help = "Examples:\n  echo hello | gregor produce orders\n  printf 'k1:a\\nk2:b\\n' | gregor produce orders --key-separator :"
 )]
-pub struct Produce {
+pub struct ProduceArgs {
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    bootstrap: BootstrapArgs,
     /// The topic
     topic: String,
     /// The partition; otherwise the key decides, or any
@@ -41,14 +41,14 @@ pub struct Produce {
     verbose: bool,
 }
 
-impl Produce {
+impl ProduceArgs {
     /// Runs the command.
-    pub fn run(self) -> Result<ExitCode, Failure> {
+    pub fn run(self) -> Result<ExitCode, CliError> {
         let acks = match self.acks.as_str() {
             "0" => Acks::None,
             "1" => Acks::Leader,
             "all" | "-1" => Acks::All,
-            other => return Err(Failure::usage(format!("--acks is 0, 1 or all, not '{other}'"))),
+            other => return Err(CliError::usage(format!("--acks is 0, 1 or all, not '{other}'"))),
         };
         block_on_real(async move {
             let cluster = Cluster::new(ClusterOptions { allow_auto_topic_creation: true, ..self.bootstrap.options()? });
@@ -63,7 +63,7 @@ impl Produce {
                     let delivery = producer.enqueue(&self.topic, self.partition.map(PartitionIndex), record).await?;
                     deliveries.push(number, delivery).await;
                 }
-                Ok::<_, Failure>(())
+                Ok::<_, CliError>(())
             };
             // The lines before a bad one are delivered first.
             let sent = sent.await;
@@ -72,26 +72,26 @@ impl Produce {
         })
     }
 
-    fn record(&self, line: &[u8]) -> Result<ProducerRecord, Failure> {
+    fn record(&self, line: &[u8]) -> Result<ProducerRecord, CliError> {
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         let Some(separator) = self.key_separator.as_deref().map(str::as_bytes) else {
             return Ok(ProducerRecord::value(line.to_vec()));
         };
         let at = line.windows(separator.len().max(1)).position(|window| window == separator);
-        let at = at.ok_or_else(|| Failure::new(format!("a line has no key: '{}'", String::from_utf8_lossy(line))))?;
+        let at = at.ok_or_else(|| CliError::new(format!("a line has no key: '{}'", String::from_utf8_lossy(line))))?;
         Ok(ProducerRecord::value(line[at + separator.len()..].to_vec()).with_key(line[..at].to_vec()))
     }
 
     /// Prints the first delivery error, and with `--verbose` each offset.
-    fn report_deliveries(&self, has_failed: Arc<AtomicBool>) -> Deliveries<u64> {
+    fn report_deliveries(&self, has_failed: Arc<AtomicBool>) -> DeliveryReporter<u64> {
         let (topic, verbose) = (self.topic.clone(), self.verbose);
-        Deliveries::start(move |line, result| match result {
+        DeliveryReporter::start(move |line, result| match result {
             Ok(metadata) if verbose => {
                 let offset = metadata.offset.map_or_else(|| "?".into(), |offset| offset.to_string());
                 println!("{topic}/{}@{offset}", metadata.partition);
             }
             Err(error) if !has_failed.swap(true, Ordering::Relaxed) => {
-                say(tracing::Level::ERROR, &format!("line {line}: {}", Failure::from(error)));
+                announce(tracing::Level::ERROR, &format!("line {line}: {}", CliError::from(error)));
             }
             Ok(_) | Err(_) => {}
         })

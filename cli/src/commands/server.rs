@@ -1,14 +1,14 @@
 //! `gregor server`: one node, as its properties say.
 
-use super::SERVER_LOG;
+use super::SERVER_LOG_FILTER;
 use crate::{
     environment,
-    logging::{LogFormat, Wish, say},
+    logging::{LogFormat, LogOptions, announce},
     node::{Node, NodeSignals, restart_process},
-    output::Failure,
+    output::CliError,
     properties,
 };
-use metadata::config::{Origin, Properties, UnknownKey, keys::Treatment};
+use metadata::config::{Properties, PropertyOrigin, UnknownKey, keys::KeyTreatment};
 use runtime::{
     disk::Disk,
     task::{self, block_on_real},
@@ -27,9 +27,9 @@ const LOG_FORMAT: &str = "gregor.log.format";
 /// A disk on which less is left is full.
 const FULL_BYTES: u64 = 4 << 20;
 /// How much there must be before a node that ended on a full disk begins anew.
-const ROOM_BYTES: u64 = 16 << 20;
+const RESTART_FREE_BYTES: u64 = 16 << 20;
 /// How often it looks.
-const LOOKS_EVERY: Duration = Duration::from_secs(2);
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Where Kafka's images look for a file.
 const CONTAINER_CONFIG: &str = "/mnt/shared/config/server.properties";
 
@@ -38,7 +38,7 @@ const CONTAINER_CONFIG: &str = "/mnt/shared/config/server.properties";
 #[command(
     after_help = "Examples:\n  gregor server --config server.properties\n  gregor server --config server.properties -o log.retention.hours=1\n  gregor server --container"
 )]
-pub struct Server {
+pub struct ServerArgs {
     /// The file, as Kafka's
     #[arg(long, short, value_name = "FILE", required_unless_present = "container")]
     pub config: Option<PathBuf>,
@@ -51,17 +51,17 @@ pub struct Server {
     pub overrides: Vec<String>,
 }
 
-impl Server {
+impl ServerArgs {
     /// Runs the command. `log` is what the command line says of the log.
-    pub fn run(self, log: Wish) -> Result<ExitCode, Failure> {
+    pub fn run(self, log: LogOptions) -> Result<ExitCode, CliError> {
         let loaded = self.properties();
         let format = loaded.as_ref().ok().and_then(|properties| LogFormat::parse(properties.text(LOG_FORMAT)?));
         let variable = |name: &str| std::env::var(name).ok();
         let (root, loggers) = (variable("KAFKA_LOG4J_ROOT_LOGLEVEL"), variable("KAFKA_LOG4J_LOGGERS"));
-        let default = environment::log_filter(SERVER_LOG, root.as_deref(), loggers.as_deref());
-        Wish { format: log.format.or(format), ..log }.start(&default);
+        let default = environment::log_filter(SERVER_LOG_FILTER, root.as_deref(), loggers.as_deref());
+        LogOptions { format: log.format.or(format), ..log }.start(&default);
         let properties = loaded?;
-        announce(&properties);
+        log_unused_config(&properties);
         let is_advertised = properties.get("advertised.listeners").is_some();
         let node = Node::new(properties)?;
         let address = node.client_address();
@@ -69,7 +69,7 @@ impl Server {
             address.filter(|address| self.container && !is_advertised && address.starts_with("localhost:"))
         {
             let advice = "set KAFKA_ADVERTISED_LISTENERS for others";
-            say(Level::WARN, &format!("advertising {address} (only this machine can connect); {advice}"));
+            announce(Level::WARN, &format!("advertising {address} (only this machine can connect); {advice}"));
         }
         let directories = node.directories();
         let served = block_on_real(async {
@@ -79,92 +79,102 @@ impl Server {
                 node.format(cluster_id.as_deref().unwrap_or(environment::CLUSTER_ID), true).await?;
             }
             node.serve(signals, |node| {
-                let place = node.client_address().map_or(String::new(), |address| format!(", clients at {address}"));
-                say(Level::INFO, &format!("node {} is ready{place}", node.id));
+                let clients = node.client_address().map_or(String::new(), |address| format!(", clients at {address}"));
+                announce(Level::INFO, &format!("node {} is ready{clients}", node.id));
             })
             .await
         });
-        let Err(ended) = served else { return Ok(ExitCode::SUCCESS) };
+        let Err(stop_reason) = served else { return Ok(ExitCode::SUCCESS) };
         // A dead mount never has space, and the node starts without it.
         let directories: Vec<PathBuf> =
-            directories.into_iter().filter(|directory| space(directory).is_some()).collect();
-        match full(&directories) {
-            Some(directory) => begin_anew_with_space(&ended, directory, &directories),
-            None => Err(ended),
+            directories.into_iter().filter(|directory| usable_bytes(directory).is_some()).collect();
+        match first_full_directory(&directories) {
+            Some(directory) => restart_when_space_is_available(&stop_reason, directory, &directories),
+            None => Err(stop_reason),
         }
     }
 
-    fn properties(&self) -> Result<Properties, Failure> {
+    fn properties(&self) -> Result<Properties, CliError> {
         let mut properties = match &self.config {
             Some(config) => load(config)?,
             None => load_container(Path::new(CONTAINER_CONFIG))?,
         };
-        override_by(&mut properties, &self.overrides)?;
+        apply_overrides(&mut properties, &self.overrides)?;
         Ok(properties)
     }
 }
 
 /// The first directory whose disk is full.
-fn full(directories: &[PathBuf]) -> Option<&PathBuf> {
-    directories.iter().find(|directory| space(directory).is_some_and(|bytes| bytes < FULL_BYTES))
+fn first_full_directory(directories: &[PathBuf]) -> Option<&PathBuf> {
+    directories.iter().find(|directory| usable_bytes(directory).is_some_and(|bytes| bytes < FULL_BYTES))
 }
 
 /// What may still be written there, where that can be said.
-fn space(directory: &Path) -> Option<u64> {
+fn usable_bytes(directory: &Path) -> Option<u64> {
     Some(Disk::real_unchecked(directory).space().ok()?.usable_bytes)
 }
 
 /// A node that ended on a full disk has promised nothing that it does not have. It begins anew, from what is on its disks, as after
 /// any crash: with the space that it had kept back, so that it can delete what its topics do not retain, and after that once
 /// somebody has made room.
-fn begin_anew_with_space(ended: &Failure, directory: &Path, directories: &[PathBuf]) -> Result<ExitCode, Failure> {
-    let (place, room) = (directory.display(), ROOM_BYTES >> 20);
+fn restart_when_space_is_available(
+    stop_reason: &CliError,
+    directory: &Path,
+    directories: &[PathBuf],
+) -> Result<ExitCode, CliError> {
+    let (path, required_mib) = (directory.display(), RESTART_FREE_BYTES >> 20);
     let releases = |directory: &PathBuf| release_reserve(&Disk::real(directory).ok()?).ok();
     if directories.iter().filter_map(releases).any(|released| released) {
-        say(
+        announce(
             Level::ERROR,
-            &format!("{ended}; {place} is full: the node begins anew in the space that it had kept back"),
+            &format!("{stop_reason}; {path} is full: the node begins anew in the space that it had kept back"),
         );
     } else {
-        say(Level::ERROR, &format!("{ended}; {place} is full: the node waits until there are {room} MiB"));
+        announce(
+            Level::ERROR,
+            &format!("{stop_reason}; {path} is full: the node waits until there are {required_mib} MiB"),
+        );
     }
-    let asked_to_end = block_on_real(async {
+    let terminated = block_on_real(async {
         loop {
             runtime::select! {
-                ended = task::termination_requested() => return ended.map(|()| true),
-                () = time::sleep(LOOKS_EVERY) => {}
+                stop_reason = task::termination_requested() => return stop_reason.map(|()| true),
+                () = time::sleep(SPACE_CHECK_INTERVAL) => {}
             }
-            if directories.iter().all(|directory| space(directory).is_some_and(|bytes| bytes >= ROOM_BYTES)) {
+            if directories
+                .iter()
+                .all(|directory| usable_bytes(directory).is_some_and(|bytes| bytes >= RESTART_FREE_BYTES))
+            {
                 return Ok(false);
             }
         }
     })?;
-    if asked_to_end {
+    if terminated {
         return Ok(ExitCode::SUCCESS);
     }
-    say(Level::INFO, &format!("there is room in {place}: the node begins anew"));
+    announce(Level::INFO, &format!("there is room in {path}: the node begins anew"));
     Err(restart_process())
 }
 
 /// As Kafka's images start: the file, if it is there, and the variables; what they ship where neither says anything.
-fn load_container(file: &Path) -> Result<Properties, Failure> {
+fn load_container(file: &Path) -> Result<Properties, CliError> {
     let mut properties = if file.is_file() { load(file)? } else { Properties::new() };
-    set_environment(&mut properties)?;
+    apply_environment(&mut properties)?;
     let text = |properties: &Properties, key: &str| properties.get(key).map(|property| property.value.clone());
     // Settings of gregor's own (the image gives some) leave Kafka's as they are.
     if !properties.iter().any(|(key, _)| !key.starts_with("gregor.")) {
         for (key, value) in environment::IMAGE_DEFAULTS {
-            properties.set(key, value, Origin::DevelopmentMode)?;
+            properties.set(key, value, PropertyOrigin::DevelopmentMode)?;
         }
     }
     let (roles, listeners) = (text(&properties, "process.roles"), text(&properties, "listeners"));
     if let (None, Some(advertised)) = (listeners, text(&properties, "advertised.listeners"))
         && roles.as_deref() != Some("controller")
     {
-        let listeners = environment::any_host(&advertised);
+        let listeners = environment::wildcard_listeners(&advertised);
         match properties.variable("advertised.listeners").map(str::to_owned) {
             Some(variable) => properties.set_from_variable("listeners", &listeners, &variable)?,
-            None => properties.set("listeners", &listeners, Origin::Environment)?,
+            None => properties.set("listeners", &listeners, PropertyOrigin::Environment)?,
         }
     }
     Ok(properties)
@@ -174,22 +184,22 @@ fn load_container(file: &Path) -> Result<Properties, Failure> {
 ///
 /// # Errors
 /// A text that is not KEY=VALUE, or a value that its key does not take.
-pub fn override_by(properties: &mut Properties, pairs: &[String]) -> Result<(), Failure> {
+pub fn apply_overrides(properties: &mut Properties, pairs: &[String]) -> Result<(), CliError> {
     for pair in pairs {
-        let (key, value) = pair.split_once('=').ok_or_else(|| Failure::usage(format!("'{pair}' is not KEY=VALUE")))?;
-        properties.set(key.trim(), value, Origin::CommandLine)?;
+        let (key, value) = pair.split_once('=').ok_or_else(|| CliError::usage(format!("'{pair}' is not KEY=VALUE")))?;
+        properties.set(key.trim(), value, PropertyOrigin::CommandLine)?;
     }
     Ok(())
 }
 
 /// Says once of each setting that was given and does nothing, or something else than in Kafka, that it is so.
-fn announce(properties: &Properties) {
+fn log_unused_config(properties: &Properties) {
     for key in properties.without_effect() {
         let name = properties.variable(key.name).unwrap_or(key.name);
         match key.treatment {
-            Treatment::Honoured => {}
-            Treatment::Mapped => tracing::info!(key = name, "{}", key.documentation),
-            Treatment::Ignored => tracing::warn!(key = name, "a setting of Kafka's that has no effect here"),
+            KeyTreatment::Honoured => {}
+            KeyTreatment::Mapped => tracing::info!(key = name, "{}", key.documentation),
+            KeyTreatment::Ignored => tracing::warn!(key = name, "a setting of Kafka's that has no effect here"),
         }
     }
     for (key, suggestion) in unknown_keys(properties) {
@@ -224,23 +234,25 @@ pub fn unused_variables() -> Vec<String> {
 ///
 /// # Errors
 /// A file that is not there or cannot be read; a setting with a value that its key does not take, named.
-pub fn load(path: &Path) -> Result<Properties, Failure> {
-    let place = path.display();
+pub fn load(path: &Path) -> Result<Properties, CliError> {
+    let file = path.display();
     let mut properties = Properties::new();
     for (key, value) in properties::read(path)? {
-        properties.set(&key, &value, Origin::File).map_err(|error| Failure::new(format!("{place}: {error}")))?;
+        properties
+            .set(&key, &value, PropertyOrigin::File)
+            .map_err(|error| CliError::new(format!("{file}: {error}")))?;
     }
-    set_environment(&mut properties)?;
+    apply_environment(&mut properties)?;
     Ok(properties)
 }
 
 /// Sets what `KAFKA_*` variables say.
-fn set_environment(properties: &mut Properties) -> Result<(), Failure> {
+fn apply_environment(properties: &mut Properties) -> Result<(), CliError> {
     for (variable, value) in std::env::vars_os() {
         let (Some(variable), Some(value)) = (variable.to_str(), value.to_str()) else { continue };
         if let Some(key) = environment::property(variable).filter(|key| !key.is_empty()) {
             let set = properties.set_from_variable(&key, value, variable);
-            set.map_err(|error| Failure::new(format!("{variable} in the environment: {error}")))?;
+            set.map_err(|error| CliError::new(format!("{variable} in the environment: {error}")))?;
         }
     }
     Ok(())

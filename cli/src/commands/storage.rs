@@ -2,7 +2,7 @@
 
 use crate::{
     node::{Node, random_cluster_id},
-    output::{self, Failure, Format},
+    output::{self, CliError, OutputFormat},
 };
 use clap::Subcommand;
 use runtime::{disk::Disk, task::block_on_real};
@@ -17,7 +17,7 @@ use storage::directory::MetaProperties;
 #[command(
     after_help = "Examples:\n  gregor storage random-uuid\n  gregor storage info -c server.properties\n  gregor storage format -t $(gregor storage random-uuid) -c server.properties"
 )]
-pub struct Storage {
+pub struct StorageArgs {
     #[command(subcommand)]
     command: Command,
 }
@@ -45,7 +45,7 @@ enum Command {
         config: PathBuf,
         /// How to print it
         #[arg(long, short, value_enum, default_value = "table")]
-        output: Format,
+        output: OutputFormat,
     },
 }
 
@@ -53,7 +53,7 @@ enum Command {
 ///
 /// # Errors
 /// A directory that cannot be read.
-pub fn found(node: &Node) -> Result<Vec<(PathBuf, Option<MetaProperties>)>, Failure> {
+pub fn read_directories(node: &Node) -> Result<Vec<(PathBuf, Option<MetaProperties>)>, CliError> {
     let read = |directory: PathBuf| {
         // A directory that is not there is not made by looking at it.
         let meta = if directory.is_dir() { MetaProperties::read(&Disk::real(&directory)?)? } else { None };
@@ -63,8 +63,8 @@ pub fn found(node: &Node) -> Result<Vec<(PathBuf, Option<MetaProperties>)>, Fail
 }
 
 /// Prints a row for each directory. False if one is not formatted.
-fn info(config: &Path, output: Format) -> Result<bool, Failure> {
-    let found = found(&Node::new(super::server::load(config)?)?)?;
+fn info(config: &Path, output: OutputFormat) -> Result<bool, CliError> {
+    let directories = read_directories(&Node::new(super::server::load(config)?)?)?;
     let row = |(directory, meta): &(PathBuf, Option<MetaProperties>)| {
         let meta = meta.as_ref();
         vec![
@@ -74,14 +74,14 @@ fn info(config: &Path, output: Format) -> Result<bool, Failure> {
             meta.and_then(|meta| meta.directory_id).map(|id| id.to_string()).unwrap_or_default(),
         ]
     };
-    let rows: Vec<Vec<String>> = found.iter().map(row).collect();
+    let rows: Vec<Vec<String>> = directories.iter().map(row).collect();
     output::print_rows(output, &["DIRECTORY", "CLUSTER ID", "NODE", "DIRECTORY ID"], &rows)?;
-    Ok(found.iter().all(|(_, meta)| meta.is_some()))
+    Ok(directories.iter().all(|(_, meta)| meta.is_some()))
 }
 
-impl Storage {
+impl StorageArgs {
     /// Runs the command.
-    pub fn run(self) -> Result<ExitCode, Failure> {
+    pub fn run(self) -> Result<ExitCode, CliError> {
         match self.command {
             Command::RandomUuid => println!("{}", random_cluster_id()),
             Command::Format { cluster_id, config, ignore_formatted } => {

@@ -1,7 +1,7 @@
 //! `gregor topic`: what `kafka-topics` is mostly used for.
 
-use super::{Bootstrap, leaderless};
-use crate::output::{self, Failure, Format};
+use super::{BootstrapArgs, leaderless};
+use crate::output::{self, CliError, OutputFormat};
 use clap::Subcommand;
 use client::{
     PartitionName,
@@ -17,12 +17,12 @@ use std::{collections::BTreeMap, process::ExitCode};
 #[command(
     after_help = "Examples:\n  gregor topic create orders -p 3 -r 3 --config min.insync.replicas=2\n  gregor topic describe orders -o json\n  gregor topic alter orders --partitions 6\n  gregor topic delete-records orders --partition 0 --before-offset 1000"
 )]
-pub struct Topic {
+pub struct TopicArgs {
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    bootstrap: BootstrapArgs,
     /// How to print what was found
     #[arg(long, short, value_enum, default_value = "table", global = true)]
-    output: Format,
+    output: OutputFormat,
     #[command(subcommand)]
     command: Command,
 }
@@ -82,9 +82,9 @@ fn pair(text: &str) -> Result<(String, String), String> {
     Ok((key.trim().into(), value.trim().into()))
 }
 
-impl Topic {
+impl TopicArgs {
     /// Runs the command.
-    pub fn run(self) -> Result<ExitCode, Failure> {
+    pub fn run(self) -> Result<ExitCode, CliError> {
         block_on_real(async move {
             let admin = Admin::new(Cluster::new(self.bootstrap.options()?), super::ADMIN_TIMEOUT);
             match self.command {
@@ -92,7 +92,7 @@ impl Topic {
                     let configs: BTreeMap<String, String> = configs.into_iter().collect();
                     let topic = NewTopic { configs, ..NewTopic::new(&name, partitions, replicas) };
                     for (name, outcome) in admin.create_topics(&[topic], false).await? {
-                        outcome.map_err(|error| Failure::new(format!("topic {name}: {error}")))?;
+                        outcome.map_err(|error| CliError::new(format!("topic {name}: {error}")))?;
                         println!("created topic {name}");
                     }
                 }
@@ -105,34 +105,34 @@ impl Topic {
                 Command::Alter { name, partitions } => {
                     for (name, outcome) in admin.create_partitions(&BTreeMap::from([(name, partitions)]), false).await?
                     {
-                        outcome.map_err(|error| Failure::new(format!("topic {name}: {error}")))?;
+                        outcome.map_err(|error| CliError::new(format!("topic {name}: {error}")))?;
                         println!("topic {name} has {partitions} partitions");
                     }
                 }
                 Command::DeleteRecords { name, partition, before_offset } => {
                     let before = (before_offset != -1).then_some(Offset(before_offset));
-                    let wanted = BTreeMap::from([(PartitionName::new(&name, PartitionIndex(partition)), before)]);
-                    for (partition, outcome) in admin.delete_records(&wanted).await? {
-                        let begins =
-                            outcome.map_err(|error| Failure::new(format!("partition {partition}: {error}")))?;
-                        println!("partition {partition} begins at offset {begins}");
+                    let offsets = BTreeMap::from([(PartitionName::new(&name, PartitionIndex(partition)), before)]);
+                    for (partition, outcome) in admin.delete_records(&offsets).await? {
+                        let log_start =
+                            outcome.map_err(|error| CliError::new(format!("partition {partition}: {error}")))?;
+                        println!("partition {partition} begins at offset {log_start}");
                     }
                 }
                 Command::Delete { names } => {
                     for (name, outcome) in admin.delete_topics(&names).await? {
-                        outcome.map_err(|error| Failure::new(format!("topic {name}: {error}")))?;
+                        outcome.map_err(|error| CliError::new(format!("topic {name}: {error}")))?;
                         println!("deleted topic {name}");
                     }
                 }
             }
-            Ok::<_, Failure>(())
+            Ok::<_, CliError>(())
         })?;
         Ok(ExitCode::SUCCESS)
     }
 }
 
 /// Prints the partitions of topics, of all topics if none is named.
-pub async fn describe_partitions(admin: &Admin, names: &[String], format: Format) -> Result<(), Failure> {
+pub async fn describe_partitions(admin: &Admin, names: &[String], format: OutputFormat) -> Result<(), CliError> {
     let names: Vec<String> = if names.is_empty() {
         admin.list_topics().await?.into_iter().map(|topic| topic.name).collect()
     } else {
@@ -140,7 +140,7 @@ pub async fn describe_partitions(admin: &Admin, names: &[String], format: Format
     };
     let (mut rows, mut advice) = (Vec::new(), Vec::new());
     for (name, outcome) in admin.describe_topics(&names).await? {
-        let topic = outcome.map_err(|error| Failure::new(format!("topic {name}: {error}")))?;
+        let topic = outcome.map_err(|error| CliError::new(format!("topic {name}: {error}")))?;
         for partition in topic.partitions {
             advice.extend(leaderless::advise(&name, &partition));
             rows.push(vec![
@@ -148,8 +148,8 @@ pub async fn describe_partitions(admin: &Admin, names: &[String], format: Format
                 partition.partition.to_string(),
                 partition.leader.map_or_else(|| "none".into(), |leader| leader.to_string()),
                 partition.leader_epoch.to_string(),
-                list(&partition.replicas),
-                list(&partition.isr),
+                broker_list(&partition.replicas),
+                broker_list(&partition.isr),
             ]);
         }
     }
@@ -159,6 +159,6 @@ pub async fn describe_partitions(admin: &Admin, names: &[String], format: Format
 }
 
 /// Brokers by their ids, with commas.
-pub fn list(brokers: &[BrokerId]) -> String {
+pub fn broker_list(brokers: &[BrokerId]) -> String {
     brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }

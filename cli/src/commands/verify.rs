@@ -1,14 +1,13 @@
 //! `gregor verify`: writes records with ids, reads them back, and says what was lost, doubled or reordered. Works on any
 //! Kafka; with `--kill-every` and its like it breaks the nodes of a local cluster meanwhile.
 
-mod breaking;
+mod fault_injection;
 
-use super::{Bootstrap, duration};
+use super::{BootstrapArgs, duration};
 use crate::{
     local_cluster::LocalCluster,
-    output::{Failure, Format, print_json},
+    output::{CliError, OutputFormat, print_json},
 };
-use breaking::{Breaking, How};
 use client::{
     PartitionName,
     admin::{Admin, NewTopic},
@@ -16,6 +15,7 @@ use client::{
     consumer::{Consumer, ConsumerOptions},
     producer::{ProduceErrorKind, Producer, ProducerOptions, ProducerRecord},
 };
+use fault_injection::{FaultInjector, NodeFault};
 use protocol::ids::{Offset, PartitionIndex};
 use runtime::{
     sync::{Lock, Semaphore},
@@ -29,7 +29,7 @@ use std::{collections::BTreeMap, io::IsTerminal, path::PathBuf, process::ExitCod
 const IN_FLIGHT_MAX: usize = 20_000;
 const TICK: Duration = Duration::from_millis(5);
 /// How often a person who watches is told how far it is.
-const PROGRESS_EVERY: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// The rank of the ledger's lock: nothing is taken under it.
 const RANK: u8 = 200;
 /// The exit code after a signal: 128 and the number of `SIGINT`.
@@ -40,9 +40,9 @@ const INTERRUPTED: u8 = 130;
 #[command(
     after_help = "Examples:\n  gregor verify --for 10s\n  gregor verify --for 2m --rate 5000 --kill-every 6s\n  gregor verify --for 1m --pause-every 15s"
 )]
-pub struct Verify {
+pub struct VerifyArgs {
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    bootstrap: BootstrapArgs,
     /// The topic, which must not exist; a fresh name if not said
     #[arg(long)]
     topic: Option<String>,
@@ -59,19 +59,19 @@ pub struct Verify {
     #[arg(long, default_value_t = 5_000)]
     rate: u64,
     #[command(flatten)]
-    breaks: Breaks,
+    breaks: FaultArgs,
     /// The local cluster whose nodes are broken
     #[arg(long, default_value = "gregor-data/cluster")]
     dir: PathBuf,
     /// How to print the result
     #[arg(long, short, value_enum, default_value = "table")]
-    output: Format,
+    output: OutputFormat,
 }
 
 /// What happens to the nodes of the local cluster meanwhile. Each time, all must be whole again before the next.
 #[derive(clap::Args)]
 #[group(multiple = false)]
-struct Breaks {
+struct FaultArgs {
     /// Kills a node this often, as `kill -9`, and starts it again
     #[arg(long, value_parser = duration, value_name = "TIME")]
     kill_every: Option<Duration>,
@@ -86,16 +86,16 @@ struct Breaks {
     roll_every: Option<Duration>,
 }
 
-impl Breaks {
-    fn asked(&self) -> Option<(How, Duration)> {
+impl FaultArgs {
+    fn selected(&self) -> Option<(NodeFault, Duration)> {
         let Self { kill_every, pause_every, blackout_every, roll_every } = self;
         let all = [
-            (How::Kill, kill_every),
-            (How::Pause, pause_every),
-            (How::Blackout, blackout_every),
-            (How::Roll, roll_every),
+            (NodeFault::Kill, kill_every),
+            (NodeFault::Pause, pause_every),
+            (NodeFault::Blackout, blackout_every),
+            (NodeFault::RollingRestart, roll_every),
         ];
-        all.into_iter().find_map(|(how, every)| Some((how, (*every)?)))
+        all.into_iter().find_map(|(fault, every)| Some((fault, (*every)?)))
     }
 }
 
@@ -103,19 +103,19 @@ impl Breaks {
 #[derive(Default)]
 struct Ledger {
     acknowledged: BTreeMap<u64, Option<Offset>>,
-    refused: u64,
-    refused_numbers: Vec<u64>,
+    rejected: u64,
+    rejected_numbers: Vec<u64>,
     unknown: u64,
     last_acknowledged: Option<Instant>,
     longest_gap: Duration,
     /// The longest time without an acknowledgement since nodes were last broken.
-    gap_since_break: Duration,
+    gap_since_fault: Duration,
     first_error: Option<String>,
 }
 
 /// What was found.
 #[derive(Debug, Default, Serialize)]
-struct Report {
+struct VerifyReport {
     sent: u64,
     acknowledged: u64,
     refused: u64,
@@ -124,27 +124,27 @@ struct Report {
     lost: u64,
     duplicated: u64,
     reordered: u64,
-    refused_but_there: u64,
+    rejected_but_read: u64,
     breaks: u64,
     longest_gap_ms: u64,
     acknowledged_per_second: u64,
 }
 
-impl Report {
+impl VerifyReport {
     fn is_clean(&self) -> bool {
         let balanced = self.sent == self.acknowledged + self.refused + self.unknown;
-        balanced && self.acknowledged > 0 && self.lost + self.duplicated + self.reordered + self.refused_but_there == 0
+        balanced && self.acknowledged > 0 && self.lost + self.duplicated + self.reordered + self.rejected_but_read == 0
     }
 }
 
-impl Verify {
+impl VerifyArgs {
     /// Runs the command.
-    pub fn run(self) -> Result<ExitCode, Failure> {
+    pub fn run(self) -> Result<ExitCode, CliError> {
         let report = block_on_real(self.verify_and_resume())?;
         match self.output {
-            Format::Json => print_json(&report)?,
-            Format::Table => {
-                let Report { sent, acknowledged, refused, unknown, lost, duplicated, reordered, .. } = &report;
+            OutputFormat::Json => print_json(&report)?,
+            OutputFormat::Table => {
+                let VerifyReport { sent, acknowledged, refused, unknown, lost, duplicated, reordered, .. } = &report;
                 println!(
                     "verify: sent {sent}  acknowledged {acknowledged}  refused {refused}  unknown {unknown}  lost {lost}  \
                      duplicated {duplicated}  reordered {reordered}   {}",
@@ -155,19 +155,19 @@ impl Verify {
                     report.read,
                     report.acknowledged_per_second,
                     report.longest_gap_ms,
-                    self.broken(report.breaks)
+                    self.fault_summary(report.breaks)
                 );
             }
         }
         Ok(ExitCode::from(u8::from(!report.is_clean())))
     }
 
-    fn broken(&self, times: u64) -> String {
-        self.breaks.asked().map_or_else(String::new, |(how, _)| format!(", {times} {}", how.many()))
+    fn fault_summary(&self, times: u64) -> String {
+        self.breaks.selected().map_or_else(String::new, |(fault, _)| format!(", {times} {}", fault.plural_name()))
     }
 
     /// Verifies. With `--pause-every`, SIGINT and SIGTERM first resume the nodes: one may be frozen.
-    async fn verify_and_resume(&self) -> Result<Report, Failure> {
+    async fn verify_and_resume(&self) -> Result<VerifyReport, CliError> {
         if self.breaks.pause_every.is_none() {
             return self.verify().await;
         }
@@ -179,12 +179,12 @@ impl Verify {
         for node in &local.nodes {
             local.resume(node.id);
         }
-        Err(Failure { what: "interrupted".into(), code: INTERRUPTED })
+        Err(CliError { message: "interrupted".into(), code: INTERRUPTED })
     }
 
-    async fn verify(&self) -> Result<Report, Failure> {
-        let breaks = self.breaks.asked();
-        let local = breaks.map(|_| LocalCluster::open(&self.dir)).transpose()?;
+    async fn verify(&self) -> Result<VerifyReport, CliError> {
+        let faults = self.breaks.selected();
+        let local = faults.map(|_| LocalCluster::open(&self.dir)).transpose()?;
         let servers = match &local {
             Some(local) => local.bootstrap(),
             None => self.bootstrap.servers()?,
@@ -196,26 +196,26 @@ impl Verify {
         for (name, outcome) in
             admin.create_topics(&[NewTopic::new(&topic, self.partitions, self.replicas)], false).await?
         {
-            outcome.map_err(|error| Failure::new(format!("topic {name}: {error}")))?;
+            outcome.map_err(|error| CliError::new(format!("topic {name}: {error}")))?;
         }
         cluster.topic(&topic, Duration::from_secs(30)).await?;
         let ledger = Arc::new(Lock::new(RANK, Ledger::default()));
-        let breaking = match (local, breaks) {
-            (Some(local), Some((how, every))) => {
-                Some(Breaking::start(how, every, local, admin, topic.clone(), Arc::clone(&ledger)))
+        let injector = match (local, faults) {
+            (Some(local), Some((fault, every))) => {
+                Some(FaultInjector::start(fault, every, local, admin, topic.clone(), Arc::clone(&ledger)))
             }
             _ => None,
         };
         let (sent, seconds) = self.write(&cluster, &topic, &ledger).await;
-        let breaks = match breaking {
-            Some(breaking) => breaking.finish().await?,
+        let faults = match injector {
+            Some(injector) => injector.finish().await?,
             None => 0,
         };
         progress(|| format!("reading back what {} partitions hold", self.partitions));
         let mut report = self.read(&cluster, &topic, &ledger, sent).await?;
-        (report.breaks, report.acknowledged_per_second) = (breaks, (report.acknowledged as f64 / seconds) as u64);
+        (report.breaks, report.acknowledged_per_second) = (faults, (report.acknowledged as f64 / seconds) as u64);
         if let Some(error) = &ledger.lock().first_error
-            && self.output == Format::Table
+            && self.output == OutputFormat::Table
         {
             eprintln!("first error: {error}");
         }
@@ -225,18 +225,18 @@ impl Verify {
     /// Writes for the asked time. Returns how many records, and in how many seconds.
     async fn write(&self, cluster: &Cluster, topic: &str, ledger: &Arc<Lock<Ledger>>) -> (u64, f64) {
         let producer = Producer::new(cluster.clone(), ProducerOptions::default());
-        let room = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
-        let since = time::now();
-        ledger.lock().last_acknowledged = Some(since);
-        let (mut number, mut told) = (0, since);
-        while since.elapsed() < self.length {
-            if told.elapsed() >= PROGRESS_EVERY {
-                told = time::now();
-                ledger.lock().tell(since, number);
+        let permits = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
+        let started_at = time::now();
+        ledger.lock().last_acknowledged = Some(started_at);
+        let (mut number, mut reported_at) = (0, started_at);
+        while started_at.elapsed() < self.length {
+            if reported_at.elapsed() >= PROGRESS_INTERVAL {
+                reported_at = time::now();
+                ledger.lock().print_progress(started_at, number);
             }
-            let due = (since.elapsed().as_secs_f64() * self.rate as f64) as u64;
-            while number < due && since.elapsed() < self.length {
-                let permit = Arc::clone(&room).acquire_owned().await.expect("the semaphore is never closed");
+            let due = (started_at.elapsed().as_secs_f64() * self.rate as f64) as u64;
+            while number < due && started_at.elapsed() < self.length {
+                let permit = Arc::clone(&permits).acquire_owned().await.expect("the semaphore is never closed");
                 let partition = PartitionIndex((number % self.partitions as u64) as i32);
                 let record = ProducerRecord::value(number.to_be_bytes().to_vec());
                 let enqueued = producer.enqueue(topic, Some(partition), record).await;
@@ -246,7 +246,7 @@ impl Verify {
                         Ok(delivery) => delivery.await,
                         Err(error) => Err(error),
                     };
-                    ledger.lock().note(number, result);
+                    ledger.lock().record_result(number, result);
                     drop(permit);
                 });
                 number += 1;
@@ -255,12 +255,18 @@ impl Verify {
         }
         producer.flush().await;
         // The last deliveries are noted by tasks of their own.
-        let _all = room.acquire_many(IN_FLIGHT_MAX as u32).await.expect("the semaphore is never closed");
-        (number, since.elapsed().as_secs_f64())
+        let _all = permits.acquire_many(IN_FLIGHT_MAX as u32).await.expect("the semaphore is never closed");
+        (number, started_at.elapsed().as_secs_f64())
     }
 
     /// Reads every partition to its end and compares.
-    async fn read(&self, cluster: &Cluster, topic: &str, ledger: &Lock<Ledger>, sent: u64) -> Result<Report, Failure> {
+    async fn read(
+        &self,
+        cluster: &Cluster,
+        topic: &str,
+        ledger: &Lock<Ledger>,
+        sent: u64,
+    ) -> Result<VerifyReport, CliError> {
         let partitions: Vec<PartitionName> =
             (0..self.partitions).map(|partition| PartitionName::new(topic, PartitionIndex(partition))).collect();
         let consumer = Consumer::new(cluster.clone(), ConsumerOptions::default());
@@ -272,7 +278,7 @@ impl Verify {
         }
         let mut found: BTreeMap<u64, Offset> = BTreeMap::new();
         let mut last: BTreeMap<PartitionName, u64> = BTreeMap::new();
-        let mut report = Report { sent, ..Report::default() };
+        let mut report = VerifyReport { sent, ..VerifyReport::default() };
         while !ends.is_empty() {
             for record in consumer.poll(Duration::from_millis(500)).await? {
                 let value: Option<[u8; 8]> = record.value.as_deref().and_then(|value| value.try_into().ok());
@@ -288,9 +294,9 @@ impl Verify {
         }
         let ledger = ledger.lock();
         report.acknowledged = ledger.acknowledged.len() as u64;
-        (report.refused, report.unknown) = (ledger.refused, ledger.unknown);
-        report.refused_but_there =
-            ledger.refused_numbers.iter().filter(|number| found.contains_key(number)).count() as u64;
+        (report.refused, report.unknown) = (ledger.rejected, ledger.unknown);
+        report.rejected_but_read =
+            ledger.rejected_numbers.iter().filter(|number| found.contains_key(number)).count() as u64;
         report.longest_gap_ms = u64::try_from(ledger.longest_gap.as_millis()).unwrap_or(u64::MAX);
         for (number, offset) in &ledger.acknowledged {
             let kept = found.get(number).is_some_and(|found| offset.is_none_or(|offset| offset == *found));
@@ -309,36 +315,40 @@ fn progress(line: impl FnOnce() -> String) {
 
 impl Ledger {
     /// Says how far it is.
-    fn tell(&self, since: Instant, sent: u64) {
+    fn print_progress(&self, started_at: Instant, sent: u64) {
         progress(|| {
-            let (seconds, acknowledged) = (since.elapsed().as_secs(), self.acknowledged.len());
+            let (seconds, acknowledged) = (started_at.elapsed().as_secs(), self.acknowledged.len());
             format!(
                 "t+{seconds}s  sent {sent}  acknowledged {acknowledged}  refused {}  unknown {}",
-                self.refused, self.unknown
+                self.rejected, self.unknown
             )
         });
     }
 
     /// The longest time without an acknowledgement since nodes were last broken, one that has not ended included.
-    fn gap_now(&self) -> Duration {
-        self.last_acknowledged.map_or(Duration::ZERO, |last| last.elapsed()).max(self.gap_since_break)
+    fn current_gap(&self) -> Duration {
+        self.last_acknowledged.map_or(Duration::ZERO, |last| last.elapsed()).max(self.gap_since_fault)
     }
 
-    fn note(&mut self, number: u64, result: Result<client::producer::RecordMetadata, client::producer::ProduceError>) {
+    fn record_result(
+        &mut self,
+        number: u64,
+        result: Result<client::producer::RecordMetadata, client::producer::ProduceError>,
+    ) {
         match result {
             Ok(metadata) => {
                 let now = time::now();
                 if let Some(last) = self.last_acknowledged.replace(now) {
                     self.longest_gap = self.longest_gap.max(now - last);
-                    self.gap_since_break = self.gap_since_break.max(now - last);
+                    self.gap_since_fault = self.gap_since_fault.max(now - last);
                 }
                 self.acknowledged.insert(number, metadata.offset);
             }
             Err(error) => {
                 match error.kind {
-                    ProduceErrorKind::Refused => {
-                        self.refused += 1;
-                        self.refused_numbers.push(number);
+                    ProduceErrorKind::Rejected => {
+                        self.rejected += 1;
+                        self.rejected_numbers.push(number);
                     }
                     ProduceErrorKind::Unknown => self.unknown += 1,
                 }
@@ -354,14 +364,14 @@ mod tests {
 
     #[test]
     fn report_fails_when_no_record_was_acknowledged() {
-        assert!(!Report { sent: 3, refused: 2, unknown: 1, ..Report::default() }.is_clean());
+        assert!(!VerifyReport { sent: 3, refused: 2, unknown: 1, ..VerifyReport::default() }.is_clean());
     }
 
     #[test]
-    fn a_report_is_clean_only_if_it_adds_up() {
-        let clean = Report { sent: 3, acknowledged: 2, unknown: 1, ..Report::default() };
+    fn report_is_clean_only_when_counts_balance_and_nothing_is_lost() {
+        let clean = VerifyReport { sent: 3, acknowledged: 2, unknown: 1, ..VerifyReport::default() };
         assert!(clean.is_clean());
-        assert!(!Report { sent: 4, ..clean }.is_clean());
-        assert!(!Report { sent: 1, acknowledged: 1, lost: 1, ..Report::default() }.is_clean());
+        assert!(!VerifyReport { sent: 4, ..clean }.is_clean());
+        assert!(!VerifyReport { sent: 1, acknowledged: 1, lost: 1, ..VerifyReport::default() }.is_clean());
     }
 }

@@ -1,6 +1,6 @@
 //! What groups have not read yet, a partition at a time.
 
-use super::ConsumerGroups;
+use super::ConsumerGroupService;
 use client::{
     ClientError, OffsetAndMetadata, PartitionName,
     admin::{GroupDescription, MemberDescription},
@@ -33,7 +33,7 @@ impl PartitionLag {
     }
 }
 
-impl ConsumerGroups {
+impl ConsumerGroupService {
     /// What each group has not read yet: the partitions of its members, those of whoever has most of them first, and then those
     /// that it has committed and nobody has (`ConsumerGroupService.collectGroupsOffsets`).
     ///
@@ -45,7 +45,7 @@ impl ConsumerGroups {
     ) -> Result<BTreeMap<String, Vec<PartitionLag>>, ClientError> {
         let names: BTreeSet<String> = groups.keys().cloned().collect();
         let mut lags = BTreeMap::new();
-        for (group, committed) in self.admin.group_offsets(&names).await {
+        for (group, committed) in self.admin.list_group_offsets(&names).await {
             let mut committed = committed?;
             let mut members: Vec<&MemberDescription> = groups[&group].members.iter().collect();
             members.sort_by_key(|member| std::cmp::Reverse(member.assignment.len()));
@@ -67,41 +67,44 @@ impl ConsumerGroups {
             }));
             lags.insert(group, rows);
         }
-        let wanted: BTreeSet<PartitionName> = lags.values().flatten().map(|row| row.partition.clone()).collect();
-        let ends = self.ends(wanted).await?;
-        lags.values_mut().flatten().for_each(|row| row.log_end = ends.get(&row.partition).copied());
+        let partitions: BTreeSet<PartitionName> = lags.values().flatten().map(|row| row.partition.clone()).collect();
+        let end_offsets = self.end_offsets(partitions).await?;
+        lags.values_mut().flatten().for_each(|row| row.log_end = end_offsets.get(&row.partition).copied());
         Ok(lags)
     }
 
     /// Where the logs end that somebody leads.
-    async fn ends(&self, wanted: BTreeSet<PartitionName>) -> Result<BTreeMap<PartitionName, Offset>, ClientError> {
-        let topics = wanted.iter().map(|partition| &*partition.topic).collect();
-        let led = self.partitions_of(topics).await?;
-        let led = led.into_iter().filter(|(partition, is_led)| *is_led && wanted.contains(partition));
-        let led: Vec<PartitionName> = led.map(|(partition, _)| partition).collect();
-        self.consumer.end_offsets(&led, self.timeout).await
+    async fn end_offsets(
+        &self,
+        partitions: BTreeSet<PartitionName>,
+    ) -> Result<BTreeMap<PartitionName, Offset>, ClientError> {
+        let topics = partitions.iter().map(|partition| &*partition.topic).collect();
+        let online = self.partitions_of(topics).await?;
+        let online = online.into_iter().filter(|(partition, has_leader)| *has_leader && partitions.contains(partition));
+        let online: Vec<PartitionName> = online.map(|(partition, _)| partition).collect();
+        self.consumer.end_offsets(&online, self.timeout).await
     }
 
     /// How long ago the first record was that a group has not read, of each partition: nothing where nothing is unread. A
     /// partition is left out where that is not known.
-    pub async fn ages(&self, rows: &[PartitionLag]) -> BTreeMap<PartitionName, Duration> {
-        let (mut ages, mut unread) = (BTreeMap::new(), BTreeMap::new());
+    pub async fn unread_ages(&self, rows: &[PartitionLag]) -> BTreeMap<PartitionName, Duration> {
+        let (mut unread_ages, mut unread) = (BTreeMap::new(), BTreeMap::new());
         for row in rows {
             let (Some(committed), Some(end)) = (&row.committed, row.log_end) else { continue };
             if committed.offset == end {
-                ages.insert(row.partition.clone(), Duration::ZERO);
+                unread_ages.insert(row.partition.clone(), Duration::ZERO);
             } else if committed.offset < end {
                 unread.insert(row.partition.clone(), committed.offset..end);
             }
         }
         if unread.is_empty() {
-            return ages;
+            return unread_ages;
         }
-        let found = self.ages.first_unread(&unread).await;
+        let found = self.age_admin.first_unread_timestamps(&unread).await;
         let now = time::wall_now();
         // A producer's clock may be ahead of this one.
         let age = |timestamp: WallMillis| Duration::from_millis(u64::try_from(now - timestamp.0).unwrap_or(0));
-        ages.extend(found.into_iter().map(|(partition, timestamp)| (partition, age(timestamp))));
-        ages
+        unread_ages.extend(found.into_iter().map(|(partition, timestamp)| (partition, age(timestamp))));
+        unread_ages
     }
 }

@@ -19,21 +19,21 @@ impl TopicScope {
     /// # Errors
     /// What is wrong, in words.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let wrong = || format!("'{text}' is not TOPIC or TOPIC:PARTITION,..");
+        let invalid = || format!("'{text}' is not TOPIC or TOPIC:PARTITION,..");
         let (topic, list) = text.split_once(':').unwrap_or((text, ""));
         if topic.is_empty() || text.ends_with(':') {
-            return Err(wrong());
+            return Err(invalid());
         }
         let index = |part: &str| part.trim().parse().ok().filter(|index| *index >= 0).map(PartitionIndex);
         let listed = list.split(',').filter(|_| !list.is_empty()).map(index);
-        let partitions = listed.collect::<Option<BTreeSet<_>>>().ok_or_else(wrong)?;
+        let partitions = listed.collect::<Option<BTreeSet<_>>>().ok_or_else(invalid)?;
         Ok(Self { topic: topic.to_owned(), partitions })
     }
 
     /// The partitions that are meant, of all those that are there; those that are named are meant in any case.
-    pub fn of<'a>(&self, there: impl Iterator<Item = &'a PartitionName>) -> BTreeSet<PartitionName> {
+    pub fn select<'a>(&self, existing: impl Iterator<Item = &'a PartitionName>) -> BTreeSet<PartitionName> {
         if self.partitions.is_empty() {
-            return there.filter(|partition| *partition.topic == *self.topic).cloned().collect();
+            return existing.filter(|partition| *partition.topic == *self.topic).cloned().collect();
         }
         self.partitions.iter().map(|index| PartitionName::new(&self.topic, *index)).collect()
     }
@@ -41,7 +41,7 @@ impl TopicScope {
 
 /// Whose offsets are to change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub enum ResetScope {
     /// All that the group has committed.
     Committed,
     /// These topics.
@@ -64,24 +64,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_topic_stands_alone_or_with_its_partitions() {
+    fn topic_scope_parses_with_and_without_partition_list() {
         let indexes = |text: &str| {
             TopicScope::parse(text).map(|scope| scope.partitions.iter().map(|index| index.0).collect::<Vec<_>>())
         };
         assert_eq!(indexes("orders"), Ok(vec![]));
         assert_eq!(indexes("orders:2,0"), Ok(vec![0, 2]));
-        for wrong in ["", ":1", "orders:", "orders:x", "orders:-1", "orders:1,"] {
-            assert!(indexes(wrong).is_err(), "{wrong}");
+        for invalid in ["", ":1", "orders:", "orders:x", "orders:-1", "orders:1,"] {
+            assert!(indexes(invalid).is_err(), "{invalid}");
         }
     }
 
     #[test]
-    fn without_partitions_those_that_are_there_are_meant() {
+    fn topic_scope_selects_all_existing_partitions_when_none_are_listed() {
         let name = |topic: &str, index| PartitionName::new(topic, PartitionIndex(index));
-        let there = [name("a", 0), name("a", 1), name("b", 0)];
-        let meant = |text: &str| TopicScope::parse(text).expect("valid").of(there.iter());
-        assert_eq!(meant("a"), [name("a", 0), name("a", 1)].into());
-        assert_eq!(meant("a:7"), [name("a", 7)].into());
-        assert_eq!(meant("c"), BTreeSet::new());
+        let existing = [name("a", 0), name("a", 1), name("b", 0)];
+        let selected = |text: &str| TopicScope::parse(text).expect("valid").select(existing.iter());
+        assert_eq!(selected("a"), [name("a", 0), name("a", 1)].into());
+        assert_eq!(selected("a:7"), [name("a", 7)].into());
+        assert_eq!(selected("c"), BTreeSet::new());
     }
 }

@@ -19,8 +19,8 @@ pub fn encode(samples: &[Sample]) -> String {
             text.push_str(&format!("# HELP {name} {help}\n# TYPE {name} {}\n", kind_name(*kind)));
         }
         text.push_str(name);
-        for (at, (label, value)) in labels.iter().enumerate() {
-            let opening = if at == 0 { '{' } else { ',' };
+        for (index, (label, value)) in labels.iter().enumerate() {
+            let opening = if index == 0 { '{' } else { ',' };
             write!(text, "{opening}{label}=\"{}\"", escaped(value)).expect("a string takes everything");
         }
         text.push_str(if labels.is_empty() { " " } else { "} " });
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn samples_of_one_metric_stand_together() {
+    fn encode_groups_samples_by_metric_and_escapes_labels() {
         let samples = [
             Sample::counter("b_total", "More", 3).with("topic", "one"),
             Sample::gauge("a", "Something", 0.5),

@@ -3,14 +3,13 @@
 mod quotas;
 
 use super::{
-    BOOTSTRAP, COMMAND_CONFIG, ClientSettings, Tool, ZOOKEEPER, action, goes_with,
-    options::{Options, Spec},
-    words,
+    BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, ZOOKEEPER, action, broker_message, check_invalid_args,
+    options::{OptionSpec, ToolOptions},
 };
-use crate::{output::Failure, properties};
+use crate::{output::CliError, properties};
 use client::{
     ClientError,
-    admin::{Admin, ConfigChange, ConfigChanges, ConfigEntry, ConfigResource, QuotaMatch},
+    admin::{Admin, AlterConfigOp, AlterConfigOps, ConfigEntry, ConfigResource, QuotaMatch},
 };
 use protocol::{error_code::ErrorCode, ids::BrokerId};
 use runtime::task::block_on_real;
@@ -24,7 +23,7 @@ pub const TOOL: Tool = Tool {
     name: "kafka-configs",
     about: "This tool helps to manipulate and describe the settings of a topic, a broker, a group or a client metrics subscription.",
     options: OPTIONS,
-    instead: &[
+    unsupported: &[
         ZOOKEEPER,
         ("--bootstrap-controller", "write --bootstrap-server HOST:PORT: brokers pass the question on"),
         (
@@ -36,29 +35,33 @@ pub const TOOL: Tool = Tool {
     run,
 };
 
-const OPTIONS: &[Spec] = &[
+const OPTIONS: &[OptionSpec] = &[
     BOOTSTRAP,
     COMMAND_CONFIG,
-    Spec::flag(&["--describe"], "List the settings of the entity."),
-    Spec::flag(&["--alter"], "Alter the settings of the entity."),
-    Spec::value(&["--entity-type"], "TYPE", "topics, brokers, groups, client-metrics, users, clients or ips."),
-    Spec::value(&["--entity-name"], "NAME", "The entity's name, or the broker's id."),
-    Spec::flag(&["--entity-default"], "The defaults of all brokers, users, clients or IP addresses."),
-    Spec::value(&["--topic"], "NAME", "As --entity-type topics --entity-name NAME."),
-    Spec::value(&["--broker"], "ID", "As --entity-type brokers --entity-name ID."),
-    Spec::flag(&["--broker-defaults"], "As --entity-type brokers --entity-default."),
-    Spec::value(&["--group"], "ID", "As --entity-type groups --entity-name ID."),
-    Spec::value(&["--client-metrics"], "NAME", "As --entity-type client-metrics --entity-name NAME."),
-    Spec::value(&["--user"], "NAME", "As --entity-type users --entity-name NAME."),
-    Spec::flag(&["--user-defaults"], "As --entity-type users --entity-default."),
-    Spec::value(&["--client"], "ID", "As --entity-type clients --entity-name ID."),
-    Spec::flag(&["--client-defaults"], "As --entity-type clients --entity-default."),
-    Spec::value(&["--ip"], "ADDRESS", "As --entity-type ips --entity-name ADDRESS."),
-    Spec::flag(&["--ip-defaults"], "As --entity-type ips --entity-default."),
-    Spec::flag(&["--all"], "Those that have their default, too."),
-    Spec::value(&["--add-config"], "K=V,..", "What to set; square brackets around a value that has commas: k=[v1,v2]."),
-    Spec::value(&["--add-config-file"], "FILE", "A properties file of what to set."),
-    Spec::value(&["--delete-config"], "K,..", "What to take back."),
+    OptionSpec::flag(&["--describe"], "List the settings of the entity."),
+    OptionSpec::flag(&["--alter"], "Alter the settings of the entity."),
+    OptionSpec::value(&["--entity-type"], "TYPE", "topics, brokers, groups, client-metrics, users, clients or ips."),
+    OptionSpec::value(&["--entity-name"], "NAME", "The entity's name, or the broker's id."),
+    OptionSpec::flag(&["--entity-default"], "The defaults of all brokers, users, clients or IP addresses."),
+    OptionSpec::value(&["--topic"], "NAME", "As --entity-type topics --entity-name NAME."),
+    OptionSpec::value(&["--broker"], "ID", "As --entity-type brokers --entity-name ID."),
+    OptionSpec::flag(&["--broker-defaults"], "As --entity-type brokers --entity-default."),
+    OptionSpec::value(&["--group"], "ID", "As --entity-type groups --entity-name ID."),
+    OptionSpec::value(&["--client-metrics"], "NAME", "As --entity-type client-metrics --entity-name NAME."),
+    OptionSpec::value(&["--user"], "NAME", "As --entity-type users --entity-name NAME."),
+    OptionSpec::flag(&["--user-defaults"], "As --entity-type users --entity-default."),
+    OptionSpec::value(&["--client"], "ID", "As --entity-type clients --entity-name ID."),
+    OptionSpec::flag(&["--client-defaults"], "As --entity-type clients --entity-default."),
+    OptionSpec::value(&["--ip"], "ADDRESS", "As --entity-type ips --entity-name ADDRESS."),
+    OptionSpec::flag(&["--ip-defaults"], "As --entity-type ips --entity-default."),
+    OptionSpec::flag(&["--all"], "Those that have their default, too."),
+    OptionSpec::value(
+        &["--add-config"],
+        "K=V,..",
+        "What to set; square brackets around a value that has commas: k=[v1,v2].",
+    ),
+    OptionSpec::value(&["--add-config-file"], "FILE", "A properties file of what to set."),
+    OptionSpec::value(&["--delete-config"], "K,..", "What to take back."),
 ];
 
 const RULES: &[(&str, &[&str])] = &[
@@ -88,12 +91,12 @@ const DEFAULT_OPTIONS: &[(&str, &str)] = &[
 ];
 
 /// The entity type that the options name, and which entities of that type.
-fn selection(options: &Options) -> Result<(&str, QuotaMatch), Failure> {
+fn selection(options: &ToolOptions) -> Result<(&str, QuotaMatch), CliError> {
     let short = NAME_OPTIONS.iter().chain(DEFAULT_OPTIONS).map(|(option, _)| *option);
     let selectors: Vec<&str> =
         ["--entity-name", "--entity-default"].into_iter().chain(short).filter(|option| options.has(option)).collect();
     if selectors.len() > 1 {
-        return Err(Failure::new(format!("{} cannot be specified together", selectors.join(" and "))));
+        return Err(CliError::new(format!("{} cannot be specified together", selectors.join(" and "))));
     }
     let mut given = Vec::new();
     if let Some(entity_type) = options.get("--entity-type") {
@@ -111,9 +114,9 @@ fn selection(options: &Options) -> Result<(&str, QuotaMatch), Failure> {
         given.extend(options.has(option).then_some((entity_type, QuotaMatch::Default)));
     }
     if given.len() > 1 {
-        return Err(Failure::new("--entity-type and an option that implies a type cannot be specified together"));
+        return Err(CliError::new("--entity-type and an option that implies a type cannot be specified together"));
     }
-    given.pop().ok_or_else(|| Failure::new("At least one entity type must be specified"))
+    given.pop().ok_or_else(|| CliError::new("At least one entity type must be specified"))
 }
 
 /// Whose settings.
@@ -133,11 +136,12 @@ enum Entity {
 }
 
 impl Entity {
-    fn new(options: &Options) -> Result<Self, Failure> {
+    fn new(options: &ToolOptions) -> Result<Self, CliError> {
         let broker = |id: &str| {
-            let wrong =
-                |_| Failure::new(format!("The entity name for brokers must be a valid integer broker id, found: {id}"));
-            id.parse().map(BrokerId).map_err(wrong)
+            let invalid = |_| {
+                CliError::new(format!("The entity name for brokers must be a valid integer broker id, found: {id}"))
+            };
+            id.parse().map(BrokerId).map_err(invalid)
         };
         let (entity_type, selected) = selection(options)?;
         match (entity_type, selected) {
@@ -151,12 +155,12 @@ impl Entity {
             ("client-metrics", QuotaMatch::Exact(name)) => Ok(Self::Subscription(name)),
             ("client-metrics", QuotaMatch::Any) => Ok(Self::Subscriptions),
             ("topics" | "groups" | "client-metrics", QuotaMatch::Default) => {
-                Err(Failure::new(format!("--entity-default must not be specified with {entity_type}")))
+                Err(CliError::new(format!("--entity-default must not be specified with {entity_type}")))
             }
             ("users", selected) => Ok(Self::Quotas("user", selected)),
             ("clients", selected) => Ok(Self::Quotas("client-id", selected)),
             ("ips", selected) => Ok(Self::Quotas("ip", selected)),
-            (other, _) => Err(Failure::new(format!(
+            (other, _) => Err(CliError::new(format!(
                 "Invalid entity type {other}, the entity type must be one of topics, brokers, groups, client-metrics, users, \
                  clients, ips"
             ))),
@@ -164,7 +168,7 @@ impl Entity {
     }
 
     /// As it stands in a sentence (`ConfigCommand.describeResourceConfig`).
-    fn words(&self) -> String {
+    fn display_name(&self) -> String {
         match self {
             Self::Topics => "topics".to_owned(),
             Self::Topic(name) => format!("topic {name}"),
@@ -192,15 +196,15 @@ impl Entity {
     }
 }
 
-fn run(options: &Options) -> Result<ExitCode, Failure> {
-    let asked = action(options, &["--describe", "--alter"], "--describe, --alter")?;
-    goes_with(options, asked, RULES)?;
+fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
+    let command = action(options, &["--describe", "--alter"], "--describe, --alter")?;
+    check_invalid_args(options, command, RULES)?;
     let entity = Entity::new(options)?;
-    let settings = ClientSettings::new(options, "--command-config")?;
-    let changes = if asked == "--alter" { changes(options)? } else { ConfigChanges::new() };
+    let settings = ToolClientConfig::new(options, "--command-config")?;
+    let changes = if command == "--alter" { changes(options)? } else { AlterConfigOps::new() };
     block_on_real(async {
         let admin = settings.admin();
-        match asked {
+        match command {
             "--alter" => alter(&admin, entity, changes).await,
             _ => describe(&admin, entity, options.has("--all")).await,
         }
@@ -208,28 +212,28 @@ fn run(options: &Options) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn failed(error: &ClientError) -> Failure {
-    Failure::new(format!("Error while executing config command: {}", words(error)))
+fn command_error(error: &ClientError) -> CliError {
+    CliError::new(format!("Error while executing config command: {}", broker_message(error)))
 }
 
 /// What is to be set and taken back.
-fn changes(options: &Options) -> Result<ConfigChanges, Failure> {
-    let mut changes = ConfigChanges::new();
+fn changes(options: &ToolOptions) -> Result<AlterConfigOps, CliError> {
+    let mut changes = AlterConfigOps::new();
     if let Some(file) = options.get("--add-config-file") {
         let pairs = properties::read(Path::new(file))?;
-        changes.extend(pairs.into_iter().map(|(key, value)| (key, ConfigChange::Set(value))));
+        changes.extend(pairs.into_iter().map(|(key, value)| (key, AlterConfigOp::Set(value))));
     }
-    for (key, value) in options.get("--add-config").map(added).transpose()?.unwrap_or_default() {
-        changes.insert(key, ConfigChange::Set(value));
+    for (key, value) in options.get("--add-config").map(parse_added_configs).transpose()?.unwrap_or_default() {
+        changes.insert(key, AlterConfigOp::Set(value));
     }
     let deleted = options.get("--delete-config").unwrap_or_default().split(',').map(str::trim);
     for key in deleted.filter(|key| !key.is_empty()) {
-        if changes.insert(key.to_owned(), ConfigChange::Delete).is_some() {
-            return Err(Failure::new(format!("{key} is both added and deleted")));
+        if changes.insert(key.to_owned(), AlterConfigOp::Delete).is_some() {
+            return Err(CliError::new(format!("{key} is both added and deleted")));
         }
     }
     if changes.is_empty() {
-        return Err(Failure::new(
+        return Err(CliError::new(
             "requirement failed: At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter",
         ));
     }
@@ -237,7 +241,7 @@ fn changes(options: &Options) -> Result<ConfigChanges, Failure> {
 }
 
 /// Reads `k1=v1,k2=[v1,v2]` (`ConfigCommand.parseConfigsToBeAdded`).
-fn added(text: &str) -> Result<BTreeMap<String, String>, Failure> {
+fn parse_added_configs(text: &str) -> Result<BTreeMap<String, String>, CliError> {
     let mut parts = vec![String::new()];
     let mut depth = 0usize;
     for symbol in text.chars() {
@@ -259,39 +263,39 @@ fn added(text: &str) -> Result<BTreeMap<String, String>, Failure> {
         let inner = value.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(value);
         Some((key.trim().to_owned(), inner.to_owned()))
     };
-    let wrong = "requirement failed: Invalid entity config: all configs to be added must be in the format \"key=val\" or \
+    let invalid = "requirement failed: Invalid entity config: all configs to be added must be in the format \"key=val\" or \
                  \"key=[val1,val2]\" to group values which contain commas.";
     let pairs = parts.iter().filter(|part| !part.trim().is_empty()).map(pair).collect::<Option<_>>();
-    pairs.ok_or_else(|| Failure::new(wrong))
+    pairs.ok_or_else(|| CliError::new(invalid))
 }
 
-async fn alter(admin: &Admin, entity: Entity, changes: ConfigChanges) -> Result<(), Failure> {
+async fn alter(admin: &Admin, entity: Entity, changes: AlterConfigOps) -> Result<(), CliError> {
     if matches!(entity, Entity::Quotas(..)) {
-        return Err(Failure::new("quotas and SCRAM credentials cannot be altered: they are not served"));
+        return Err(CliError::new("quotas and SCRAM credentials cannot be altered: they are not served"));
     }
     let Some((resource, _)) = entity.resource() else {
-        return Err(Failure::new(format!(
+        return Err(CliError::new(format!(
             "--entity-name or --entity-default must be specified with --alter of {}",
-            entity.words()
+            entity.display_name()
         )));
     };
-    let outcomes = admin.alter_configs(&BTreeMap::from([(resource, changes)]), false).await;
-    for outcome in outcomes.map_err(|error| failed(&error))?.into_values() {
-        outcome.map_err(|error| failed(&error))?;
+    let results = admin.incremental_alter_configs(&BTreeMap::from([(resource, changes)]), false).await;
+    for result in results.map_err(|error| command_error(&error))?.into_values() {
+        result.map_err(|error| command_error(&error))?;
     }
     let default = if entity == Entity::BrokerDefaults { "default " } else { "" };
-    println!("Completed updating {default}config for {}.", entity.words());
+    println!("Completed updating {default}config for {}.", entity.display_name());
     Ok(())
 }
 
-async fn describe(admin: &Admin, entity: Entity, all: bool) -> Result<(), Failure> {
+async fn describe(admin: &Admin, entity: Entity, all: bool) -> Result<(), CliError> {
     let entities: Vec<Entity> = match entity {
         Entity::Topics => {
-            let listed = admin.list_topics().await.map_err(|error| failed(&error))?;
+            let listed = admin.list_topics().await.map_err(|error| command_error(&error))?;
             listed.into_iter().map(|topic| Entity::Topic(topic.name)).collect()
         }
         Entity::Brokers => {
-            let cluster = admin.describe_cluster().await.map_err(|error| failed(&error))?;
+            let cluster = admin.describe_cluster().await.map_err(|error| command_error(&error))?;
             let brokers = cluster.brokers.into_iter().map(|broker| Entity::Broker(broker.broker_id));
             brokers.chain([Entity::BrokerDefaults]).collect()
         }
@@ -312,10 +316,10 @@ async fn describe(admin: &Admin, entity: Entity, all: bool) -> Result<(), Failur
 }
 
 /// The groups that exist or have settings.
-async fn group_ids(admin: &Admin) -> Result<BTreeSet<String>, Failure> {
-    let listed = admin.list_groups(&BTreeSet::new(), &BTreeSet::new()).await.map_err(|error| failed(&error))?;
+async fn group_ids(admin: &Admin) -> Result<BTreeSet<String>, CliError> {
+    let listed = admin.list_groups(&BTreeSet::new(), &BTreeSet::new()).await.map_err(|error| command_error(&error))?;
     let mut ids: BTreeSet<String> = listed.into_iter().map(|group| group.group_id).collect();
-    for resource in admin.list_config_resources().await.map_err(|error| failed(&error))? {
+    for resource in admin.list_config_resources().await.map_err(|error| command_error(&error))? {
         if let ConfigResource::Group(id) = resource {
             ids.insert(id);
         }
@@ -323,9 +327,9 @@ async fn group_ids(admin: &Admin) -> Result<BTreeSet<String>, Failure> {
     Ok(ids)
 }
 
-async fn subscription_names(admin: &Admin) -> Result<BTreeSet<String>, Failure> {
+async fn subscription_names(admin: &Admin) -> Result<BTreeSet<String>, CliError> {
     let mut names = BTreeSet::new();
-    for resource in admin.list_config_resources().await.map_err(|error| failed(&error))? {
+    for resource in admin.list_config_resources().await.map_err(|error| command_error(&error))? {
         if let ConfigResource::ClientMetrics(name) = resource {
             names.insert(name);
         }
@@ -334,7 +338,7 @@ async fn subscription_names(admin: &Admin) -> Result<BTreeSet<String>, Failure> 
 }
 
 /// Prints Kafka's notice if the entity is a group or a subscription that does not exist; brokers describe any such name.
-async fn is_reported_missing(admin: &Admin, entity: &Entity) -> Result<bool, Failure> {
+async fn is_reported_missing(admin: &Admin, entity: &Entity) -> Result<bool, CliError> {
     let (kind, name, known) = match entity {
         Entity::Group(name) => ("group", name, group_ids(admin).await?),
         Entity::Subscription(name) => ("client-metric", name, subscription_names(admin).await?),
@@ -347,10 +351,10 @@ async fn is_reported_missing(admin: &Admin, entity: &Entity) -> Result<bool, Fai
     Ok(is_missing)
 }
 
-async fn describe_one(admin: &Admin, entity: &Entity, all: bool) -> Result<(), Failure> {
+async fn describe_one(admin: &Admin, entity: &Entity, all: bool) -> Result<(), CliError> {
     // What is described without --all is what was changed while the cluster ran.
     let (resource, source) = entity.resource().expect("`describe` passes single resources");
-    let mut described = admin.describe_configs(&[resource]).await.map_err(|error| failed(&error))?;
+    let mut described = admin.describe_configs(&[resource]).await.map_err(|error| command_error(&error))?;
     let entries = match described.pop().map(|description| description.entries) {
         Some(Ok(entries)) => entries,
         Some(Err(error)) => {
@@ -358,22 +362,22 @@ async fn describe_one(admin: &Admin, entity: &Entity, all: bool) -> Result<(), F
                 println!("The topic '{name}' doesn't exist and doesn't have dynamic config.");
                 return Ok(());
             }
-            return Err(failed(&error));
+            return Err(command_error(&error));
         }
-        None => return Err(Failure::new(format!("nothing is told of {}", entity.words()))),
+        None => return Err(CliError::new(format!("nothing is told of {}", entity.display_name()))),
     };
-    let which = if all { "All" } else { "Dynamic" };
+    let scope = if all { "All" } else { "Dynamic" };
     match entity {
-        Entity::BrokerDefaults => println!("Default configs for {} are:", entity.words()),
-        other => println!("{which} configs for {} are:", other.words()),
+        Entity::BrokerDefaults => println!("Default configs for {} are:", entity.display_name()),
+        other => println!("{scope} configs for {} are:", other.display_name()),
     }
     for (key, entry) in entries.iter().filter(|(_, entry)| all || entry.source == source) {
-        println!("{}", line(key, entry));
+        println!("{}", format_entry(key, entry));
     }
     Ok(())
 }
 
-fn line(key: &str, entry: &ConfigEntry) -> String {
+fn format_entry(key: &str, entry: &ConfigEntry) -> String {
     let value = |value: &Option<String>| value.clone().unwrap_or_else(|| "null".to_owned());
     let synonym = |synonym: &client::admin::ConfigSynonym| {
         format!("{}:{}={}", source_name(synonym.source), synonym.name, value(&synonym.value))
@@ -401,12 +405,12 @@ mod tests {
     use super::*;
 
     fn entity(line: &str) -> Result<Entity, String> {
-        let options = Options::parse(OPTIONS, line.split(' ').map(String::from)).expect("valid");
-        Entity::new(&options).map_err(|failure| failure.what)
+        let options = ToolOptions::parse(OPTIONS, line.split(' ').map(String::from)).expect("valid");
+        Entity::new(&options).map_err(|failure| failure.message)
     }
 
     #[test]
-    fn an_entity_has_a_long_and_a_short_name() {
+    fn entity_parses_from_long_and_shorthand_options() {
         let topic = Ok(Entity::Topic("orders".to_owned()));
         assert_eq!(entity("--entity-type topics --entity-name orders"), topic);
         assert_eq!(entity("--topic orders"), topic);
@@ -422,22 +426,22 @@ mod tests {
     }
 
     #[test]
-    fn entity_is_refused_when_options_name_two() {
+    fn entity_is_rejected_when_options_select_two() {
         for line in ["--entity-type brokers --entity-name 1 --entity-default", "--topic a --entity-name b"] {
             assert!(entity(line).is_err_and(|failure| failure.contains("cannot be specified together")), "{line}");
         }
     }
 
     #[test]
-    fn brackets_keep_a_value_with_commas_together() {
-        let read = added("retention.ms=5, cleanup.policy=[compact,delete]").expect("valid");
-        assert_eq!(read["cleanup.policy"], "compact,delete");
-        assert_eq!(read["retention.ms"], "5");
-        assert!(added("retention.ms").is_err());
+    fn add_config_keeps_commas_inside_brackets() {
+        let configs = parse_added_configs("retention.ms=5, cleanup.policy=[compact,delete]").expect("valid");
+        assert_eq!(configs["cleanup.policy"], "compact,delete");
+        assert_eq!(configs["retention.ms"], "5");
+        assert!(parse_added_configs("retention.ms").is_err());
     }
 
     #[test]
-    fn a_setting_is_told_with_every_place_that_gives_it() {
+    fn config_entry_is_printed_with_all_synonyms() {
         let synonym = |name: &str, value: &str, source| client::admin::ConfigSynonym {
             name: name.to_owned(),
             value: Some(value.to_owned()),
@@ -451,7 +455,7 @@ mod tests {
             synonyms: vec![synonym("retention.ms", "5", 1), synonym("log.retention.hours", "168", 5)],
         };
         assert_eq!(
-            line("retention.ms", &entry),
+            format_entry("retention.ms", &entry),
             "  retention.ms=5 sensitive=false synonyms={DYNAMIC_TOPIC_CONFIG:retention.ms=5, DEFAULT_CONFIG:log.retention.hours=168}"
         );
     }

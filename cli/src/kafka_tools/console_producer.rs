@@ -1,17 +1,17 @@
 //! `kafka-console-producer` (`org.apache.kafka.tools.ConsoleProducer`).
 
-mod lines;
+mod line_reader;
 
 use super::{
-    BOOTSTRAP, COMMAND_CONFIG, ClientSettings, Tool, ZOOKEEPER, milliseconds,
-    options::{OptionError, Options, Spec},
+    BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, ZOOKEEPER, milliseconds,
+    options::{OptionError, OptionSpec, ToolOptions},
 };
-use crate::{deliveries::Deliveries, output::Failure, properties};
+use crate::{deliveries::DeliveryReporter, output::CliError, properties};
 use client::{
     cluster::Cluster,
     producer::{Acks, ProduceError, Producer, ProducerOptions, RecordMetadata},
 };
-use lines::{LineError, Lines};
+use line_reader::{LineReader, LineReaderError};
 use protocol::compression::Compression;
 use runtime::task::block_on_real;
 use std::{
@@ -28,7 +28,7 @@ pub const TOOL: Tool = Tool {
     name: "kafka-console-producer",
     about: "This tool helps to read data from standard input and publish it to Kafka.",
     options: OPTIONS,
-    instead: &[
+    unsupported: &[
         ZOOKEEPER,
         ("--line-reader", "write --reader-property: each line is a record"),
         ("--socket-buffer-size", "leave it out: the system sizes the buffer"),
@@ -38,28 +38,33 @@ pub const TOOL: Tool = Tool {
     run,
 };
 
-const OPTIONS: &[Spec] = &[
+const OPTIONS: &[OptionSpec] = &[
     BOOTSTRAP,
-    Spec::value(&["--command-config", "--producer.config"], "FILE", COMMAND_CONFIG.help),
-    Spec::values(&["--command-property", "--producer-property"], "KEY=VALUE", "A property of the producer."),
-    Spec::value(&["--topic"], "TOPIC", "The topic to write to."),
-    Spec::values(
+    OptionSpec::value(&["--command-config", "--producer.config"], "FILE", COMMAND_CONFIG.help),
+    OptionSpec::values(&["--command-property", "--producer-property"], "KEY=VALUE", "A property of the producer."),
+    OptionSpec::value(&["--topic"], "TOPIC", "The topic to write to."),
+    OptionSpec::values(
         &["--reader-property", "--property"],
         "KEY=VALUE",
         "How lines are read: parse.key, parse.headers, key.separator, headers.delimiter, headers.separator, \
          headers.key.separator, null.marker, ignore.error.",
     ),
-    Spec::value(&["--reader-config"], "FILE", "A file of such properties."),
-    Spec::optional(&["--compression-codec"], "CODEC", "gzip", "none, gzip, snappy, lz4 or zstd; gzip without a value."),
-    Spec::value(&["--batch-size", "--max-partition-memory-bytes"], "BYTES", "As batch.size."),
-    Spec::value(&["--request-required-acks"], "ACKS", "As acks: 0, 1, -1 or all."),
-    Spec::value(&["--request-timeout-ms"], "MS", "As request.timeout.ms."),
-    Spec::value(&["--message-send-max-retries"], "COUNT", "As retries."),
-    Spec::value(&["--timeout"], "MS", "As linger.ms."),
-    Spec::value(&["--max-block-ms"], "MS", "As max.block.ms."),
-    Spec::value(&["--max-memory-bytes"], "BYTES", "As buffer.memory."),
-    Spec::value(&["--metadata-expiry-ms"], "MS", "As metadata.max.age.ms."),
-    Spec::flag(&["--sync"], "Wait for each record before the next is sent."),
+    OptionSpec::value(&["--reader-config"], "FILE", "A file of such properties."),
+    OptionSpec::optional(
+        &["--compression-codec"],
+        "CODEC",
+        "gzip",
+        "none, gzip, snappy, lz4 or zstd; gzip without a value.",
+    ),
+    OptionSpec::value(&["--batch-size", "--max-partition-memory-bytes"], "BYTES", "As batch.size."),
+    OptionSpec::value(&["--request-required-acks"], "ACKS", "As acks: 0, 1, -1 or all."),
+    OptionSpec::value(&["--request-timeout-ms"], "MS", "As request.timeout.ms."),
+    OptionSpec::value(&["--message-send-max-retries"], "COUNT", "As retries."),
+    OptionSpec::value(&["--timeout"], "MS", "As linger.ms."),
+    OptionSpec::value(&["--max-block-ms"], "MS", "As max.block.ms."),
+    OptionSpec::value(&["--max-memory-bytes"], "BYTES", "As buffer.memory."),
+    OptionSpec::value(&["--metadata-expiry-ms"], "MS", "As metadata.max.age.ms."),
+    OptionSpec::flag(&["--sync"], "Wait for each record before the next is sent."),
 ];
 
 /// Options that are properties of the producer under other names.
@@ -76,35 +81,35 @@ const PROPERTIES: &[(&str, &str)] = &[
 ];
 
 /// What the producer is to be like.
-struct Wanted {
-    client: ClientSettings,
+struct ProducerConfig {
+    client: ToolClientConfig,
     producer: ProducerOptions,
 }
 
-impl Wanted {
+impl ProducerConfig {
     /// Reads the file, then the properties, then the options: what comes later wins.
-    fn new(options: &Options) -> Result<Self, Failure> {
-        let mut client = ClientSettings::new(options, "")?;
+    fn new(options: &ToolOptions) -> Result<Self, CliError> {
+        let mut client = ToolClientConfig::new(options, "")?;
         client.cluster.allow_auto_topic_creation = true;
-        let mut wanted = Self { client, producer: ProducerOptions::default() };
+        let mut config = Self { client, producer: ProducerOptions::default() };
         if let Some(file) = options.get("--command-config") {
             for (key, value) in properties::read(Path::new(file))? {
-                wanted.set(&key, &value)?;
+                config.set(&key, &value)?;
             }
         }
         for (key, value) in options.pairs("--command-property") {
-            wanted.set(key, value)?;
+            config.set(key, value)?;
         }
         for (option, key) in PROPERTIES {
             if let Some(value) = options.get(option) {
-                wanted.set(key, value)?;
+                config.set(key, value)?;
             }
         }
-        wanted.producer.idempotent &= wanted.producer.acks == Acks::All;
-        Ok(wanted)
+        config.producer.idempotent &= config.producer.acks == Acks::All;
+        Ok(config)
     }
 
-    fn set(&mut self, key: &str, value: &str) -> Result<(), Failure> {
+    fn set(&mut self, key: &str, value: &str) -> Result<(), CliError> {
         let value = value.trim();
         let producer = &mut self.producer;
         match key {
@@ -113,7 +118,7 @@ impl Wanted {
                     "0" => Acks::None,
                     "1" => Acks::Leader,
                     "all" | "-1" => Acks::All,
-                    other => return Err(Failure::new(format!("acks is 0, 1, -1 or all, not '{other}'"))),
+                    other => return Err(CliError::new(format!("acks is 0, 1, -1 or all, not '{other}'"))),
                 }
             }
             "compression.type" => producer.compression = compression(value)?,
@@ -137,43 +142,43 @@ impl Wanted {
     }
 }
 
-fn number<T: std::str::FromStr>(key: &str, value: &str) -> Result<T, Failure> {
-    value.parse().map_err(|_| Failure::new(format!("{key}: '{value}' is not such a number")))
+fn number<T: std::str::FromStr>(key: &str, value: &str) -> Result<T, CliError> {
+    value.parse().map_err(|_| CliError::new(format!("{key}: '{value}' is not such a number")))
 }
 
-fn compression(value: &str) -> Result<Compression, Failure> {
+fn compression(value: &str) -> Result<Compression, CliError> {
     match value {
         "none" => Ok(Compression::None),
         "gzip" => Ok(Compression::Gzip),
         "snappy" => Ok(Compression::Snappy),
         "lz4" => Ok(Compression::Lz4),
         "zstd" => Ok(Compression::Zstd),
-        other => Err(Failure::new(format!("'{other}' is no compression: write none, gzip, snappy, lz4 or zstd"))),
+        other => Err(CliError::new(format!("'{other}' is no compression: write none, gzip, snappy, lz4 or zstd"))),
     }
 }
 
-fn run(options: &Options) -> Result<ExitCode, Failure> {
-    if !options.rest.is_empty() {
-        return Err(OptionError::Unknown(options.rest.join(" ")).into());
+fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
+    if !options.positional.is_empty() {
+        return Err(OptionError::Unknown(options.positional.join(" ")).into());
     }
     let topic = options.required("--topic")?.to_owned();
-    let wanted = Wanted::new(options)?;
-    let lines = lines(options)?;
+    let config = ProducerConfig::new(options)?;
+    let reader = line_reader(options)?;
     let is_terminal = std::io::stdin().is_terminal();
-    let one_by_one = options.has("--sync") || is_terminal;
+    let is_sync = options.has("--sync") || is_terminal;
     let errors = Arc::new(ErrorLog { topic, has_failed: AtomicBool::new(false) });
     block_on_real(async {
-        let producer = Producer::new(Cluster::new(wanted.client.cluster.clone()), wanted.producer.clone());
+        let producer = Producer::new(Cluster::new(config.client.cluster.clone()), config.producer.clone());
         let shared = errors.clone();
-        let deliveries = Deliveries::start(move |sizes, result| shared.report(sizes, result));
+        let deliveries = DeliveryReporter::start(move |sizes, result| shared.report(sizes, result));
         let sent = async {
             prompt(is_terminal)?;
             for (line, number) in std::io::stdin().lock().split(b'\n').zip(1..) {
                 let line = line?;
-                let record = lines.record(line.strip_suffix(b"\r").unwrap_or(&line), number)?;
+                let record = reader.record(line.strip_suffix(b"\r").unwrap_or(&line), number)?;
                 let sizes = (record.key.as_ref().map(|key| key.len()), record.value.as_ref().map(|value| value.len()));
                 match producer.enqueue(&errors.topic, None, record).await {
-                    Ok(delivery) if one_by_one => errors.report(sizes, delivery.await),
+                    Ok(delivery) if is_sync => errors.report(sizes, delivery.await),
                     Ok(delivery) => deliveries.push(sizes, delivery).await,
                     Err(error) => errors.report(sizes, Err(error)),
                 }
@@ -196,9 +201,9 @@ fn prompt(is_terminal: bool) -> std::io::Result<()> {
     Ok(())
 }
 
-fn lines(options: &Options) -> Result<Lines, Failure> {
-    let mut lines = Lines::default();
-    let mut set = |key: &str, value: &str| -> Result<(), LineError> { lines.set(key, value) };
+fn line_reader(options: &ToolOptions) -> Result<LineReader, CliError> {
+    let mut line_reader = LineReader::default();
+    let mut set = |key: &str, value: &str| -> Result<(), LineReaderError> { line_reader.set(key, value) };
     if let Some(file) = options.get("--reader-config") {
         for (key, value) in properties::read(Path::new(file))? {
             set(&key, &value)?;
@@ -207,7 +212,7 @@ fn lines(options: &Options) -> Result<Lines, Failure> {
     for (key, value) in options.pairs("--reader-property") {
         set(key, value)?;
     }
-    Ok(lines)
+    Ok(line_reader)
 }
 
 /// The bytes of a record's key and value.
@@ -239,14 +244,14 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn options_stand_above_properties() {
+    fn console_producer_options_override_properties() {
         let line = "--bootstrap-server a:1 --topic t --command-property acks=1 --producer-property linger.ms=7 \
                     --request-required-acks 0 --compression-codec --sync";
-        let options = Options::parse(OPTIONS, line.split_whitespace().map(String::from)).expect("valid");
-        let wanted = Wanted::new(&options).map_err(|failure| failure.what).expect("valid");
-        assert_eq!((wanted.producer.acks, wanted.producer.compression), (Acks::None, Compression::Gzip));
-        assert_eq!(wanted.producer.linger, Duration::from_millis(7));
-        assert!(!wanted.producer.idempotent);
-        assert!(wanted.client.cluster.allow_auto_topic_creation);
+        let options = ToolOptions::parse(OPTIONS, line.split_whitespace().map(String::from)).expect("valid");
+        let config = ProducerConfig::new(&options).map_err(|failure| failure.message).expect("valid");
+        assert_eq!((config.producer.acks, config.producer.compression), (Acks::None, Compression::Gzip));
+        assert_eq!(config.producer.linger, Duration::from_millis(7));
+        assert!(!config.producer.idempotent);
+        assert!(config.client.cluster.allow_auto_topic_creation);
     }
 }

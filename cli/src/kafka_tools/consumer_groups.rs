@@ -4,13 +4,12 @@ mod describe;
 mod reset;
 
 use super::{
-    BOOTSTRAP, COMMAND_CONFIG, ClientSettings, Tool, ZOOKEEPER, goes_with, milliseconds,
-    options::{Options, Spec},
-    words,
+    BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, ZOOKEEPER, broker_message, check_invalid_args, milliseconds,
+    options::{OptionSpec, ToolOptions},
 };
 use crate::{
-    consumer_groups::{ConsumerGroups, TopicScope},
-    output::Failure,
+    consumer_groups::{ConsumerGroupService, TopicScope},
+    output::CliError,
 };
 use client::{
     ClientError, PartitionName,
@@ -29,53 +28,58 @@ pub const TOOL: Tool = Tool {
     about: "This tool helps to list all consumer groups, describe a consumer group, delete consumer group info, or reset \
             consumer group offsets.",
     options: OPTIONS,
-    instead: &[ZOOKEEPER, ("--new-consumer", "leave it out: there are no other groups any more")],
+    unsupported: &[ZOOKEEPER, ("--new-consumer", "leave it out: there are no other groups any more")],
     log: Some("error"),
     run,
 };
 
-const OPTIONS: &[Spec] = &[
+const OPTIONS: &[OptionSpec] = &[
     BOOTSTRAP,
     COMMAND_CONFIG,
-    Spec::flag(&["--list"], "List all consumer groups."),
-    Spec::flag(&["--describe"], "Describe consumer groups: how far they have come, or --members, or --state."),
-    Spec::flag(
+    OptionSpec::flag(&["--list"], "List all consumer groups."),
+    OptionSpec::flag(&["--describe"], "Describe consumer groups: how far they have come, or --members, or --state."),
+    OptionSpec::flag(
         &["--reset-offsets"],
         "Reset the offsets of groups without members; a dry run unless --execute is given.",
     ),
-    Spec::flag(&["--delete"], "Delete groups without members, and their offsets."),
-    Spec::flag(&["--delete-offsets"], "Delete the offsets that a group has of topics that it does not read."),
-    Spec::value(&["--validate-regex"], "REGEX", "Say whether a regular expression for subscriptions is valid."),
-    Spec::values(&["--group"], "GROUP", "The consumer group; may be given more than once."),
-    Spec::flag(&["--all-groups"], "All consumer groups."),
-    Spec::values(
+    OptionSpec::flag(&["--delete"], "Delete groups without members, and their offsets."),
+    OptionSpec::flag(&["--delete-offsets"], "Delete the offsets that a group has of topics that it does not read."),
+    OptionSpec::value(&["--validate-regex"], "REGEX", "Say whether a regular expression for subscriptions is valid."),
+    OptionSpec::values(&["--group"], "GROUP", "The consumer group; may be given more than once."),
+    OptionSpec::flag(&["--all-groups"], "All consumer groups."),
+    OptionSpec::values(
         &["--topic"],
         "TOPIC[:PART,..]",
         "With --reset-offsets and --delete-offsets: a topic, or some partitions.",
     ),
-    Spec::flag(&["--all-topics"], "With --reset-offsets: every partition that the group has committed."),
-    Spec::flag(&["--offsets"], "With --describe: how far each group has come, which is the default."),
-    Spec::flag(&["--members"], "With --describe: the members of each group."),
-    Spec::optional(
+    OptionSpec::flag(&["--all-topics"], "With --reset-offsets: every partition that the group has committed."),
+    OptionSpec::flag(&["--offsets"], "With --describe: how far each group has come, which is the default."),
+    OptionSpec::flag(&["--members"], "With --describe: the members of each group."),
+    OptionSpec::optional(
         &["--state"],
         "STATE,..",
         "",
         "With --describe: the state of each group. With --list: show states, or only groups in one of these.",
     ),
-    Spec::optional(&["--type"], "TYPE,..", "", "With --list: show types, or only groups of these: classic, consumer."),
-    Spec::flag(&["--verbose"], "With --describe: more columns."),
-    Spec::flag(&["--to-earliest"], "Reset to the first offset that is left."),
-    Spec::flag(&["--to-latest"], "Reset to the end."),
-    Spec::flag(&["--to-current"], "Reset to the current offset."),
-    Spec::value(&["--to-offset"], "OFFSET", "Reset to this offset."),
-    Spec::value(&["--shift-by"], "COUNT", "Reset to the current offset and so many more, or fewer."),
-    Spec::value(&["--to-datetime"], "TIME", "Reset to the first record of this time: YYYY-MM-DDTHH:mm:SS.sss"),
-    Spec::value(&["--by-duration"], "DURATION", "Reset to the first record not older than this: PnDTnHnMnS"),
-    Spec::value(&["--from-file"], "FILE", "Reset to the offsets in a CSV file."),
-    Spec::flag(&["--dry-run"], "Only show what --reset-offsets would do: the default."),
-    Spec::flag(&["--execute"], "Do it."),
-    Spec::flag(&["--export"], "Print what --reset-offsets comes to as CSV."),
-    Spec::value(&["--timeout"], "MS", "How long a question may take."),
+    OptionSpec::optional(
+        &["--type"],
+        "TYPE,..",
+        "",
+        "With --list: show types, or only groups of these: classic, consumer.",
+    ),
+    OptionSpec::flag(&["--verbose"], "With --describe: more columns."),
+    OptionSpec::flag(&["--to-earliest"], "Reset to the first offset that is left."),
+    OptionSpec::flag(&["--to-latest"], "Reset to the end."),
+    OptionSpec::flag(&["--to-current"], "Reset to the current offset."),
+    OptionSpec::value(&["--to-offset"], "OFFSET", "Reset to this offset."),
+    OptionSpec::value(&["--shift-by"], "COUNT", "Reset to the current offset and so many more, or fewer."),
+    OptionSpec::value(&["--to-datetime"], "TIME", "Reset to the first record of this time: YYYY-MM-DDTHH:mm:SS.sss"),
+    OptionSpec::value(&["--by-duration"], "DURATION", "Reset to the first record not older than this: PnDTnHnMnS"),
+    OptionSpec::value(&["--from-file"], "FILE", "Reset to the offsets in a CSV file."),
+    OptionSpec::flag(&["--dry-run"], "Only show what --reset-offsets would do: the default."),
+    OptionSpec::flag(&["--execute"], "Do it."),
+    OptionSpec::flag(&["--export"], "Print what --reset-offsets comes to as CSV."),
+    OptionSpec::value(&["--timeout"], "MS", "How long a question may take."),
 ];
 
 const ACTIONS: [&str; 5] = ["--list", "--describe", "--delete", "--reset-offsets", "--delete-offsets"];
@@ -92,24 +96,24 @@ const RULES: &[(&str, &[&str])] = &[
 /// What stands where nothing is known (`MISSING_COLUMN_VALUE`).
 const MISSING: &str = "-";
 /// The least width of most columns.
-const COLUMN: usize = 15;
+const COLUMN_MIN: usize = 15;
 
-fn run(options: &Options) -> Result<ExitCode, Failure> {
+fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
     if let Some(pattern) = options.get("--validate-regex") {
-        println!("{}", validated(pattern));
+        println!("{}", validate_regex(pattern));
         return Ok(ExitCode::SUCCESS);
     }
-    let mut settings = ClientSettings::new(options, "--command-config")?;
+    let mut settings = ToolClientConfig::new(options, "--command-config")?;
     if let Some(timeout) = options.get("--timeout") {
         settings.timeout = milliseconds("--timeout", timeout)?;
     }
-    let words = "--list, --describe, --delete, --reset-offsets, --delete-offsets, --validate-regex";
-    let asked = super::action(options, &ACTIONS, words)?;
-    goes_with(options, asked, RULES)?;
-    check(options, asked)?;
+    let action_names = "--list, --describe, --delete, --reset-offsets, --delete-offsets, --validate-regex";
+    let command = super::action(options, &ACTIONS, action_names)?;
+    check_invalid_args(options, command, RULES)?;
+    check_options(options, command)?;
     block_on_real(async {
-        let groups = ConsumerGroups::new(settings.cluster.clone(), settings.timeout);
-        match asked {
+        let groups = ConsumerGroupService::new(settings.cluster.clone(), settings.timeout);
+        match command {
             "--list" => list(&groups, options).await,
             "--describe" => Box::pin(describe::run(&groups, options)).await,
             "--reset-offsets" => Box::pin(reset::run(&groups, options)).await,
@@ -121,104 +125,105 @@ fn run(options: &Options) -> Result<ExitCode, Failure> {
 }
 
 /// Which options go together (`ConsumerGroupCommandOptions.checkArgs`).
-fn check(options: &Options, asked: &str) -> Result<(), Failure> {
+fn check_options(options: &ToolOptions, command: &str) -> Result<(), CliError> {
     let has = |names: &[&str]| names.iter().filter(|name| options.has(name)).count();
-    let bare = asked.trim_start_matches('-');
-    if ["--describe", "--delete", "--reset-offsets"].contains(&asked) && has(&["--group", "--all-groups"]) == 0 {
-        return Err(Failure::new(format!("Option [{bare}] takes one of these options: [group], [all-groups]")));
+    let bare = command.trim_start_matches('-');
+    if ["--describe", "--delete", "--reset-offsets"].contains(&command) && has(&["--group", "--all-groups"]) == 0 {
+        return Err(CliError::new(format!("Option [{bare}] takes one of these options: [group], [all-groups]")));
     }
     if has(&["--group", "--all-groups"]) == 2 {
-        return Err(Failure::new("Option \"[group]\" can't be used with option \"[all-groups]\""));
+        return Err(CliError::new("Option \"[group]\" can't be used with option \"[all-groups]\""));
     }
-    if asked == "--describe" && has(&["--members", "--offsets", "--state"]) > 1 {
-        return Err(Failure::new(format!(
+    if command == "--describe" && has(&["--members", "--offsets", "--state"]) > 1 {
+        return Err(CliError::new(format!(
             "Option [{bare}] takes at most one of these options: [members], [offsets], [state]"
         )));
     }
-    if asked == "--describe" && options.get("--state").is_some_and(|state| !state.is_empty()) {
-        return Err(Failure::new(format!("Option [{bare}] does not take a value for [state]")));
+    if command == "--describe" && options.get("--state").is_some_and(|state| !state.is_empty()) {
+        return Err(CliError::new(format!("Option [{bare}] does not take a value for [state]")));
     }
-    if asked == "--delete" && options.has("--topic") {
-        return Err(Failure::new(
+    if command == "--delete" && options.has("--topic") {
+        return Err(CliError::new(
             "The consumer does not support topic-specific offset deletion from a consumer group.",
         ));
     }
-    if asked == "--delete-offsets" && has(&["--group", "--topic"]) < 2 {
-        return Err(Failure::new(format!("Option [{bare}] takes the following options: [group], [topic]")));
+    if command == "--delete-offsets" && has(&["--group", "--topic"]) < 2 {
+        return Err(CliError::new(format!("Option [{bare}] takes the following options: [group], [topic]")));
     }
     Ok(())
 }
 
-fn validated(pattern: &str) -> String {
+fn validate_regex(pattern: &str) -> String {
     match Regex::new(pattern) {
         Ok(_) => format!("The regular expression `{pattern}` is valid."),
         Err(error) => {
-            let told = error.to_string();
-            let cause = told.rsplit("error: ").next().unwrap_or(&told).trim().to_owned();
+            let message = error.to_string();
+            let cause = message.rsplit("error: ").next().unwrap_or(&message).trim().to_owned();
             format!("The regular expression `{pattern}` is invalid: {cause}.")
         }
     }
 }
 
-fn failed(error: &ClientError) -> Failure {
-    broken(&words(error))
+fn client_error(error: &ClientError) -> CliError {
+    command_error(&broker_message(error))
 }
 
-fn broken(what: &str) -> Failure {
-    Failure::new(format!("\nError: Executing consumer group command failed due to {what}"))
+fn command_error(reason: &str) -> CliError {
+    CliError::new(format!("\nError: Executing consumer group command failed due to {reason}"))
 }
 
 /// A line whose cells are as wide as they are told to be, one blank apart; the last one ends the line.
-fn line(cells: &[&str], widths: &[usize]) -> String {
+fn format_row(cells: &[&str], widths: &[usize]) -> String {
     let padded = cells.iter().zip(widths.iter().chain(std::iter::repeat(&0)));
     padded.map(|(cell, width)| format!("{cell:<width$}")).collect::<Vec<_>>().join(" ")
 }
 
 /// How wide a column is: as the longest cell, and no less than so much.
-fn width<'a>(cells: impl IntoIterator<Item = &'a str>, least: usize) -> usize {
-    cells.into_iter().map(|cell| cell.chars().count()).max().unwrap_or(0).max(least)
+fn column_width<'a>(cells: impl IntoIterator<Item = &'a str>, min: usize) -> usize {
+    cells.into_iter().map(|cell| cell.chars().count()).max().unwrap_or(0).max(min)
 }
 
 /// The groups that are asked about.
-async fn chosen(groups: &ConsumerGroups, options: &Options) -> Result<BTreeSet<String>, Failure> {
+async fn selected_groups(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<BTreeSet<String>, CliError> {
     if !options.has("--all-groups") {
         return Ok(options.all("--group").map(String::from).collect());
     }
-    let listed = groups.admin.list_groups(&BTreeSet::new(), &BTreeSet::new()).await.map_err(|error| failed(&error))?;
-    Ok(listed.into_iter().filter(|group| group.is_of_consumers()).map(|group| group.group_id).collect())
+    let listed =
+        groups.admin.list_groups(&BTreeSet::new(), &BTreeSet::new()).await.map_err(|error| client_error(&error))?;
+    Ok(listed.into_iter().filter(|group| group.is_consumer_group()).map(|group| group.group_id).collect())
 }
 
 /// What a comma-separated list names; nothing is a failure.
-fn named<T: Ord>(
-    options: &Options,
+fn parse_list<T: Ord>(
+    options: &ToolOptions,
     option: &str,
-    read: impl Fn(&str) -> Option<T>,
+    parse: impl Fn(&str) -> Option<T>,
     valid: &str,
-) -> Result<BTreeSet<T>, Failure> {
+) -> Result<BTreeSet<T>, CliError> {
     let Some(list) = options.get(option).filter(|list| !list.is_empty()) else { return Ok(BTreeSet::new()) };
-    let what = option.trim_start_matches('-');
-    let wrong = || Failure::new(format!("Invalid {what} list '{list}'. Valid {what}s are: {valid}"));
-    list.split(',').map(|name| read(name.trim()).ok_or_else(wrong)).collect()
+    let noun = option.trim_start_matches('-');
+    let invalid = || CliError::new(format!("Invalid {noun} list '{list}'. Valid {noun}s are: {valid}"));
+    list.split(',').map(|name| parse(name.trim()).ok_or_else(invalid)).collect()
 }
 
-async fn list(groups: &ConsumerGroups, options: &Options) -> Result<(), Failure> {
+async fn list(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<(), CliError> {
     let valid = GroupState::known().map(|state| state.to_string()).collect::<Vec<_>>().join(", ");
     let state = |name: &str| Some(GroupState::from_name(name)).filter(|state| !matches!(state, GroupState::Other(_)));
     let kind = |name: &str| Some(GroupType::from_name(name)).filter(|kind| !matches!(kind, GroupType::Other(_)));
-    let states = named(options, "--state", state, &valid)?;
-    let types = named(options, "--type", kind, "Classic, Consumer")?;
-    let listed = groups.admin.list_groups(&states, &types).await.map_err(|error| failed(&error))?;
-    let listed: Vec<_> = listed.into_iter().filter(|group| group.is_of_consumers()).collect();
+    let states = parse_list(options, "--state", state, &valid)?;
+    let types = parse_list(options, "--type", kind, "Classic, Consumer")?;
+    let listed = groups.admin.list_groups(&states, &types).await.map_err(|error| client_error(&error))?;
+    let listed: Vec<_> = listed.into_iter().filter(|group| group.is_consumer_group()).collect();
     if !options.has("--state") && !options.has("--type") {
         listed.iter().for_each(|group| println!("{}", group.group_id));
         return Ok(());
     }
-    let widths = [width(listed.iter().map(|group| &*group.group_id), COLUMN) + 10, 20, 20];
+    let widths = [column_width(listed.iter().map(|group| &*group.group_id), COLUMN_MIN) + 10, 20, 20];
     let print = |group: &str, kind: &str, state: &str| {
         let mut cells = vec![group];
         cells.extend(options.has("--type").then_some(kind));
         cells.extend(options.has("--state").then_some(state));
-        println!("{}", line(&cells, &widths));
+        println!("{}", format_row(&cells, &widths));
     };
     print("GROUP", "TYPE", "STATE");
     for group in &listed {
@@ -229,76 +234,77 @@ async fn list(groups: &ConsumerGroups, options: &Options) -> Result<(), Failure>
     Ok(())
 }
 
-async fn delete(groups: &ConsumerGroups, options: &Options) -> Result<(), Failure> {
-    let names = chosen(groups, options).await?;
-    let outcomes = groups.admin.delete_groups(&names).await;
-    let done: Vec<String> =
-        outcomes.iter().filter(|(_, outcome)| outcome.is_ok()).map(|(group, _)| format!("'{group}'")).collect();
-    let done = done.join(", ");
-    if outcomes.values().all(Result::is_ok) {
-        println!("Deletion of requested consumer groups ({done}) was successful.");
+async fn delete(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<(), CliError> {
+    let names = selected_groups(groups, options).await?;
+    let results = groups.admin.delete_groups(&names).await;
+    let deleted: Vec<String> =
+        results.iter().filter(|(_, result)| result.is_ok()).map(|(group, _)| format!("'{group}'")).collect();
+    let deleted = deleted.join(", ");
+    if results.values().all(Result::is_ok) {
+        println!("Deletion of requested consumer groups ({deleted}) was successful.");
         return Ok(());
     }
-    let mut told = "\nError: Deletion of some consumer groups failed:".to_owned();
-    for (group, outcome) in &outcomes {
-        if let Err(error) = outcome {
-            told += &format!("\n* Group '{group}' could not be deleted due to: {}", words(error));
+    let mut message = "\nError: Deletion of some consumer groups failed:".to_owned();
+    for (group, result) in &results {
+        if let Err(error) = result {
+            message += &format!("\n* Group '{group}' could not be deleted due to: {}", broker_message(error));
         }
     }
-    if !done.is_empty() {
-        told += &format!("\n\nThese consumer groups were deleted successfully: {done}");
+    if !deleted.is_empty() {
+        message += &format!("\n\nThese consumer groups were deleted successfully: {deleted}");
     }
-    Err(Failure::new(told))
+    Err(CliError::new(message))
 }
 
 /// The topics that are named.
-fn topics(options: &Options) -> Result<Vec<TopicScope>, Failure> {
-    options.all("--topic").map(TopicScope::parse).collect::<Result<_, _>>().map_err(Failure::new)
+fn topics(options: &ToolOptions) -> Result<Vec<TopicScope>, CliError> {
+    options.all("--topic").map(TopicScope::parse).collect::<Result<_, _>>().map_err(CliError::new)
 }
 
-async fn delete_offsets(groups: &ConsumerGroups, options: &Options) -> Result<(), Failure> {
+async fn delete_offsets(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<(), CliError> {
     let group = options.required("--group")?;
     let topics = topics(options)?;
-    let whole: Vec<String> =
+    let whole_topics: Vec<String> =
         topics.iter().filter(|topic| topic.partitions.is_empty()).map(|topic| topic.topic.clone()).collect();
-    let (mut there, mut statuses) = (BTreeSet::new(), BTreeMap::new());
+    let (mut existing, mut statuses) = (BTreeSet::new(), BTreeMap::new());
     // Nothing named is everything to a broker.
-    if !whole.is_empty() {
-        for (name, outcome) in groups.admin.describe_topics(&whole).await.map_err(|error| failed(&error))? {
-            match outcome {
+    if !whole_topics.is_empty() {
+        for (name, result) in groups.admin.describe_topics(&whole_topics).await.map_err(|error| client_error(&error))? {
+            match result {
                 Ok(topic) => {
-                    there.extend(topic.partitions.iter().map(|one| PartitionName::new(&name, one.partition)));
+                    existing.extend(topic.partitions.iter().map(|info| PartitionName::new(&name, info.partition)));
                 }
                 Err(error) => drop(statuses.insert((name, MISSING.to_owned()), Err(error))),
             }
         }
     }
-    let partitions = topics.iter().flat_map(|topic| topic.of(there.iter())).collect();
-    let outcome = groups.admin.delete_group_offsets(group, &partitions).await;
-    let refusal = outcome.as_ref().err().cloned();
-    let outcomes = match outcome {
-        Ok(outcomes) => outcomes,
+    let partitions = topics.iter().flat_map(|topic| topic.select(existing.iter())).collect();
+    let result = groups.admin.delete_group_offsets(group, &partitions).await;
+    let group_error = result.as_ref().err().cloned();
+    let results = match result {
+        Ok(results) => results,
         Err(error) => partitions.into_iter().map(|partition| (partition, Err(error.clone()))).collect(),
     };
-    let place = |partition: PartitionName| (partition.topic.to_string(), partition.partition.to_string());
-    statuses.extend(outcomes.into_iter().map(|(partition, outcome)| (place(partition), outcome)));
-    let verdict = match (refusal, statuses.values().any(Result::is_err)) {
+    let row_key = |partition: PartitionName| (partition.topic.to_string(), partition.partition.to_string());
+    statuses.extend(results.into_iter().map(|(partition, result)| (row_key(partition), result)));
+    let overall = match (group_error, statuses.values().any(Result::is_err)) {
         (None, false) => {
             println!("Request succeeded for deleting offsets from group {group}.");
             Ok(())
         }
         (Some(error), _) if error.code() != Some(ErrorCode::UnknownServerError) => {
-            Err(Failure::new(format!("\nError: {}", words(&error))))
+            Err(CliError::new(format!("\nError: {}", broker_message(&error))))
         }
-        _ => Err(Failure::new("\nError: Encountered some partition-level error, see the follow-up details.")),
+        _ => Err(CliError::new("\nError: Encountered some partition-level error, see the follow-up details.")),
     };
-    let widths = [width(statuses.keys().map(|(topic, _)| &**topic), COLUMN), 10, COLUMN];
-    println!("\n{}", line(&["TOPIC", "PARTITION", "STATUS"], &widths));
-    for ((topic, partition), outcome) in &statuses {
-        let status = outcome.as_ref().map_or_else(|error| format!("Error: {}", words(error)), |()| "Successful".into());
-        println!("{}", line(&[topic, partition, &status], &widths));
+    let widths = [column_width(statuses.keys().map(|(topic, _)| &**topic), COLUMN_MIN), 10, COLUMN_MIN];
+    println!("\n{}", format_row(&["TOPIC", "PARTITION", "STATUS"], &widths));
+    for ((topic, partition), result) in &statuses {
+        let status =
+            result.as_ref().map_or_else(|error| format!("Error: {}", broker_message(error)), |()| "Successful".into());
+        println!("{}", format_row(&[topic, partition, &status], &widths));
     }
-    verdict
+    overall
 }
 
 #[cfg(test)]
@@ -306,14 +312,17 @@ mod tests {
     use super::*;
 
     fn checked(text: &str) -> Result<(), String> {
-        let options = Options::parse(OPTIONS, text.split(' ').map(String::from)).map_err(|error| error.to_string())?;
-        let asked = super::super::action(&options, &ACTIONS, "one").map_err(|failure| failure.what)?;
-        goes_with(&options, asked, RULES).and_then(|()| check(&options, asked)).map_err(|failure| failure.what)
+        let options =
+            ToolOptions::parse(OPTIONS, text.split(' ').map(String::from)).map_err(|error| error.to_string())?;
+        let command = super::super::action(&options, &ACTIONS, "one").map_err(|failure| failure.message)?;
+        check_invalid_args(&options, command, RULES)
+            .and_then(|()| check_options(&options, command))
+            .map_err(|failure| failure.message)
     }
 
     #[test]
-    fn options_that_do_not_go_together_are_refused_in_kafkas_words() {
-        for (text, said) in [
+    fn conflicting_options_are_rejected_with_kafka_messages() {
+        for (text, expected) in [
             ("--describe", "Option [describe] takes one of these options: [group], [all-groups]"),
             ("--describe --group g --members --state", "takes at most one of these options"),
             ("--describe --group g --state Stable", "Option [describe] does not take a value for [state]"),
@@ -323,7 +332,7 @@ mod tests {
             ("--list --describe", "exactly one action"),
             ("--delete --group g --all-groups", "can't be used with option \"[all-groups]\""),
         ] {
-            assert!(checked(text).is_err_and(|told| told.contains(said)), "{text}: {:?}", checked(text));
+            assert!(checked(text).is_err_and(|message| message.contains(expected)), "{text}: {:?}", checked(text));
         }
         for text in
             ["--list", "--list --state", "--list --state stable,empty --type", "--describe --all-groups --state"]
@@ -333,8 +342,8 @@ mod tests {
     }
 
     #[test]
-    fn expressions_are_valid_or_not() {
-        assert_eq!(validated("or.*"), "The regular expression `or.*` is valid.");
-        assert_eq!(validated("("), "The regular expression `(` is invalid: unclosed group.");
+    fn validate_regex_reports_valid_and_invalid_patterns() {
+        assert_eq!(validate_regex("or.*"), "The regular expression `or.*` is valid.");
+        assert_eq!(validate_regex("("), "The regular expression `(` is invalid: unclosed group.");
     }
 }

@@ -2,16 +2,16 @@
 
 use super::{
     Tool,
-    options::{Options, Spec},
+    options::{OptionSpec, ToolOptions},
 };
-use crate::{commands::log::Dump, output::Failure};
+use crate::{commands::log::DumpArgs, output::CliError};
 use std::process::ExitCode;
 
 pub const TOOL: Tool = Tool {
     name: "kafka-dump-log",
     about: "This tool helps to parse a log file and dump its contents to the console, useful for debugging a seemingly corrupt log segment.",
     options: OPTIONS,
-    instead: &[
+    unsupported: &[
         ("--offsets-decoder", "--print-data-log: records of groups are not decoded"),
         ("--transaction-log-decoder", "--print-data-log: records of transactions are not decoded"),
         ("--cluster-metadata-decoder", "--print-data-log: the metadata log is not in Kafka's format"),
@@ -25,19 +25,19 @@ pub const TOOL: Tool = Tool {
     run,
 };
 
-const OPTIONS: &[Spec] = &[
-    Spec::value(&["--files"], "FILE,..", "The files: .log, .index, .timeindex, .txnindex or .snapshot."),
-    Spec::flag(&["--print-data-log"], "Print the keys and values of records too."),
-    Spec::flag(&["--deep-iteration"], "Print each record of a batch."),
-    Spec::flag(&["--skip-record-metadata"], "Leave out offsets, timestamps and sizes of records."),
-    Spec::flag(&["--index-sanity-check"], "Check indexes as a start of the server does."),
-    Spec::flag(&["--verify-index-only"], "Check indexes against the segment, and print none of their entries."),
-    Spec::value(&["--max-bytes"], "BYTES", "Read no more than so many bytes of a segment."),
+const OPTIONS: &[OptionSpec] = &[
+    OptionSpec::value(&["--files"], "FILE,..", "The files: .log, .index, .timeindex, .txnindex or .snapshot."),
+    OptionSpec::flag(&["--print-data-log"], "Print the keys and values of records too."),
+    OptionSpec::flag(&["--deep-iteration"], "Print each record of a batch."),
+    OptionSpec::flag(&["--skip-record-metadata"], "Leave out offsets, timestamps and sizes of records."),
+    OptionSpec::flag(&["--index-sanity-check"], "Check indexes as a start of the server does."),
+    OptionSpec::flag(&["--verify-index-only"], "Check indexes against the segment, and print none of their entries."),
+    OptionSpec::value(&["--max-bytes"], "BYTES", "Read no more than so many bytes of a segment."),
 ];
 
-fn run(options: &Options) -> Result<ExitCode, Failure> {
+fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
     let files = options.required("--files")?;
-    Dump {
+    DumpArgs {
         files: files.split(',').map(|file| file.trim().into()).collect(),
         print_data_log: options.has("--print-data-log"),
         deep_iteration: options.has("--deep-iteration"),

@@ -1,10 +1,10 @@
 //! `kafka-get-offsets` (`org.apache.kafka.tools.GetOffsetShell`).
 
 use super::{
-    BOOTSTRAP, COMMAND_CONFIG, ClientSettings, Tool, TopicFilter,
-    options::{Options, Spec},
+    BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, TopicFilter,
+    options::{OptionSpec, ToolOptions},
 };
-use crate::output::Failure;
+use crate::output::CliError;
 use client::{
     PartitionName,
     cluster::Cluster,
@@ -18,45 +18,45 @@ pub const TOOL: Tool = Tool {
     name: "kafka-get-offsets",
     about: "An interactive shell for getting topic-partition offsets.",
     options: OPTIONS,
-    instead: &[],
+    unsupported: &[],
     log: Some("error"),
     run,
 };
 
-const OPTIONS: &[Spec] = &[
+const OPTIONS: &[OptionSpec] = &[
     BOOTSTRAP,
     COMMAND_CONFIG,
-    Spec::value(&["--topic"], "TOPIC", "A regular expression of topics; all if not said."),
-    Spec::value(&["--partitions"], "ID,..", "Which of their partitions; all if not said."),
-    Spec::value(
+    OptionSpec::value(&["--topic"], "TOPIC", "A regular expression of topics; all if not said."),
+    OptionSpec::value(&["--partitions"], "ID,..", "Which of their partitions; all if not said."),
+    OptionSpec::value(
         &["--topic-partitions"],
         "TOPIC:PART,..",
         "Topics and partitions: a regular expression, and an id or a range ID-ID whose end is left out.",
     ),
-    Spec::value(
+    OptionSpec::value(
         &["--time"],
         "TIME",
         "latest, earliest, max-timestamp, or milliseconds since 1970; latest if not said.",
     ),
-    Spec::flag(&["--exclude-internal-topics"], "Leave out internal topics."),
+    OptionSpec::flag(&["--exclude-internal-topics"], "Leave out internal topics."),
 ];
 
 /// Some topics, and some of their partitions (`GetOffsetShell.createTopicPartitionFilterWithPatternList`).
-struct Rule {
+struct TopicPartitionFilter {
     topics: TopicFilter,
-    partitions: Partitions,
+    partitions: PartitionFilter,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Partitions {
+enum PartitionFilter {
     All,
     /// From the first to before the second.
     Range(i32, i32),
     Some(Vec<i32>),
 }
 
-impl Partitions {
-    fn has(&self, partition: i32) -> bool {
+impl PartitionFilter {
+    fn contains(&self, partition: i32) -> bool {
         match self {
             Self::All => true,
             Self::Range(from, to) => (*from..*to).contains(&partition),
@@ -66,7 +66,7 @@ impl Partitions {
 
     /// Reads an id, or a range of which one end may be left out.
     fn parse(text: &str) -> Option<Self> {
-        let end = |text: &str, otherwise: i32| if text.is_empty() { Some(otherwise) } else { text.parse().ok() };
+        let end = |text: &str, default: i32| if text.is_empty() { Some(default) } else { text.parse().ok() };
         match text.split_once('-') {
             _ if text.is_empty() => Some(Self::All),
             Some((from, to)) => Some(Self::Range(end(from, 0)?, end(to, i32::MAX)?)),
@@ -75,31 +75,31 @@ impl Partitions {
     }
 }
 
-fn run(options: &Options) -> Result<ExitCode, Failure> {
-    let settings = ClientSettings::new(options, "--command-config")?;
+fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
+    let settings = ToolClientConfig::new(options, "--command-config")?;
     if options.has("--topic-partitions") && (options.has("--topic") || options.has("--partitions")) {
-        return Err(failed("--topic-partitions cannot be used with --topic or --partitions"));
+        return Err(command_error("--topic-partitions cannot be used with --topic or --partitions"));
     }
     let rules = rules(options)?;
     let time = time(options.get("--time").unwrap_or("latest"))?;
     block_on_real(async {
         let admin = settings.admin();
-        let mut wanted = BTreeMap::new();
-        for topic in admin.list_topics().await.map_err(|error| failed(&error.to_string()))? {
-            let rules: Vec<&Rule> =
+        let mut timestamps = BTreeMap::new();
+        for topic in admin.list_topics().await.map_err(|error| command_error(&error.to_string()))? {
+            let rules: Vec<&TopicPartitionFilter> =
                 rules.iter().filter(|rule| rule.topics.allows(&topic.name, topic.is_internal)).collect();
             for partition in 0..topic.partitions as i32 {
-                if rules.iter().any(|rule| rule.partitions.has(partition)) {
-                    wanted.insert(PartitionName::new(&topic.name, PartitionIndex(partition)), time);
+                if rules.iter().any(|rule| rule.partitions.contains(partition)) {
+                    timestamps.insert(PartitionName::new(&topic.name, PartitionIndex(partition)), time);
                 }
             }
         }
-        if wanted.is_empty() {
-            return Err(failed("Could not match any topic-partitions with the specified filters"));
+        if timestamps.is_empty() {
+            return Err(command_error("Could not match any topic-partitions with the specified filters"));
         }
         let consumer = Consumer::new(Cluster::new(settings.cluster.clone()), ConsumerOptions::default());
-        let found = consumer.offsets_for_times(wanted, settings.timeout).await;
-        for (partition, found) in found.map_err(|error| failed(&error.to_string()))? {
+        let found = consumer.offsets_for_times(timestamps, settings.timeout).await;
+        for (partition, found) in found.map_err(|error| command_error(&error.to_string()))? {
             // A partition without such a record is left out.
             if let Some(found) = found {
                 println!("{}:{}:{}", partition.topic, partition.partition, found.offset);
@@ -109,47 +109,47 @@ fn run(options: &Options) -> Result<ExitCode, Failure> {
     })
 }
 
-fn failed(what: &str) -> Failure {
-    Failure::new(format!("Error occurred: {what}"))
+fn command_error(reason: &str) -> CliError {
+    CliError::new(format!("Error occurred: {reason}"))
 }
 
-fn rules(options: &Options) -> Result<Vec<Rule>, Failure> {
+fn rules(options: &ToolOptions) -> Result<Vec<TopicPartitionFilter>, CliError> {
     let exclude_internal = options.has("--exclude-internal-topics");
     if let Some(list) = options.get("--topic-partitions") {
         let rule = |part: &str| {
             let (topic, partitions) = part.split_once(':').unwrap_or((part, ""));
             let topic = Some(topic).filter(|topic| !topic.is_empty());
-            let wrong = || failed(&format!("Invalid rule specification: {part}"));
-            let partitions = Partitions::parse(partitions).ok_or_else(wrong)?;
-            Ok(Rule { topics: TopicFilter::new(topic, exclude_internal)?, partitions })
+            let invalid = || command_error(&format!("Invalid rule specification: {part}"));
+            let partitions = PartitionFilter::parse(partitions).ok_or_else(invalid)?;
+            Ok(TopicPartitionFilter { topics: TopicFilter::new(topic, exclude_internal)?, partitions })
         };
         return list.split(',').map(str::trim).map(rule).collect();
     }
     let partitions = match options.get("--partitions") {
         Some(list) => {
             let ids: Result<Vec<i32>, _> = list.split(',').map(|id| id.trim().parse()).collect();
-            Partitions::Some(ids.map_err(|_| {
-                failed(&format!(
+            PartitionFilter::Some(ids.map_err(|_| {
+                command_error(&format!(
                     "--partitions expects a comma separated list of numeric partition ids, but received: {list}"
                 ))
             })?)
         }
-        None => Partitions::All,
+        None => PartitionFilter::All,
     };
-    Ok(vec![Rule { topics: TopicFilter::new(options.get("--topic"), exclude_internal)?, partitions }])
+    Ok(vec![TopicPartitionFilter { topics: TopicFilter::new(options.get("--topic"), exclude_internal)?, partitions }])
 }
 
 /// What ListOffsets calls a time (`OffsetSpec`, `ListOffsetsRequest`).
-fn time(text: &str) -> Result<WallMillis, Failure> {
+fn time(text: &str) -> Result<WallMillis, CliError> {
     match text {
         "latest" => Ok(WallMillis(-1)),
         "earliest" => Ok(WallMillis(-2)),
         "max-timestamp" => Ok(WallMillis(-3)),
         "earliest-local" | "latest-tiered" | "-4" | "-5" => {
-            Err(failed(&format!("there is no tiered storage: '{text}' is not served, write earliest or latest")))
+            Err(command_error(&format!("there is no tiered storage: '{text}' is not served, write earliest or latest")))
         }
         number => number.parse().map(WallMillis).map_err(|_| {
-            failed(&format!(
+            command_error(&format!(
                 "Malformed time argument {text}. Please use -1 or latest / -2 or earliest / -3 or max-timestamp, or a \
                  specified long format timestamp"
             ))
@@ -162,17 +162,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_of_partitions_leaves_its_end_out() {
-        let has = |text: &str| {
-            let partitions = Partitions::parse(text).expect("valid");
-            (0..5).filter(|partition| partitions.has(*partition)).map(|p| p.to_string()).collect::<String>()
+    fn partition_range_excludes_its_end() {
+        let contains = |text: &str| {
+            let partitions = PartitionFilter::parse(text).expect("valid");
+            (0..5).filter(|partition| partitions.contains(*partition)).map(|p| p.to_string()).collect::<String>()
         };
-        assert_eq!([has(""), has("2"), has("1-3"), has("3-"), has("-2")], ["01234", "2", "12", "34", "01"]);
-        assert_eq!(Partitions::parse("x"), None);
+        assert_eq!(
+            [contains(""), contains("2"), contains("1-3"), contains("3-"), contains("-2")],
+            ["01234", "2", "12", "34", "01"]
+        );
+        assert_eq!(PartitionFilter::parse("x"), None);
     }
 
     #[test]
-    fn times_have_names() {
+    fn time_option_accepts_names_and_timestamps() {
         assert_eq!(time("earliest").ok(), Some(WallMillis(-2)));
         assert_eq!(time("-3").ok(), time("max-timestamp").ok());
         assert_eq!(time("1000").ok(), Some(WallMillis(1000)));

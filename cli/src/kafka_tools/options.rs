@@ -3,43 +3,43 @@
 
 /// One option that a tool takes.
 #[derive(Clone, Copy, Debug)]
-pub struct Spec {
+pub struct OptionSpec {
     /// Its names with their dashes, the usual one first.
     pub names: &'static [&'static str],
     /// What stands behind it, if anything.
     pub value: Option<&'static str>,
     /// What stands for the value where none is behind it, if it may be left out.
-    pub otherwise: Option<&'static str>,
+    pub default_value: Option<&'static str>,
     /// Whether it may stand more than once.
-    pub repeats: bool,
+    pub is_repeatable: bool,
     /// What it does.
     pub help: &'static str,
 }
 
-impl Spec {
+impl OptionSpec {
     /// An option without a value.
     pub const fn flag(names: &'static [&'static str], help: &'static str) -> Self {
-        Self { names, value: None, otherwise: None, repeats: false, help }
+        Self { names, value: None, default_value: None, is_repeatable: false, help }
     }
 
     /// An option with a value.
     pub const fn value(names: &'static [&'static str], value: &'static str, help: &'static str) -> Self {
-        Self { names, value: Some(value), otherwise: None, repeats: false, help }
+        Self { names, value: Some(value), default_value: None, is_repeatable: false, help }
     }
 
     /// An option with a value that may stand more than once.
     pub const fn values(names: &'static [&'static str], value: &'static str, help: &'static str) -> Self {
-        Self { names, value: Some(value), otherwise: None, repeats: true, help }
+        Self { names, value: Some(value), default_value: None, is_repeatable: true, help }
     }
 
     /// An option whose value may be left out.
     pub const fn optional(
         names: &'static [&'static str],
         value: &'static str,
-        otherwise: &'static str,
+        default_value: &'static str,
         help: &'static str,
     ) -> Self {
-        Self { names, value: Some(value), otherwise: Some(otherwise), repeats: false, help }
+        Self { names, value: Some(value), default_value: Some(default_value), is_repeatable: false, help }
     }
 }
 
@@ -51,16 +51,16 @@ pub enum OptionError {
     Unknown(String),
     /// Nothing stands behind an option that needs a value.
     #[error("Option {0} requires an argument")]
-    NoValue(&'static str),
+    MissingValue(&'static str),
     /// A value behind an option that takes none.
     #[error("Option {0} takes no argument")]
-    NotAsked(&'static str),
+    UnexpectedValue(&'static str),
     /// Twice what may stand once.
     #[error("Found multiple arguments for option {0}, but you asked for only one")]
-    Twice(&'static str),
+    Repeated(&'static str),
     /// A value of another kind.
     #[error("Cannot parse argument '{value}' of option {option}")]
-    NoNumber {
+    InvalidNumber {
         /// The option.
         option: &'static str,
         /// What stands behind it.
@@ -73,53 +73,53 @@ pub enum OptionError {
 
 /// What a command line says.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Options {
+pub struct ToolOptions {
     given: Vec<(&'static str, String)>,
     /// What is no option.
-    pub rest: Vec<String>,
+    pub positional: Vec<String>,
 }
 
-impl Options {
+impl ToolOptions {
     /// Reads a command line.
     ///
     /// # Errors
     /// An option that is not known, lacks its value, or stands too often.
-    pub fn parse(specs: &[Spec], arguments: impl IntoIterator<Item = String>) -> Result<Self, OptionError> {
-        let mut read = Self::default();
+    pub fn parse(specs: &[OptionSpec], arguments: impl IntoIterator<Item = String>) -> Result<Self, OptionError> {
+        let mut options = Self::default();
         let mut arguments = arguments.into_iter().peekable();
         while let Some(argument) = arguments.next() {
             if argument == "--" {
-                read.rest.extend(arguments);
+                options.positional.extend(arguments);
                 break;
             }
             if !argument.starts_with('-') || argument == "-" {
-                read.rest.push(argument);
+                options.positional.push(argument);
                 continue;
             }
-            let (name, behind) = match argument.split_once('=') {
+            let (name, inline_value) = match argument.split_once('=') {
                 Some((name, value)) => (name, Some(value.to_owned())),
                 None => (argument.as_str(), None),
             };
             let spec = specs.iter().find(|spec| spec.names.contains(&name));
             let spec = spec.ok_or_else(|| OptionError::Unknown(name.to_owned()))?;
-            let usual = spec.names[0];
-            let value = match (spec.value, behind) {
+            let canonical = spec.names[0];
+            let value = match (spec.value, inline_value) {
                 (Some(_), Some(value)) => value,
-                (Some(_), None) => match spec.otherwise {
-                    Some(otherwise) if arguments.peek().is_none_or(|next| next.starts_with('-')) => {
-                        otherwise.to_owned()
+                (Some(_), None) => match spec.default_value {
+                    Some(default_value) if arguments.peek().is_none_or(|next| next.starts_with('-')) => {
+                        default_value.to_owned()
                     }
-                    _ => arguments.next().ok_or(OptionError::NoValue(usual))?,
+                    _ => arguments.next().ok_or(OptionError::MissingValue(canonical))?,
                 },
                 (None, None) => String::new(),
-                (None, Some(_)) => return Err(OptionError::NotAsked(usual)),
+                (None, Some(_)) => return Err(OptionError::UnexpectedValue(canonical)),
             };
-            if spec.value.is_some() && !spec.repeats && read.has(usual) {
-                return Err(OptionError::Twice(usual));
+            if spec.value.is_some() && !spec.is_repeatable && options.has(canonical) {
+                return Err(OptionError::Repeated(canonical));
             }
-            read.given.push((usual, value));
+            options.given.push((canonical, value));
         }
-        Ok(read)
+        Ok(options)
     }
 
     /// Whether an option stands there, by its usual name.
@@ -150,7 +150,8 @@ impl Options {
     /// # Errors
     /// It is none.
     pub fn number<T: std::str::FromStr>(&self, option: &'static str) -> Result<Option<T>, OptionError> {
-        let parse = |value: &str| value.parse().map_err(|_| OptionError::NoNumber { option, value: value.to_owned() });
+        let parse =
+            |value: &str| value.parse().map_err(|_| OptionError::InvalidNumber { option, value: value.to_owned() });
         self.get(option).map(parse).transpose()
     }
 
@@ -164,50 +165,50 @@ impl Options {
 mod tests {
     use super::*;
 
-    const SPECS: &[Spec] = &[
-        Spec::flag(&["--list"], ""),
-        Spec::value(&["--topic"], "TOPIC", ""),
-        Spec::values(&["--config"], "KEY=VALUE", ""),
-        Spec::value(&["--bootstrap-server", "--broker-list"], "HOST:PORT", ""),
-        Spec::optional(&["--codec"], "CODEC", "gzip", ""),
+    const SPECS: &[OptionSpec] = &[
+        OptionSpec::flag(&["--list"], ""),
+        OptionSpec::value(&["--topic"], "TOPIC", ""),
+        OptionSpec::values(&["--config"], "KEY=VALUE", ""),
+        OptionSpec::value(&["--bootstrap-server", "--broker-list"], "HOST:PORT", ""),
+        OptionSpec::optional(&["--codec"], "CODEC", "gzip", ""),
     ];
 
-    fn parse(line: &str) -> Result<Options, OptionError> {
-        Options::parse(SPECS, line.split(' ').map(String::from))
+    fn parse(line: &str) -> Result<ToolOptions, OptionError> {
+        ToolOptions::parse(SPECS, line.split(' ').map(String::from))
     }
 
     #[test]
-    fn values_stand_behind_a_blank_or_an_equals_sign() {
+    fn parser_accepts_value_after_space_or_equals_sign() {
         for line in ["--topic orders --list", "--topic=orders --list"] {
-            let read = parse(line).expect("valid");
-            assert_eq!((read.get("--topic"), read.has("--list")), (Some("orders"), true), "{line}");
+            let options = parse(line).expect("valid");
+            assert_eq!((options.get("--topic"), options.has("--list")), (Some("orders"), true), "{line}");
         }
-        let read = parse("--config a=1 --config=b=2=3 file -- --list").expect("valid");
-        assert_eq!(read.pairs("--config").collect::<Vec<_>>(), [("a", "1"), ("b", "2=3")]);
-        assert_eq!(read.rest, ["file", "--list"]);
-        assert!(!read.has("--list"));
+        let options = parse("--config a=1 --config=b=2=3 file -- --list").expect("valid");
+        assert_eq!(options.pairs("--config").collect::<Vec<_>>(), [("a", "1"), ("b", "2=3")]);
+        assert_eq!(options.positional, ["file", "--list"]);
+        assert!(!options.has("--list"));
     }
 
     #[test]
-    fn a_value_that_may_be_left_out_has_another_in_its_place() {
+    fn parser_uses_default_when_optional_value_is_omitted() {
         for (line, value) in [("--codec", "gzip"), ("--codec --list", "gzip"), ("--codec lz4 --list", "lz4")] {
             assert_eq!(parse(line).expect("valid").get("--codec"), Some(value), "{line}");
         }
     }
 
     #[test]
-    fn an_old_name_is_the_option_that_it_was() {
+    fn parser_maps_alias_to_canonical_name() {
         assert_eq!(parse("--broker-list a:1").expect("valid").get("--bootstrap-server"), Some("a:1"));
     }
 
     #[test]
-    fn mistakes_are_told_in_kafkas_words() {
-        let said = |line: &str| parse(line).expect_err(line).to_string();
-        assert_eq!(said("--zookeeper x"), "--zookeeper is not a recognized option");
-        assert_eq!(said("--lis"), "--lis is not a recognized option");
-        assert_eq!(said("--topic"), "Option --topic requires an argument");
+    fn parser_reports_errors_with_kafka_messages() {
+        let error_of = |line: &str| parse(line).expect_err(line).to_string();
+        assert_eq!(error_of("--zookeeper x"), "--zookeeper is not a recognized option");
+        assert_eq!(error_of("--lis"), "--lis is not a recognized option");
+        assert_eq!(error_of("--topic"), "Option --topic requires an argument");
         assert_eq!(
-            said("--topic a --topic b"),
+            error_of("--topic a --topic b"),
             "Found multiple arguments for option --topic, but you asked for only one"
         );
         assert!(parse("--topic many").expect("valid").number::<i32>("--topic").is_err());

@@ -2,9 +2,9 @@
 
 use super::{
     Tool,
-    options::{Options, Spec},
+    options::{OptionSpec, ToolOptions},
 };
-use crate::{commands::server::Server, logging::Wish, output::Failure};
+use crate::{commands::server::ServerArgs, logging::LogOptions, output::CliError};
 use runtime::disk::Disk;
 use std::{
     path::PathBuf,
@@ -15,7 +15,7 @@ pub const TOOL: Tool = Tool {
     name: "kafka-server-start",
     about: "USAGE: kafka-server-start [-daemon] server.properties [--override property=value]*",
     options: OPTIONS,
-    instead: &[
+    unsupported: &[
         ("-name", "leave it out: a node is known by its node.id"),
         ("-loggc", "leave it out: there is no garbage collector"),
     ],
@@ -23,25 +23,25 @@ pub const TOOL: Tool = Tool {
     run,
 };
 
-const OPTIONS: &[Spec] = &[
-    Spec::flag(&["-daemon"], "Start it behind; what it says goes to kafkaServer.out in $LOG_DIR, or in ./logs."),
-    Spec::values(&["--override"], "KEY=VALUE", "A property that overrides the file's."),
+const OPTIONS: &[OptionSpec] = &[
+    OptionSpec::flag(&["-daemon"], "Start it behind; what it says goes to kafkaServer.out in $LOG_DIR, or in ./logs."),
+    OptionSpec::values(&["--override"], "KEY=VALUE", "A property that overrides the file's."),
 ];
-const OUTPUT: &str = "kafkaServer.out";
+const OUTPUT_FILE: &str = "kafkaServer.out";
 
-fn run(options: &Options) -> Result<ExitCode, Failure> {
-    let [config] = &options.rest[..] else { return Err(Failure::new(TOOL.about)) };
+fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
+    let [config] = &options.positional[..] else { return Err(CliError::new(TOOL.about)) };
     let overrides: Vec<String> = options.all("--override").map(String::from).collect();
     if options.has("-daemon") {
         return daemon(config, &overrides);
     }
-    Server { config: Some(config.into()), container: false, overrides }.run(Wish::of_environment())
+    ServerArgs { config: Some(config.into()), container: false, overrides }.run(LogOptions::from_env())
 }
 
 /// Starts the server detached from this process, as `kafka-run-class.sh` does.
-fn daemon(config: &str, overrides: &[String]) -> Result<ExitCode, Failure> {
+fn daemon(config: &str, overrides: &[String]) -> Result<ExitCode, CliError> {
     if !PathBuf::from(config).is_file() {
-        return Err(Failure::new(format!("{config} is not there")));
+        return Err(CliError::new(format!("{config} is not there")));
     }
     let folder = std::env::var_os("LOG_DIR").map_or_else(|| PathBuf::from("logs"), PathBuf::from);
     Disk::real(&folder)?;
@@ -49,10 +49,10 @@ fn daemon(config: &str, overrides: &[String]) -> Result<ExitCode, Failure> {
     let started = Command::new("sh")
         .args(["-c", script])
         .arg(std::env::current_exe()?)
-        .arg(folder.join(OUTPUT))
+        .arg(folder.join(OUTPUT_FILE))
         .arg(std::path::absolute(config)?)
         .args(overrides.iter().map(|pair| format!("--override={pair}")))
         .stdin(Stdio::null())
         .status()?;
-    if started.success() { Ok(ExitCode::SUCCESS) } else { Err(Failure::new("the server could not be started")) }
+    if started.success() { Ok(ExitCode::SUCCESS) } else { Err(CliError::new("the server could not be started")) }
 }

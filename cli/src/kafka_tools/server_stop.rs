@@ -2,9 +2,9 @@
 
 use super::{
     Tool,
-    options::{Options, Spec},
+    options::{OptionSpec, ToolOptions},
 };
-use crate::{output::Failure, properties};
+use crate::{output::CliError, properties};
 use rustix::process::{Pid, Signal, getuid, kill_process};
 use std::{
     collections::BTreeMap,
@@ -17,70 +17,70 @@ pub const TOOL: Tool = Tool {
     name: "kafka-server-stop",
     about: "This tool stops the nodes that run on this machine, those of a role or with an id if it is asked.",
     options: OPTIONS,
-    instead: &[],
+    unsupported: &[],
     log: Some("error"),
     run,
 };
 
-const OPTIONS: &[Spec] = &[
-    Spec::value(&["--process-role"], "ROLE", "Only nodes with this role: broker or controller."),
-    Spec::value(&["--node-id"], "ID", "Only the node with this node.id."),
+const OPTIONS: &[OptionSpec] = &[
+    OptionSpec::value(&["--process-role"], "ROLE", "Only nodes with this role: broker or controller."),
+    OptionSpec::value(&["--node-id"], "ID", "Only the node with this node.id."),
 ];
 
-fn run(options: &Options) -> Result<ExitCode, Failure> {
-    let wanted: Vec<(&str, &str)> = [("--process-role", "process.roles"), ("--node-id", "node.id")]
+fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
+    let filters: Vec<(&str, &str)> = [("--process-role", "process.roles"), ("--node-id", "node.id")]
         .into_iter()
         .filter_map(|(option, key)| Some((key, options.get(option)?)))
         .collect();
-    let this = std::env::current_exe()?;
+    let current_exe = std::env::current_exe()?;
     let mut stopped = 0;
     for entry in
-        std::fs::read_dir("/proc").map_err(|_| Failure::new("this tool needs /proc: stop the node with a signal"))?
+        std::fs::read_dir("/proc").map_err(|_| CliError::new("this tool needs /proc: stop the node with a signal"))?
     {
-        let folder = entry?.path();
-        let Some(pid) = folder.file_name().and_then(|name| Pid::from_raw(name.to_str()?.parse().ok()?)) else {
+        let proc_dir = entry?.path();
+        let Some(pid) = proc_dir.file_name().and_then(|name| Pid::from_raw(name.to_str()?.parse().ok()?)) else {
             continue;
         };
-        let Some(config) = server_config(&folder, &this) else { continue };
-        if is_wanted(&config, &wanted) && kill_process(pid, Signal::TERM).is_ok() {
+        let Some(config) = server_config(&proc_dir, &current_exe) else { continue };
+        if matches_filters(&config, &filters) && kill_process(pid, Signal::TERM).is_ok() {
             stopped += 1;
         }
     }
-    match (stopped, wanted.is_empty()) {
-        (0, true) => Err(Failure::new("No kafka server to stop")),
-        (0, false) => Err(Failure::new("No kafka server with this role or id to stop")),
+    match (stopped, filters.is_empty()) {
+        (0, true) => Err(CliError::new("No kafka server to stop")),
+        (0, false) => Err(CliError::new("No kafka server with this role or id to stop")),
         _ => Ok(ExitCode::SUCCESS),
     }
 }
 
 /// The properties file of a process, if it is a node of this program and of this user.
-fn server_config(folder: &Path, this: &Path) -> Option<PathBuf> {
-    if std::fs::metadata(folder).ok()?.uid() != getuid().as_raw() {
+fn server_config(proc_dir: &Path, current_exe: &Path) -> Option<PathBuf> {
+    if std::fs::metadata(proc_dir).ok()?.uid() != getuid().as_raw() {
         return None;
     }
-    let program = std::fs::read_link(folder.join("exe")).ok()?;
+    let program = std::fs::read_link(proc_dir.join("exe")).ok()?;
     // A program that was replaced since has another name.
     let program = program.to_string_lossy().trim_end_matches(" (deleted)").to_owned();
-    if Path::new(&program).file_name() != this.file_name() {
+    if Path::new(&program).file_name() != current_exe.file_name() {
         return None;
     }
     #[allow(clippy::disallowed_methods, reason = "procfs is not a disk")]
-    let line = std::fs::read(folder.join("cmdline")).ok()?;
+    let line = std::fs::read(proc_dir.join("cmdline")).ok()?;
     let arguments: Vec<String> =
         line.split(|byte| *byte == 0).map(|argument| String::from_utf8_lossy(argument).into_owned()).collect();
     let config = config_of(&arguments)?;
-    let at = std::fs::read_link(folder.join("cwd")).ok()?;
-    Some(at.join(config))
+    let cwd = std::fs::read_link(proc_dir.join("cwd")).ok()?;
+    Some(cwd.join(config))
 }
 
 /// The properties file that a command line starts a node with.
 fn config_of(arguments: &[String]) -> Option<PathBuf> {
-    let (called, rest) = arguments.split_first()?;
-    let called = Path::new(called).file_name()?.to_str()?;
-    if called.strip_suffix(".sh").unwrap_or(called) == super::server_start::TOOL.name {
+    let (program, rest) = arguments.split_first()?;
+    let program = Path::new(program).file_name()?.to_str()?;
+    if program.strip_suffix(".sh").unwrap_or(program) == super::server_start::TOOL.name {
         let options =
-            Options::parse(super::server_start::TOOL.options, rest.iter().filter(|text| !text.is_empty()).cloned());
-        return options.ok().filter(|options| !options.has("-daemon"))?.rest.first().map(PathBuf::from);
+            ToolOptions::parse(super::server_start::TOOL.options, rest.iter().filter(|text| !text.is_empty()).cloned());
+        return options.ok().filter(|options| !options.has("-daemon"))?.positional.first().map(PathBuf::from);
     }
     let server = rest.iter().position(|argument| argument == "server")?;
     let mut rest = rest[server + 1..].iter();
@@ -95,12 +95,12 @@ fn config_of(arguments: &[String]) -> Option<PathBuf> {
     None
 }
 
-fn is_wanted(config: &Path, wanted: &[(&str, &str)]) -> bool {
-    if wanted.is_empty() {
+fn matches_filters(config: &Path, filters: &[(&str, &str)]) -> bool {
+    if filters.is_empty() {
         return true;
     }
     let pairs: BTreeMap<String, String> = properties::read(config).unwrap_or_default().into_iter().collect();
-    wanted
+    filters
         .iter()
         .all(|(key, value)| pairs.get(*key).is_some_and(|list| list.split(',').any(|item| item.trim() == *value)))
 }
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_known_by_its_command_line() {
+    fn server_stop_finds_config_file_in_node_command_line() {
         let config = |line: &str| {
             let arguments: Vec<String> = line.split(' ').map(String::from).collect();
             config_of(&arguments).map(|path| path.to_string_lossy().into_owned())

@@ -2,12 +2,12 @@
 
 use super::{
     Tool,
-    options::{OptionError, Options, Spec},
+    options::{OptionError, OptionSpec, ToolOptions},
 };
 use crate::{
-    commands::{server, storage::found},
+    commands::{server, storage::read_directories},
     node::{Node, random_cluster_id},
-    output::Failure,
+    output::CliError,
 };
 use metadata::config::Properties;
 use runtime::{disk::Disk, task::block_on_real};
@@ -21,7 +21,7 @@ pub const TOOL: Tool = Tool {
     name: "kafka-storage",
     about: "The Kafka storage tool: kafka-storage random-uuid, format -t ID -c FILE, or info -c FILE.",
     options: OPTIONS,
-    instead: &[
+    unsupported: &[
         ("--initial-controllers", "write controller.quorum.voters into the file: quorums do not change at run time"),
         ("-I", "write controller.quorum.voters into the file: quorums do not change at run time"),
         ("--no-initial-controllers", "write controller.quorum.voters into the file: quorums do not change at run time"),
@@ -37,49 +37,52 @@ pub const TOOL: Tool = Tool {
     run,
 };
 
-const OPTIONS: &[Spec] = &[
-    Spec::value(&["--config", "-c"], "FILE", "The configuration file of the node."),
-    Spec::value(&["--cluster-id", "-t"], "ID", "The id of the cluster."),
-    Spec::flag(&["--ignore-formatted", "-g"], "Leave directories alone that are formatted already."),
-    Spec::flag(&["--standalone", "-s"], "For a controller that is the only one: it needs no controller.quorum.voters."),
+const OPTIONS: &[OptionSpec] = &[
+    OptionSpec::value(&["--config", "-c"], "FILE", "The configuration file of the node."),
+    OptionSpec::value(&["--cluster-id", "-t"], "ID", "The id of the cluster."),
+    OptionSpec::flag(&["--ignore-formatted", "-g"], "Leave directories alone that are formatted already."),
+    OptionSpec::flag(
+        &["--standalone", "-s"],
+        "For a controller that is the only one: it needs no controller.quorum.voters.",
+    ),
 ];
 
-fn run(options: &Options) -> Result<ExitCode, Failure> {
-    let [command] = &options.rest[..] else {
-        return Err(Failure::new("write one of random-uuid, format, info"));
+fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
+    let [command] = &options.positional[..] else {
+        return Err(CliError::new("write one of random-uuid, format, info"));
     };
     match command.as_str() {
         "random-uuid" => println!("{}", random_cluster_id()),
         "format" => format(options)?,
         "info" => return info(options),
         other => {
-            let known = "write one of random-uuid, format, info";
-            return Err(Failure::new(format!("{other} is not served: {known}")));
+            let hint = "write one of random-uuid, format, info";
+            return Err(CliError::new(format!("{other} is not served: {hint}")));
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn properties(options: &Options) -> Result<Properties, Failure> {
+fn properties(options: &ToolOptions) -> Result<Properties, CliError> {
     let file = options.get("--config").ok_or(OptionError::Missing("--config/-c"))?;
     server::load(Path::new(file))
 }
 
-fn format(options: &Options) -> Result<(), Failure> {
+fn format(options: &ToolOptions) -> Result<(), CliError> {
     let properties = properties(options)?;
     let cluster_id = options.get("--cluster-id").ok_or(OptionError::Missing("--cluster-id/-t"))?;
     if options.has("--standalone") && properties.get("controller.quorum.voters").is_some() {
-        let what = "You cannot specify controller.quorum.voters and format the node with --standalone.";
-        return Err(Failure::new(properties.name_variables(what)));
+        let message = "You cannot specify controller.quorum.voters and format the node with --standalone.";
+        return Err(CliError::new(properties.name_variables(message)));
     }
     let node = Node::new(properties)?;
-    let again = options.has("--ignore-formatted");
+    let ignore_formatted = options.has("--ignore-formatted");
     for directory in node.directories() {
-        let place = directory.display();
-        let known = MetaProperties::read(&Disk::real(&directory)?)?;
-        if known.is_some_and(|meta| meta.cluster_id == cluster_id) && !again {
-            return Err(Failure::new(format!(
-                "Log directory {place} is already formatted. Use --ignore-formatted to ignore this directory and format the others."
+        let path = directory.display();
+        let existing = MetaProperties::read(&Disk::real(&directory)?)?;
+        if existing.is_some_and(|meta| meta.cluster_id == cluster_id) && !ignore_formatted {
+            return Err(CliError::new(format!(
+                "Log directory {path} is already formatted. Use --ignore-formatted to ignore this directory and format the others."
             )));
         }
     }
@@ -89,36 +92,37 @@ fn format(options: &Options) -> Result<(), Failure> {
     }
     for directory in formatted {
         let kind = if directory == node.metadata_directory { "metadata" } else { "data" };
-        let place = directory.display();
-        println!("Formatting {kind} directory {place} with metadata.version {METADATA_VERSION_NAME}.");
+        let path = directory.display();
+        println!("Formatting {kind} directory {path} with metadata.version {METADATA_VERSION_NAME}.");
     }
     Ok(())
 }
 
 /// As `StorageTool.infoCommand` prints it.
-fn info(options: &Options) -> Result<ExitCode, Failure> {
+fn info(options: &ToolOptions) -> Result<ExitCode, CliError> {
     let node = Node::new(properties(options)?)?;
-    let (mut places, mut problems, mut metadata) = (Vec::new(), Vec::new(), None);
-    for (directory, meta) in found(&node)? {
+    let (mut paths, mut problems, mut metadata) = (Vec::new(), Vec::new(), None);
+    for (directory, meta) in read_directories(&node)? {
         match meta {
             Some(meta) => {
-                let own = meta.directory_id.map(|id| format!(", directory.id={id}")).unwrap_or_default();
-                let text = format!("{{cluster.id={}{own}, node.id={}, version=1}}", meta.cluster_id, meta.node_id);
+                let directory_id = meta.directory_id.map(|id| format!(", directory.id={id}")).unwrap_or_default();
+                let text =
+                    format!("{{cluster.id={}{directory_id}, node.id={}, version=1}}", meta.cluster_id, meta.node_id);
                 metadata.get_or_insert(text);
             }
             None => problems.push(format!("{} is not formatted.", directory.display())),
         }
-        places.push(directory.display().to_string());
+        paths.push(directory.display().to_string());
     }
-    let list = |heading: &str, ending: &str, lines: &[String]| {
+    let list = |heading: &str, plural_suffix: &str, lines: &[String]| {
         if !lines.is_empty() {
-            println!("{heading}{}:", if lines.len() == 1 { "" } else { ending });
+            println!("{heading}{}:", if lines.len() == 1 { "" } else { plural_suffix });
             lines.iter().for_each(|line| println!("  {line}"));
             println!();
         }
     };
-    let plural = if places.len() == 1 { "Found log directory" } else { "Found log directories" };
-    list(plural, "", &places);
+    let plural = if paths.len() == 1 { "Found log directory" } else { "Found log directories" };
+    list(plural, "", &paths);
     if let Some(metadata) = metadata {
         println!("Found metadata: {metadata}\n");
     }

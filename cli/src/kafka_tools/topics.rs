@@ -1,11 +1,11 @@
 //! `kafka-topics` (`org.apache.kafka.tools.TopicCommand`).
 
 use super::{
-    BOOTSTRAP, COMMAND_CONFIG, ClientSettings, Tool, TopicFilter, ZOOKEEPER, action, goes_with,
-    options::{OptionError, Options, Spec},
-    words,
+    BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, TopicFilter, ZOOKEEPER, action, broker_message,
+    check_invalid_args,
+    options::{OptionError, OptionSpec, ToolOptions},
 };
-use crate::output::Failure;
+use crate::output::CliError;
 use client::{
     ClientError,
     admin::{Admin, ConfigEntry, ConfigResource, NewTopic, PartitionDescription, TopicDescription},
@@ -21,7 +21,7 @@ pub const TOOL: Tool = Tool {
     name: "kafka-topics",
     about: "This tool helps to create, delete, describe, or change a topic.",
     options: OPTIONS,
-    instead: &[
+    unsupported: &[
         ZOOKEEPER,
         ("--delete-config", "write kafka-configs.sh --alter --topic TOPIC --delete-config KEY"),
         ("--partition-size-limit-per-response", "leave it out: pages are put together here"),
@@ -30,32 +30,36 @@ pub const TOOL: Tool = Tool {
     run,
 };
 
-const OPTIONS: &[Spec] = &[
+const OPTIONS: &[OptionSpec] = &[
     BOOTSTRAP,
     COMMAND_CONFIG,
-    Spec::flag(&["--list"], "List all available topics."),
-    Spec::flag(&["--create"], "Create a new topic."),
-    Spec::flag(&["--delete"], "Delete a topic."),
-    Spec::flag(&["--alter"], "Give a topic more partitions. (Its settings: kafka-configs.sh.)"),
-    Spec::flag(&["--describe"], "List details for the given topics."),
-    Spec::value(&["--topic"], "TOPIC", "The topic; except with --create, a regular expression of names."),
-    Spec::value(&["--topic-id"], "ID", "The topic to describe, by its id."),
-    Spec::values(&["--config"], "NAME=VALUE", "A setting of the topic that is created."),
-    Spec::value(&["--partitions"], "COUNT", "The number of partitions; with --create, num.partitions if not said."),
-    Spec::value(&["--replication-factor"], "COUNT", "Replicas of each; default.replication.factor if not said."),
-    Spec::value(
+    OptionSpec::flag(&["--list"], "List all available topics."),
+    OptionSpec::flag(&["--create"], "Create a new topic."),
+    OptionSpec::flag(&["--delete"], "Delete a topic."),
+    OptionSpec::flag(&["--alter"], "Give a topic more partitions. (Its settings: kafka-configs.sh.)"),
+    OptionSpec::flag(&["--describe"], "List details for the given topics."),
+    OptionSpec::value(&["--topic"], "TOPIC", "The topic; except with --create, a regular expression of names."),
+    OptionSpec::value(&["--topic-id"], "ID", "The topic to describe, by its id."),
+    OptionSpec::values(&["--config"], "NAME=VALUE", "A setting of the topic that is created."),
+    OptionSpec::value(
+        &["--partitions"],
+        "COUNT",
+        "The number of partitions; with --create, num.partitions if not said.",
+    ),
+    OptionSpec::value(&["--replication-factor"], "COUNT", "Replicas of each; default.replication.factor if not said."),
+    OptionSpec::value(
         &["--replica-assignment"],
         "BROKER:BROKER,..",
         "The brokers of each partition that is created, the preferred leader first.",
     ),
-    Spec::flag(&["--under-replicated-partitions"], "Only partitions that lack a replica in sync."),
-    Spec::flag(&["--unavailable-partitions"], "Only partitions without a leader."),
-    Spec::flag(&["--under-min-isr-partitions"], "Only partitions below min.insync.replicas."),
-    Spec::flag(&["--at-min-isr-partitions"], "Only partitions at min.insync.replicas."),
-    Spec::flag(&["--topics-with-overrides"], "Only topics whose settings differ from the default."),
-    Spec::flag(&["--if-exists"], "Do nothing if there is no such topic."),
-    Spec::flag(&["--if-not-exists"], "Do nothing if the topic is there already."),
-    Spec::flag(&["--exclude-internal"], "Leave out internal topics."),
+    OptionSpec::flag(&["--under-replicated-partitions"], "Only partitions that lack a replica in sync."),
+    OptionSpec::flag(&["--unavailable-partitions"], "Only partitions without a leader."),
+    OptionSpec::flag(&["--under-min-isr-partitions"], "Only partitions below min.insync.replicas."),
+    OptionSpec::flag(&["--at-min-isr-partitions"], "Only partitions at min.insync.replicas."),
+    OptionSpec::flag(&["--topics-with-overrides"], "Only topics whose settings differ from the default."),
+    OptionSpec::flag(&["--if-exists"], "Do nothing if there is no such topic."),
+    OptionSpec::flag(&["--if-not-exists"], "Do nothing if the topic is there already."),
+    OptionSpec::flag(&["--exclude-internal"], "Leave out internal topics."),
 ];
 
 const ACTIONS: [&str; 5] = ["--list", "--describe", "--create", "--alter", "--delete"];
@@ -75,17 +79,17 @@ const RULES: &[(&str, &[&str])] = &[
     ("--exclude-internal", &["--list", "--describe"]),
 ];
 /// What stands before whatever goes wrong.
-const FAILED: &str = "Error while executing topic command : ";
+const ERROR_PREFIX: &str = "Error while executing topic command : ";
 /// A source of a setting that nobody gave (`DescribeConfigsResponse.ConfigSource.DEFAULT_CONFIG`).
 const DEFAULT_SOURCE: i8 = 5;
 
-fn run(options: &Options) -> Result<ExitCode, Failure> {
-    let settings = ClientSettings::new(options, "--command-config")?;
-    let asked = action(options, &ACTIONS, "--list, --describe, --create, --alter or --delete")?;
-    goes_with(options, asked, RULES)?;
+fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
+    let settings = ToolClientConfig::new(options, "--command-config")?;
+    let command = action(options, &ACTIONS, "--list, --describe, --create, --alter or --delete")?;
+    check_invalid_args(options, command, RULES)?;
     block_on_real(async {
         let admin = settings.admin();
-        match asked {
+        match command {
             "--list" => list(&admin, options).await,
             "--describe" => describe(&admin, options).await,
             "--create" => create(&admin, options).await,
@@ -96,38 +100,38 @@ fn run(options: &Options) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn failed(error: &ClientError) -> Failure {
-    Failure::new(format!("{FAILED}{}", words(error)))
+fn command_error(error: &ClientError) -> CliError {
+    CliError::new(format!("{ERROR_PREFIX}{}", broker_message(error)))
 }
 
 /// The topics that `--topic` stands for; none is a failure unless `--if-exists` allows it.
-async fn chosen(admin: &Admin, options: &Options) -> Result<Vec<String>, Failure> {
+async fn selected_topics(admin: &Admin, options: &ToolOptions) -> Result<Vec<String>, CliError> {
     let filter = TopicFilter::new(options.get("--topic"), options.has("--exclude-internal"))?;
-    let topics = filter.topics(admin).await.map_err(|error| failed(&error))?;
+    let topics = filter.topics(admin).await.map_err(|error| command_error(&error))?;
     match options.get("--topic") {
         Some(name) if topics.is_empty() && !options.has("--if-exists") && !options.has("--list") => {
-            Err(Failure::new(format!("{FAILED}Topic '{name}' does not exist as expected")))
+            Err(CliError::new(format!("{ERROR_PREFIX}Topic '{name}' does not exist as expected")))
         }
         _ => Ok(topics),
     }
 }
 
-async fn list(admin: &Admin, options: &Options) -> Result<(), Failure> {
-    chosen(admin, options).await?.iter().for_each(|topic| println!("{topic}"));
+async fn list(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> {
+    selected_topics(admin, options).await?.iter().for_each(|topic| println!("{topic}"));
     Ok(())
 }
 
-async fn create(admin: &Admin, options: &Options) -> Result<(), Failure> {
+async fn create(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> {
     let name = options.required("--topic")?;
     let assignments = options.get("--replica-assignment").map(assignment).transpose()?.unwrap_or_default();
     if !assignments.is_empty() {
         let counts = [("--partitions", &[][..]), ("--replication-factor", &[][..])];
-        goes_with(options, "--replica-assignment", &counts)?;
+        check_invalid_args(options, "--replica-assignment", &counts)?;
     }
     let mut configs = BTreeMap::new();
     for pair in options.all("--config") {
         let (key, value) = pair.split_once('=').ok_or_else(|| {
-            Failure::new(
+            CliError::new(
                 "requirement failed: Invalid topic config: all configs to be added must be in the format \"key=val\".",
             )
         })?;
@@ -146,11 +150,11 @@ async fn create(admin: &Admin, options: &Options) -> Result<(), Failure> {
         assignments,
         configs,
     };
-    for (name, outcome) in admin.create_topics(&[topic], false).await.map_err(|error| failed(&error))? {
-        match outcome {
+    for (name, result) in admin.create_topics(&[topic], false).await.map_err(|error| command_error(&error))? {
+        match result {
             Ok(_) => println!("Created topic {name}."),
             Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) && options.has("--if-not-exists") => {}
-            Err(error) => return Err(failed(&error)),
+            Err(error) => return Err(command_error(&error)),
         }
     }
     Ok(())
@@ -158,69 +162,70 @@ async fn create(admin: &Admin, options: &Options) -> Result<(), Failure> {
 
 /// Reads `1:2,2:3`: the brokers of partition 0, of partition 1, and so on.
 fn assignment(text: &str) -> Result<BTreeMap<PartitionIndex, Vec<BrokerId>>, OptionError> {
-    let wrong = || OptionError::NoNumber { option: "--replica-assignment", value: text.to_owned() };
+    let invalid = || OptionError::InvalidNumber { option: "--replica-assignment", value: text.to_owned() };
     let brokers = |part: &str| part.split(':').map(|id| id.trim().parse().map(BrokerId)).collect::<Result<Vec<_>, _>>();
     let partition =
-        |(index, part): (usize, &str)| Ok((PartitionIndex(index as i32), brokers(part).map_err(|_| wrong())?));
+        |(index, part): (usize, &str)| Ok((PartitionIndex(index as i32), brokers(part).map_err(|_| invalid())?));
     text.split(',').enumerate().map(partition).collect()
 }
 
-async fn alter(admin: &Admin, options: &Options) -> Result<(), Failure> {
+async fn alter(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> {
     options.required("--topic")?;
     let count = options.required("--partitions").and_then(|_| options.number("--partitions"))?;
     let Some(count) = count else { return Ok(()) };
-    let wanted: BTreeMap<String, i32> = chosen(admin, options).await?.into_iter().map(|name| (name, count)).collect();
-    if wanted.is_empty() {
+    let counts: BTreeMap<String, i32> =
+        selected_topics(admin, options).await?.into_iter().map(|name| (name, count)).collect();
+    if counts.is_empty() {
         return Ok(());
     }
-    for outcome in admin.create_partitions(&wanted, false).await.map_err(|error| failed(&error))?.into_values() {
-        outcome.map_err(|error| failed(&error))?;
+    for result in admin.create_partitions(&counts, false).await.map_err(|error| command_error(&error))?.into_values() {
+        result.map_err(|error| command_error(&error))?;
     }
     Ok(())
 }
 
-async fn delete(admin: &Admin, options: &Options) -> Result<(), Failure> {
+async fn delete(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> {
     options.required("--topic")?;
-    let topics = chosen(admin, options).await?;
+    let topics = selected_topics(admin, options).await?;
     if topics.is_empty() {
         return Ok(());
     }
-    for outcome in admin.delete_topics(&topics).await.map_err(|error| failed(&error))?.into_values() {
-        outcome.map_err(|error| failed(&error))?;
+    for result in admin.delete_topics(&topics).await.map_err(|error| command_error(&error))?.into_values() {
+        result.map_err(|error| command_error(&error))?;
     }
     Ok(())
 }
 
-async fn describe(admin: &Admin, options: &Options) -> Result<(), Failure> {
+async fn describe(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> {
     let topics = match options.get("--topic-id") {
         Some(id) => {
-            let listed = admin.list_topics().await.map_err(|error| failed(&error))?;
+            let listed = admin.list_topics().await.map_err(|error| command_error(&error))?;
             let named = listed.into_iter().find(|topic| topic.topic_id.to_string() == id).map(|topic| topic.name);
             if named.is_none() && !options.has("--if-exists") {
-                return Err(Failure::new(format!("{FAILED}TopicId '{id}' does not exist as expected")));
+                return Err(CliError::new(format!("{ERROR_PREFIX}TopicId '{id}' does not exist as expected")));
             }
             named.into_iter().collect()
         }
-        None => chosen(admin, options).await?,
+        None => selected_topics(admin, options).await?,
     };
     if topics.is_empty() {
         return Ok(());
     }
     let resources: Vec<ConfigResource> = topics.iter().cloned().map(ConfigResource::Topic).collect();
-    let described = admin.describe_topics(&topics).await.map_err(|error| failed(&error))?;
+    let described = admin.describe_topics(&topics).await.map_err(|error| command_error(&error))?;
     let mut configs = BTreeMap::new();
-    for description in admin.describe_configs(&resources).await.map_err(|error| failed(&error))? {
+    for description in admin.describe_configs(&resources).await.map_err(|error| command_error(&error))? {
         if let (ConfigResource::Topic(name), Ok(entries)) = (description.resource, description.entries) {
             configs.insert(name, entries);
         }
     }
-    let what = What::new(options);
+    let filter = DescribeFilter::new(options);
     for (name, topic) in described {
         match topic {
-            Ok(topic) => print!("{}", what.text(&name, &topic, configs.get(&name))),
+            Ok(topic) => print!("{}", filter.text(&name, &topic, configs.get(&name))),
             // Deleted since it was listed.
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
-            Err(error) => return Err(failed(&error)),
+            Err(error) => return Err(command_error(&error)),
         }
     }
     Ok(())
@@ -228,7 +233,7 @@ async fn describe(admin: &Admin, options: &Options) -> Result<(), Failure> {
 
 /// Which topics and partitions are described.
 #[derive(Clone, Copy, Debug, Default)]
-struct What {
+struct DescribeFilter {
     under_replicated: bool,
     unavailable: bool,
     under_min_isr: bool,
@@ -236,8 +241,8 @@ struct What {
     overrides: bool,
 }
 
-impl What {
-    fn new(options: &Options) -> Self {
+impl DescribeFilter {
+    fn new(options: &ToolOptions) -> Self {
         Self {
             under_replicated: options.has("--under-replicated-partitions"),
             unavailable: options.has("--unavailable-partitions"),
@@ -247,13 +252,13 @@ impl What {
         }
     }
 
-    fn some_partitions(self) -> bool {
+    fn filters_partitions(self) -> bool {
         self.under_replicated || self.unavailable || self.under_min_isr || self.at_min_isr
     }
 
-    fn has(self, partition: &PartitionDescription, min_isr: Option<usize>) -> bool {
+    fn includes(self, partition: &PartitionDescription, min_isr: Option<usize>) -> bool {
         let in_sync = partition.isr.len();
-        !self.some_partitions()
+        !self.filters_partitions()
             || (self.under_replicated && in_sync < partition.replicas.len())
             || (self.unavailable && partition.leader.is_none())
             || (self.under_min_isr && min_isr.is_some_and(|min| in_sync < min))
@@ -264,27 +269,27 @@ impl What {
     fn text(self, name: &str, topic: &TopicDescription, configs: Option<&BTreeMap<String, ConfigEntry>>) -> String {
         let value = |entry: &ConfigEntry| entry.value.clone().unwrap_or_default();
         let min_isr = configs.and_then(|all| value(all.get("min.insync.replicas")?).parse().ok());
-        let given: Vec<String> = configs
+        let overridden: Vec<String> = configs
             .into_iter()
             .flatten()
             .filter(|(_, entry)| entry.source != DEFAULT_SOURCE)
             .map(|(key, entry)| format!("{key}={}", value(entry)))
             .collect();
         let mut text = String::new();
-        let is_left_out = self.some_partitions() || (self.overrides && given.is_empty());
-        if !is_left_out {
+        let omits_topic_line = self.filters_partitions() || (self.overrides && overridden.is_empty());
+        if !omits_topic_line {
             let replicas = topic.partitions.first().map_or(0, |partition| partition.replicas.len());
             text += &format!(
                 "Topic: {name}\tTopicId: {}\tPartitionCount: {}\tReplicationFactor: {replicas}\tConfigs: {}\n",
                 topic.topic_id,
                 topic.partitions.len(),
-                given.join(",")
+                overridden.join(",")
             );
         }
         if self.overrides {
             return text;
         }
-        for partition in topic.partitions.iter().filter(|partition| self.has(partition, min_isr)) {
+        for partition in topic.partitions.iter().filter(|partition| self.includes(partition, min_isr)) {
             text += &partition_line(name, partition);
         }
         text
@@ -342,8 +347,8 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_is_described_as_kafka_describes_it() {
-        let text = What::default().text("orders", &topic(), Some(&configs()));
+    fn describe_output_matches_kafka_layout() {
+        let text = DescribeFilter::default().text("orders", &topic(), Some(&configs()));
         let expected = "Topic: orders\tTopicId: AAAAAAAAAAAAAAAAAAAAAA\tPartitionCount: 3\tReplicationFactor: 3\tConfigs: \
                         min.insync.replicas=2,retention.ms=1\n\
                         \tTopic: orders\tPartition: 0\tLeader: 1\tReplicas: 1,2,3\tIsr: 1,2,3\tElr: \tLastKnownElr: N/A\n\
@@ -353,22 +358,22 @@ mod tests {
     }
 
     #[test]
-    fn only_the_partitions_that_are_asked_for_are_described() {
-        let partitions = |what: What| {
-            let text = what.text("orders", &topic(), Some(&configs()));
+    fn describe_prints_only_partitions_matching_filter() {
+        let partitions = |filter: DescribeFilter| {
+            let text = filter.text("orders", &topic(), Some(&configs()));
             let index = |line: &str| line.split('\t').nth(2).map(|part| part.replace("Partition: ", ""));
             text.lines().map(|line| index(line).unwrap_or_default()).collect::<Vec<_>>().join(" ")
         };
-        assert_eq!(partitions(What { under_replicated: true, ..What::default() }), "1 2");
-        assert_eq!(partitions(What { unavailable: true, ..What::default() }), "2");
-        assert_eq!(partitions(What { under_min_isr: true, ..What::default() }), "2");
-        assert_eq!(partitions(What { at_min_isr: true, ..What::default() }), "1");
+        assert_eq!(partitions(DescribeFilter { under_replicated: true, ..DescribeFilter::default() }), "1 2");
+        assert_eq!(partitions(DescribeFilter { unavailable: true, ..DescribeFilter::default() }), "2");
+        assert_eq!(partitions(DescribeFilter { under_min_isr: true, ..DescribeFilter::default() }), "2");
+        assert_eq!(partitions(DescribeFilter { at_min_isr: true, ..DescribeFilter::default() }), "1");
     }
 
     #[test]
-    fn an_assignment_names_the_brokers_of_each_partition() {
-        let read = assignment("1:2, 2:3").expect("valid");
-        assert_eq!(read[&PartitionIndex(1)], [BrokerId(2), BrokerId(3)]);
+    fn replica_assignment_parses_brokers_of_each_partition() {
+        let parsed = assignment("1:2, 2:3").expect("valid");
+        assert_eq!(parsed[&PartitionIndex(1)], [BrokerId(2), BrokerId(3)]);
         assert!(assignment("1:x").is_err());
     }
 }

@@ -1,6 +1,6 @@
 //! What a node needs of its process: a log that never blocks, file descriptors, signals, and an exit after a panic.
 
-use crate::logging::{self, say};
+use crate::logging::{self, announce};
 use runtime::task::{self, JoinHandle, TerminationSignals};
 use std::io;
 use tracing::Level;
@@ -50,7 +50,7 @@ impl Drop for ExitOnSignal {
 }
 
 fn exit(level: Level, message: &str, code: i32) {
-    say(level, message);
+    announce(level, message);
     logging::flush();
     std::process::exit(code);
 }

@@ -1,7 +1,7 @@
 //! Pure. Kafka's rules for the listeners, roles and voters of a node (`KafkaConfig.validateValues`). It opens no socket.
 
-use super::{Endpoint, wrong};
-use crate::output::Failure;
+use super::{Endpoint, invalid};
+use crate::output::CliError;
 use metadata::config::Properties;
 use protocol::ids::BrokerId;
 use std::{
@@ -19,7 +19,7 @@ const VOTERS: &str = "controller.quorum.voters";
 const PROTOCOLS: &[&str] = &["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
 /// The parsed settings that must agree with each other.
-pub(super) struct NodeSettings<'a> {
+pub(super) struct NodeConfig<'a> {
     pub(super) properties: &'a Properties,
     pub(super) id: BrokerId,
     pub(super) roles: &'a BTreeSet<&'a str>,
@@ -30,13 +30,13 @@ pub(super) struct NodeSettings<'a> {
     pub(super) voters: &'a BTreeMap<BrokerId, String>,
 }
 
-impl NodeSettings<'_> {
+impl NodeConfig<'_> {
     /// Returns the first rule that the settings violate, with what to write instead.
-    pub(super) fn validate(&self) -> Result<(), Failure> {
+    pub(super) fn validate(&self) -> Result<(), CliError> {
         self.check_id()?;
-        check_names_differ("listeners", self.listeners)?;
-        check_names_differ(ADVERTISED, self.advertised)?;
-        check_ports_differ(self.listeners)?;
+        check_unique_names("listeners", self.listeners)?;
+        check_unique_names(ADVERTISED, self.advertised)?;
+        check_unique_ports(self.listeners)?;
         self.check_roles()?;
         self.check_voters()?;
         self.check_advertised()?;
@@ -44,11 +44,11 @@ impl NodeSettings<'_> {
         self.check_protocol_map()
     }
 
-    fn given(&self, key: &str) -> Option<&str> {
+    fn explicit(&self, key: &str) -> Option<&str> {
         self.properties.get(key).map(|property| property.value.as_str())
     }
 
-    fn is_for_controllers(&self, listener: &Endpoint) -> bool {
+    fn is_controller_listener(&self, listener: &Endpoint) -> bool {
         self.controller_names.contains(&listener.name)
     }
 
@@ -56,29 +56,29 @@ impl NodeSettings<'_> {
         self.listeners.iter().any(|listener| listener.name == name)
     }
 
-    fn check_id(&self) -> Result<(), Failure> {
-        match self.given("broker.id") {
+    fn check_id(&self) -> Result<(), CliError> {
+        match self.explicit("broker.id") {
             Some(other) if other.parse::<i32>().ok() != Some(self.id.0) => {
-                Err(wrong("broker.id", &format!("is {other}, and node.id is {}: delete one of them", self.id)))
+                Err(invalid("broker.id", &format!("is {other}, and node.id is {}: delete one of them", self.id)))
             }
             Some(_) | None => Ok(()),
         }
     }
 
-    fn check_roles(&self) -> Result<(), Failure> {
+    fn check_roles(&self) -> Result<(), CliError> {
         if self.controller_names.is_empty() {
-            return Err(wrong(CONTROLLER_NAMES, "is missing: write controller.listener.names=CONTROLLER"));
+            return Err(invalid(CONTROLLER_NAMES, "is missing: write controller.listener.names=CONTROLLER"));
         }
         for listener in self.listeners {
-            let role = if self.is_for_controllers(listener) { "controller" } else { "broker" };
+            let role = if self.is_controller_listener(listener) { "controller" } else { "broker" };
             if !self.roles.contains(role) {
                 let name = &listener.name;
-                let what = format!("has {name}, which is for a {role}: remove it, or add {role} to process.roles");
-                return Err(wrong("listeners", &what));
+                let reason = format!("has {name}, which is for a {role}: remove it, or add {role} to process.roles");
+                return Err(invalid("listeners", &reason));
             }
         }
         match self.controller_names.iter().find(|name| !self.has_listener(name)) {
-            Some(name) if self.roles.contains("controller") => Err(wrong(
+            Some(name) if self.roles.contains("controller") => Err(invalid(
                 CONTROLLER_NAMES,
                 &format!("has {name}, which is not in 'listeners': add it there, or remove it"),
             )),
@@ -87,62 +87,65 @@ impl NodeSettings<'_> {
     }
 
     /// The format is that of `QuorumConfig.parseVoterConnections`. A controller checks by itself that it is a voter.
-    fn check_voters(&self) -> Result<(), Failure> {
+    fn check_voters(&self) -> Result<(), CliError> {
         if !self.roles.contains("controller") && self.voters.contains_key(&self.id) {
-            let what =
+            let reason =
                 format!("is {}, which is in {VOTERS}: use another id, or add controller to process.roles", self.id);
-            return Err(wrong("node.id", &what));
+            return Err(invalid("node.id", &reason));
         }
         for (id, address) in self.voters {
             let (host, port) = address.rsplit_once(':').unwrap_or_default();
             if host.is_empty() || host == "0.0.0.0" || port.parse::<u16>().is_err() {
-                let what =
+                let reason =
                     format!("has '{id}@{address}': write it as {id}@host:9093, with a host that other nodes can reach");
-                return Err(wrong(VOTERS, &what));
+                return Err(invalid(VOTERS, &reason));
             }
         }
         Ok(())
     }
 
-    fn check_advertised(&self) -> Result<(), Failure> {
+    fn check_advertised(&self) -> Result<(), CliError> {
         for endpoint in self.advertised {
             let Endpoint { name, host, port } = endpoint;
             // Kafka knows only 0.0.0.0; its IPv6 form is just as unreachable.
             if host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified()) {
-                let what = format!(
+                let reason = format!(
                     "cannot use the nonroutable meta-address {host}: write {name}://HOST:{port} with a host that clients can reach"
                 );
-                return Err(wrong(ADVERTISED, &what));
+                return Err(invalid(ADVERTISED, &reason));
             }
-            if self.roles.contains("broker") && !self.is_for_controllers(endpoint) && !self.has_listener(name) {
-                return Err(wrong(
+            if self.roles.contains("broker") && !self.is_controller_listener(endpoint) && !self.has_listener(name) {
+                return Err(invalid(
                     ADVERTISED,
                     &format!("has {name}, which is not in 'listeners': add it there, or remove it"),
                 ));
             }
         }
-        for listener in self.listeners.iter().filter(|listener| !self.is_for_controllers(listener)) {
+        for listener in self.listeners.iter().filter(|listener| !self.is_controller_listener(listener)) {
             let Endpoint { name, host, port } = listener;
-            if host == "0.0.0.0" && self.given(ADVERTISED).is_none() {
-                let what = format!(
+            if host == "0.0.0.0" && self.explicit(ADVERTISED).is_none() {
+                let reason = format!(
                     "would advertise the nonroutable meta-address 0.0.0.0: set {ADVERTISED} to {name}://HOST:{port} \
                      with a host that clients can reach"
                 );
-                return Err(wrong("listeners", &what));
+                return Err(invalid("listeners", &reason));
             }
         }
         Ok(())
     }
 
-    fn check_inter_broker(&self) -> Result<(), Failure> {
-        let named = self.given(INTER_BROKER).filter(|name| !name.is_empty());
-        let protocol = self.given(INTER_BROKER_PROTOCOL);
+    fn check_inter_broker(&self) -> Result<(), CliError> {
+        let named = self.explicit(INTER_BROKER).filter(|name| !name.is_empty());
+        let protocol = self.explicit(INTER_BROKER_PROTOCOL);
         if named.is_some() && protocol.is_some() {
-            return Err(wrong(INTER_BROKER, &format!("and {INTER_BROKER_PROTOCOL} are both set: delete one of them")));
+            return Err(invalid(
+                INTER_BROKER,
+                &format!("and {INTER_BROKER_PROTOCOL} are both set: delete one of them"),
+            ));
         }
         let name = named.or(protocol).unwrap_or("PLAINTEXT").to_uppercase();
         if named.is_some() && self.controller_names.contains(&name) {
-            return Err(wrong(
+            return Err(invalid(
                 INTER_BROKER,
                 &format!("is {name}, which is in {CONTROLLER_NAMES}: name a broker's listener"),
             ));
@@ -151,55 +154,55 @@ impl NodeSettings<'_> {
             return Ok(());
         }
         if !self.has_listener(&name) || self.controller_names.contains(&name) {
-            let what = format!("has no {name} for traffic between brokers: set {INTER_BROKER} to one of its names");
-            return Err(wrong("listeners", &what));
+            let reason = format!("has no {name} for traffic between brokers: set {INTER_BROKER} to one of its names");
+            return Err(invalid("listeners", &reason));
         }
-        if self.given(ADVERTISED).is_some() && !self.advertised.iter().any(|endpoint| endpoint.name == name) {
-            return Err(wrong(ADVERTISED, &format!("lacks the inter-broker listener: add {name}://HOST:PORT")));
+        if self.explicit(ADVERTISED).is_some() && !self.advertised.iter().any(|endpoint| endpoint.name == name) {
+            return Err(invalid(ADVERTISED, &format!("lacks the inter-broker listener: add {name}://HOST:PORT")));
         }
         Ok(())
     }
 
     /// Controller listeners need no entry where the map is not set (`KafkaConfig.effectiveListenerSecurityProtocolMap`).
-    fn check_protocol_map(&self) -> Result<(), Failure> {
+    fn check_protocol_map(&self) -> Result<(), CliError> {
         let mut mapped = BTreeSet::new();
         for entry in self.properties.list(PROTOCOL_MAP) {
             let upper = entry.to_uppercase();
             let (name, protocol) = upper.split_once(':').unwrap_or_default();
             if !PROTOCOLS.contains(&protocol.trim()) {
-                return Err(wrong(PROTOCOL_MAP, &format!("has '{entry}': write it as NAME:PLAINTEXT")));
+                return Err(invalid(PROTOCOL_MAP, &format!("has '{entry}': write it as NAME:PLAINTEXT")));
             }
             mapped.insert(name.trim().to_owned());
         }
         let controller_names = self.controller_names.iter().map(|name| name.to_uppercase());
-        if self.given(PROTOCOL_MAP).is_none() {
+        if self.explicit(PROTOCOL_MAP).is_none() {
             mapped.extend(controller_names.clone());
         }
         let mut names = self.listeners.iter().map(|listener| listener.name.clone()).chain(controller_names);
         match names.find(|name| !mapped.contains(name)) {
-            Some(name) => Err(wrong(PROTOCOL_MAP, &format!("has no protocol for {name}: add {name}:PLAINTEXT"))),
+            Some(name) => Err(invalid(PROTOCOL_MAP, &format!("has no protocol for {name}: add {name}:PLAINTEXT"))),
             None => Ok(()),
         }
     }
 }
 
-fn check_names_differ(key: &str, endpoints: &[Endpoint]) -> Result<(), Failure> {
+fn check_unique_names(key: &str, endpoints: &[Endpoint]) -> Result<(), CliError> {
     for endpoint in endpoints {
         if endpoints.iter().any(|other| other.name == endpoint.name && other != endpoint) {
-            return Err(wrong(key, &format!("has {} twice: give each listener its own name", endpoint.name)));
+            return Err(invalid(key, &format!("has {} twice: give each listener its own name", endpoint.name)));
         }
     }
     Ok(())
 }
 
 /// Port 0 may repeat, and an IPv4 and an IPv6 address may share a port (`AbstractKafkaConfig.listenerListToEndPoints`).
-fn check_ports_differ(listeners: &[Endpoint]) -> Result<(), Failure> {
+fn check_unique_ports(listeners: &[Endpoint]) -> Result<(), CliError> {
     let is_ipv4 = |listener: &Endpoint| listener.host.parse::<IpAddr>().ok().map(|address| address.is_ipv4());
     for (at, first) in listeners.iter().enumerate() {
         for second in &listeners[at + 1..] {
             let is_dual_stack = is_ipv4(first).zip(is_ipv4(second)).is_some_and(|(one, other)| one != other);
             if first.port != 0 && first.port == second.port && !is_dual_stack {
-                return Err(wrong(
+                return Err(invalid(
                     "listeners",
                     &format!("has port {} twice: give each listener its own port", first.port),
                 ));

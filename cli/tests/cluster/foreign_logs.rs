@@ -1,8 +1,8 @@
 //! Logs with batches that this broker does not accept from producers: Kafka's transactions, and undecodable records.
 
 use super::{
-    Nodes,
-    flood::ask,
+    TestCluster,
+    flood::send_request,
     process::{Process, connect, lines_of, restart_after},
     write_lines,
 };
@@ -25,7 +25,7 @@ const CONTROL: i16 = 0x20;
 const ABORT: u8 = 0;
 const COMMIT: u8 = 1;
 /// Where the bytes begin that a batch's CRC covers.
-const CRC_FROM: usize = 21;
+const CRC_START: usize = 21;
 
 fn transactional(key: &[u8], value: &[u8]) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Compression::None).transactional();
@@ -56,8 +56,8 @@ fn offset_commit(offset: i64) -> Vec<u8> {
 }
 
 /// A node whose topic `orders` has the record `a`.
-fn node_with_a_record(name: &str) -> Nodes {
-    let nodes = Nodes::start(name, 1);
+fn node_with_record(name: &str) -> TestCluster {
+    let nodes = TestCluster::start(name, 1);
     nodes.ok("topic create orders");
     assert_eq!(write_lines(&nodes, "a\n"), "");
     nodes
@@ -65,7 +65,7 @@ fn node_with_a_record(name: &str) -> Nodes {
 
 /// Stops the node, appends batches to a log with valid offsets and CRCs, and lets the node recover it. Also returns their
 /// timestamp, which is later than that of the batch before them.
-fn recover_with(nodes: &Nodes, partition: &str, appended: Vec<Vec<u8>>) -> (Process, WallMillis) {
+fn recover_with(nodes: &TestCluster, partition: &str, appended: Vec<Vec<u8>>) -> (Process, WallMillis) {
     assert!(nodes.cluster(&["stop"]).status.success());
     let path = nodes.folder.join("node-1/data").join(partition).join("00000000000000000000.log");
     let mut segment = std::fs::read(&path).expect("a segment");
@@ -76,7 +76,7 @@ fn recover_with(nodes: &Nodes, partition: &str, appended: Vec<Vec<u8>>) -> (Proc
         (header.base_offset, header.leader_epoch) = (last.next_offset().plus(index), last.leader_epoch);
         (header.base_timestamp, header.max_timestamp) = (timestamp, timestamp);
         header.write(&mut batch);
-        header.crc = crc32c(&batch[CRC_FROM..]);
+        header.crc = crc32c(&batch[CRC_START..]);
         header.write(&mut batch);
         segment.extend(batch);
     }
@@ -85,8 +85,8 @@ fn recover_with(nodes: &Nodes, partition: &str, appended: Vec<Vec<u8>>) -> (Proc
 }
 
 #[test]
-fn consume_exits_when_the_log_ends_in_a_transaction_marker() {
-    let nodes = node_with_a_record("marker");
+fn consume_exits_when_log_ends_in_transaction_marker() {
+    let nodes = node_with_record("marker");
     let _node = recover_with(&nodes, "orders-0", vec![transactional(b"key", b"b"), marker(COMMIT)]);
     let mut command = nodes.gregor(&["consume", "orders", "--from-beginning", "--exit"]);
     let mut consumer = Process(command.stdout(Stdio::piped()).spawn().expect("it runs"));
@@ -96,15 +96,15 @@ fn consume_exits_when_the_log_ends_in_a_transaction_marker() {
 }
 
 #[test]
-fn timestamp_lookup_skips_an_undecodable_batch_that_recovery_kept() {
-    let nodes = node_with_a_record("undecodable");
+fn timestamp_lookup_skips_undecodable_batch_kept_by_recovery() {
+    let nodes = node_with_record("undecodable");
     let (mut node, timestamp) = recover_with(&nodes, "orders-0", vec![undecodable()]);
     assert_eq!(write_lines(&nodes, "c\n"), "");
     let partition = ListOffsetsPartition::default().with_timestamp(timestamp.0).with_current_leader_epoch(-1);
     let topic = ListOffsetsTopic::default().with_name(topic_name("orders")).with_partitions(vec![partition]);
     let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
     for _ in 0..3 {
-        let response = ask(&mut connect(nodes.base_port), "test", 7, &request).expect("a response");
+        let response = send_request(&mut connect(nodes.base_port), "test", 7, &request).expect("a response");
         let found = &response.topics[0].partitions[0];
         assert_eq!((found.error_code, found.offset), (0, 2));
     }
@@ -116,8 +116,8 @@ fn timestamp_lookup_skips_an_undecodable_batch_that_recovery_kept() {
 }
 
 #[test]
-fn coordinator_skips_aborted_commits_and_undecodable_batches_when_it_loads() {
-    let nodes = node_with_a_record("aborted-commit");
+fn coordinator_skips_aborted_commits_and_undecodable_batches_on_load() {
+    let nodes = node_with_record("aborted-commit");
     nodes.ok("consume orders --group a --from-beginning -n 1");
     let appended = vec![undecodable(), offset_commit(100), marker(COMMIT), offset_commit(900), marker(ABORT)];
     // The hash of "a" is 97, and the topic has 50 partitions.

@@ -1,6 +1,6 @@
 //! Consumer groups on a real cluster, as an operator looks after them.
 
-use super::{Nodes, script};
+use super::{TestCluster, run_tool};
 use serde_json::{Value, json};
 use std::{
     io::Write,
@@ -8,35 +8,35 @@ use std::{
 };
 
 /// How often it is looked whether a member is in its group, each time by a process.
-const LOOKS: usize = 1_000;
+const POLLS_MAX: usize = 1_000;
 
-impl Nodes {
+impl TestCluster {
     /// Runs a command that has to go well. What it prints.
     pub fn ok(&self, line: &str) -> String {
         let out = self.gregor(&words(line)).output().expect("the binary runs");
-        assert!(out.status.success(), "{line}: {}", told(&out));
+        assert!(out.status.success(), "{line}: {}", combined_output(&out));
         String::from_utf8_lossy(&out.stdout).into_owned()
     }
 
     /// Runs a command that prints a JSON document.
     fn json(&self, line: &str) -> Value {
-        let said = self.ok(&format!("{line} -o json"));
-        serde_json::from_str(&said).unwrap_or_else(|error| panic!("{error}: {said}"))
+        let output = self.ok(&format!("{line} -o json"));
+        serde_json::from_str(&output).unwrap_or_else(|error| panic!("{error}: {output}"))
     }
 
     /// Runs a command that is refused: the one line that it says.
-    fn refusal(&self, line: &str) -> String {
+    fn error_line(&self, line: &str) -> String {
         let out = self.gregor(&words(line)).output().expect("the binary runs");
-        let said = String::from_utf8_lossy(&out.stderr).into_owned();
-        assert!(!out.status.success() && said.trim_end().lines().count() == 1, "{line}: {}", told(&out));
-        said
+        let output = String::from_utf8_lossy(&out.stderr).into_owned();
+        assert!(!out.status.success() && output.trim_end().lines().count() == 1, "{line}: {}", combined_output(&out));
+        output
     }
 
     fn produce(&self, line: &str, lines: &str) {
         let mut command = self.gregor(&words(&format!("produce {line}")));
-        let mut running = command.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().expect("the binary runs");
-        running.stdin.take().expect("it is piped").write_all(lines.as_bytes()).expect("it reads");
-        assert!(running.wait().expect("it ends").success());
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().expect("the binary runs");
+        child.stdin.take().expect("it is piped").write_all(lines.as_bytes()).expect("it reads");
+        assert!(child.wait().expect("it ends").success());
     }
 
     /// What the group has committed of the topic's partitions, in order.
@@ -46,10 +46,10 @@ impl Nodes {
     }
 
     /// Puts the group somewhere: the new offsets that are told. They must be committed then.
-    fn reset(&self, group: &str, how: &str) -> Value {
-        let told = self.json(&format!("group reset-offsets {group} {how} --execute"));
-        let new: Vec<Value> = told.as_array().expect("a list").iter().map(|row| row["new_offset"].clone()).collect();
-        assert_eq!(self.committed(group), new, "{how}");
+    fn reset(&self, group: &str, target: &str) -> Value {
+        let rows = self.json(&format!("group reset-offsets {group} {target} --execute"));
+        let new: Vec<Value> = rows.as_array().expect("a list").iter().map(|row| row["new_offset"].clone()).collect();
+        assert_eq!(self.committed(group), new, "{target}");
         json!(new)
     }
 }
@@ -58,7 +58,7 @@ fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
 }
 
-fn told(out: &Output) -> String {
+fn combined_output(out: &Output) -> String {
     String::from_utf8_lossy(&[&out.stdout[..], &out.stderr[..]].concat()).into_owned()
 }
 
@@ -73,11 +73,11 @@ impl Drop for Member {
 }
 
 impl Member {
-    fn join(nodes: &Nodes, topic: &str, group: &str) -> Self {
+    fn join(nodes: &TestCluster, topic: &str, group: &str) -> Self {
         let mut command = nodes.gregor(&["consume", topic, "--group", group]);
         let member = Self(command.stdout(Stdio::null()).spawn().expect("the binary runs"));
         let state = || nodes.json(&format!("group describe {group} --state"))[0]["state"].clone();
-        assert!((0..LOOKS).any(|_| state() == "Stable"), "nobody has joined {group}");
+        assert!((0..POLLS_MAX).any(|_| state() == "Stable"), "nobody has joined {group}");
         member
     }
 
@@ -90,12 +90,12 @@ impl Member {
 }
 
 #[test]
-fn a_group_is_looked_after_from_its_first_record_to_its_end() {
-    let nodes = Nodes::start("groups", 3);
+fn group_commands_list_describe_reset_and_delete_group() {
+    let nodes = TestCluster::start("groups", 3);
     nodes.ok("topic create orders -p 1 -r 3");
     nodes.produce("orders", "a\nb\nc\nd\ne\n");
     assert_eq!(nodes.json("group list"), json!([]));
-    assert!(nodes.refusal("group describe billing").contains("there is no group billing"));
+    assert!(nodes.error_line("group describe billing").contains("there is no group billing"));
 
     // Two of five records are read, and the member leaves.
     nodes.ok("consume orders --group billing --from-beginning -n 2");
@@ -125,40 +125,40 @@ fn a_group_is_looked_after_from_its_first_record_to_its_end() {
     let assignment = json!({"orders": [0]});
     assert_eq!((&described[0]["assignment"], &described[0]["partitions"]), (&assignment, &json!(1)));
     assert_eq!(nodes.json("group describe billing")[0]["host"], "127.0.0.1");
-    for refused in ["reset-offsets billing --topic orders --to-earliest --execute", "delete billing"] {
-        let said = nodes.refusal(&format!("group {refused}"));
-        assert!(said.contains("group billing") && said.contains("members"), "{said}");
+    for rejected in ["reset-offsets billing --topic orders --to-earliest --execute", "delete billing"] {
+        let output = nodes.error_line(&format!("group {rejected}"));
+        assert!(output.contains("group billing") && output.contains("members"), "{output}");
     }
-    let said = nodes.refusal("group delete-offsets billing --topic orders");
-    assert!(said.contains("a member of group billing reads it"), "{said}");
+    let output = nodes.error_line("group delete-offsets billing --topic orders");
+    assert!(output.contains("a member of group billing reads it"), "{output}");
     assert_eq!(nodes.committed("billing"), [json!(5)]);
     member.leave();
 
     assert_eq!(nodes.ok("group delete-offsets billing --topic orders"), "group billing has forgotten orders-0\n");
     nodes.reset("billing", "--topic orders --to-earliest");
     assert_eq!(nodes.ok("group delete billing"), "deleted group billing\n");
-    assert!(nodes.refusal("group delete billing").contains("there is no group billing"));
+    assert!(nodes.error_line("group delete billing").contains("there is no group billing"));
     assert_eq!(nodes.json("group list"), json!([]));
 }
 
 #[test]
-fn consume_commits_its_start_position_when_a_partition_has_no_new_records() {
-    let nodes = Nodes::start("idle-commit", 1);
+fn consume_commits_start_position_when_partition_has_no_new_records() {
+    let nodes = TestCluster::start("idle-commit", 1);
     nodes.ok("topic create orders -p 1");
     nodes.produce("orders", "before\n");
     // The group exists, with an offset of another topic only.
     nodes.ok("topic create other -p 1");
     nodes.reset("billing", "--topic other --to-latest");
     let member = Member::join(&nodes, "orders", "billing");
-    assert!((0..LOOKS).any(|_| nodes.committed("billing").contains(&json!(1))), "the member did not commit");
+    assert!((0..POLLS_MAX).any(|_| nodes.committed("billing").contains(&json!(1))), "the member did not commit");
     member.leave();
     nodes.produce("orders", "between\n");
     assert_eq!(nodes.ok("consume orders --group billing -n 1"), "between\n");
 }
 
 #[test]
-fn a_group_is_put_wherever_it_is_to_go_on() {
-    let nodes = Nodes::start("resets", 1);
+fn reset_offsets_supports_every_target_and_clamps_to_log_range() {
+    let nodes = TestCluster::start("resets", 1);
     nodes.ok("topic create orders -p 2");
     // Keys that lie in both partitions.
     let lines: String = (0..40).map(|number| format!("k{number}:v\n")).collect();
@@ -168,7 +168,7 @@ fn a_group_is_put_wherever_it_is_to_go_on() {
     let planned = nodes.json("group reset-offsets g --topic orders --to-latest");
     let ends: Vec<i64> = (0..2).map(|at| planned[at]["new_offset"].as_i64().expect("an offset")).collect();
     assert!(ends[0] > 5 && ends[1] > 5 && ends[0] + ends[1] == 40, "{planned}");
-    assert!(nodes.refusal("group describe g").contains("there is no group g"), "a dry run changes nothing");
+    assert!(nodes.error_line("group describe g").contains("there is no group g"), "a dry run changes nothing");
 
     assert_eq!(nodes.reset("g", "--topic orders --to-latest"), json!(ends));
     assert_eq!(nodes.reset("g", "--all-topics --to-earliest"), json!([3, 0]));
@@ -191,15 +191,15 @@ fn a_group_is_put_wherever_it_is_to_go_on() {
     assert_eq!(nodes.reset("g", &format!("--from-file {}", file.display())), json!([6, 1]));
     assert_eq!(nodes.reset("g", "--all-topics --shift-by -2"), json!([4, 0]));
 
-    for (mistake, said) in [
+    for (arguments, expected) in [
         ("g --to-earliest", "write --topic TOPIC[:PARTITION,..] or --all-topics"),
         ("g --topic none --to-earliest", "there is no topic none"),
         ("g --topic orders:0,9 --to-earliest", "there is no partition orders-9"),
         ("h --all-topics --to-earliest", "group h has committed nothing: name topics with --topic"),
         ("h --topic orders --shift-by 1", "name an offset with --to-offset"),
     ] {
-        let refusal = nodes.refusal(&format!("group reset-offsets {mistake}"));
-        assert!(refusal.contains(said), "{mistake}: {refusal}");
+        let error_line = nodes.error_line(&format!("group reset-offsets {arguments}"));
+        assert!(error_line.contains(expected), "{arguments}: {error_line}");
     }
     let table = nodes.ok("group describe g");
     let heading: Vec<&str> = table.lines().next().expect("a heading").split_whitespace().collect();
@@ -207,11 +207,11 @@ fn a_group_is_put_wherever_it_is_to_go_on() {
 }
 
 #[test]
-fn kafkas_script_looks_after_groups_in_kafkas_columns() {
-    let nodes = Nodes::start("group-script", 1);
+fn kafka_consumer_groups_manages_groups_with_kafka_output() {
+    let nodes = TestCluster::start("group-script", 1);
     let bin = nodes.folder.join("bin");
     nodes.ok(&format!("install-tools {}", bin.display()));
-    let run = |line: &str| script(&nodes, "kafka-consumer-groups.sh", &words(line), "");
+    let run = |line: &str| run_tool(&nodes, "kafka-consumer-groups.sh", &words(line), "");
     nodes.ok("topic create orders -p 1");
     nodes.produce("orders", "a\nb\nc\n");
     nodes.ok("consume orders --group billing --from-beginning -n 2");
@@ -230,8 +230,8 @@ fn kafkas_script_looks_after_groups_in_kafkas_columns() {
             words("billing orders 0 2 3 1 - - -")
         ]
     );
-    let (stateful, _) = run("--describe --all-groups --state");
-    assert!(stateful.contains(&format!("localhost:{}  (1)", nodes.base_port)), "{stateful}");
+    let (states, _) = run("--describe --all-groups --state");
+    assert!(states.contains(&format!("localhost:{}  (1)", nodes.base_port)), "{states}");
     let (unknown, ok) = run("--describe --group none");
     assert!(!ok && unknown.contains("Group none not found."), "{unknown}");
 
@@ -250,16 +250,19 @@ fn kafkas_script_looks_after_groups_in_kafkas_columns() {
     let member = Member::join(&nodes, "orders", "billing");
     let (members, _) = run("--describe --group billing --members --verbose");
     assert!(members.contains(" orders:0 "), "{members}");
-    let (refused, ok) = run("--reset-offsets --group billing --all-topics --to-latest --execute");
-    assert!(!ok && refused.contains("inactive, but the current state is Stable."), "{refused}");
-    let (refused, ok) = run("--delete --group billing");
+    let (rejected, ok) = run("--reset-offsets --group billing --all-topics --to-latest --execute");
+    assert!(!ok && rejected.contains("inactive, but the current state is Stable."), "{rejected}");
+    let (rejected, ok) = run("--delete --group billing");
     assert!(
-        !ok && refused.contains("* Group 'billing' could not be deleted due to: The group is not empty."),
-        "{refused}"
+        !ok && rejected.contains("* Group 'billing' could not be deleted due to: The group is not empty."),
+        "{rejected}"
     );
     member.leave();
-    let (forgotten, ok) = run("--delete-offsets --group billing --topic orders");
-    assert!(ok && forgotten.contains("Request succeeded for deleting offsets from group billing."), "{forgotten}");
+    let (deleted_offsets, ok) = run("--delete-offsets --group billing --topic orders");
+    assert!(
+        ok && deleted_offsets.contains("Request succeeded for deleting offsets from group billing."),
+        "{deleted_offsets}"
+    );
     nodes.reset("billing", "--topic orders --to-latest");
 
     // A plan applies only to the groups that it names, and one that it omits does not stop the others.

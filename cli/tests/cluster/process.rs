@@ -1,6 +1,6 @@
 //! A node in a hostile process environment: its log, its file descriptors, its probes; and commands that read a pipe.
 
-use super::{Nodes, flood::ask, write_lines};
+use super::{TestCluster, flood::send_request, write_lines};
 use protocol::{
     compression::Compression,
     frame::encode_request,
@@ -24,7 +24,7 @@ use std::{
 };
 
 /// Turns a hang into a failure.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A process that ends with its test.
 pub struct Process(pub Child);
@@ -51,7 +51,7 @@ pub fn lines_of(pipe: impl Read + Send + 'static) -> impl Iterator<Item = String
     std::thread::spawn(move || {
         BufReader::new(pipe).lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
     });
-    std::iter::from_fn(move || match lines.recv_timeout(PATIENCE) {
+    std::iter::from_fn(move || match lines.recv_timeout(TIMEOUT) {
         Ok(line) => Some(line),
         Err(RecvTimeoutError::Disconnected) => None,
         Err(RecvTimeoutError::Timeout) => panic!("the process neither writes a line nor exits"),
@@ -59,7 +59,7 @@ pub fn lines_of(pipe: impl Read + Send + 'static) -> impl Iterator<Item = String
 }
 
 /// Starts the only node again after a shell command, with its log in a pipe.
-fn spawn_after(nodes: &Nodes, shell: &str) -> Process {
+fn spawn_after(nodes: &TestCluster, shell: &str) -> Process {
     assert!(nodes.cluster(&["stop"]).status.success());
     let mut command = Command::new("sh");
     command
@@ -70,7 +70,7 @@ fn spawn_after(nodes: &Nodes, shell: &str) -> Process {
 }
 
 /// As [`spawn_after`], and waits until the node is ready.
-pub fn restart_after(nodes: &Nodes, shell: &str) -> Process {
+pub fn restart_after(nodes: &TestCluster, shell: &str) -> Process {
     let mut node = spawn_after(nodes, shell);
     let log = BufReader::new(node.0.stderr.as_mut().expect("a pipe"));
     assert!(log.lines().map_while(Result::ok).any(|line| line.contains("is ready")), "the node did not start");
@@ -79,11 +79,11 @@ pub fn restart_after(nodes: &Nodes, shell: &str) -> Process {
 
 pub fn connect(port: u16) -> TcpStream {
     let stream = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     stream
 }
 
-fn http_get(nodes: &Nodes, path: &str) -> String {
+fn http_get(nodes: &TestCluster, path: &str) -> String {
     let (mut stream, mut response) = (connect(nodes.base_port + 552), String::new());
     stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).expect("a request");
     stream.read_to_string(&mut response).expect("a response");
@@ -91,8 +91,8 @@ fn http_get(nodes: &Nodes, path: &str) -> String {
 }
 
 #[test]
-fn node_serves_when_its_log_pipe_is_full_or_closed() {
-    let nodes = Nodes::start("log-pipe", 1);
+fn node_serves_when_log_pipe_is_full_or_closed() {
+    let nodes = TestCluster::start("log-pipe", 1);
     let mut node = restart_after(&nodes, "export GREGOR_LOG=broker=debug");
     // Each refused request is logged twice; a pipe holds 64 KiB.
     let send_bad_request = || {
@@ -106,8 +106,8 @@ fn node_serves_when_its_log_pipe_is_full_or_closed() {
 }
 
 #[test]
-fn node_serves_when_the_disk_of_its_log_output_is_full() {
-    let nodes = Nodes::start("log-disk", 1);
+fn node_serves_when_log_output_disk_is_full() {
+    let nodes = TestCluster::start("log-disk", 1);
     let mut node = spawn_after(&nodes, "exec >/dev/full 2>&1");
     let is_ready = || {
         TcpStream::connect(("127.0.0.1", nodes.base_port + 552)).is_ok()
@@ -117,14 +117,14 @@ fn node_serves_when_the_disk_of_its_log_output_is_full() {
     let mut waited = Duration::ZERO;
     while !is_ready() {
         assert_eq!(node.0.try_wait().expect("a status"), None, "the node exited");
-        assert!(waited < PATIENCE, "the node did not start");
+        assert!(waited < TIMEOUT, "the node did not start");
         std::thread::sleep(pause);
         waited += pause;
     }
     assert_serves_and_drops_log_lines(&nodes);
 }
 
-fn assert_serves_and_drops_log_lines(nodes: &Nodes) {
+fn assert_serves_and_drops_log_lines(nodes: &TestCluster) {
     nodes.ok("topic create orders");
     let metrics = http_get(nodes, "/metrics");
     let dropped = metrics.lines().find_map(|line| line.strip_prefix("gregor_log_lines_dropped_total "));
@@ -132,9 +132,9 @@ fn assert_serves_and_drops_log_lines(nodes: &Nodes) {
 }
 
 #[test]
-fn nodes_log_no_raft_errors_when_they_shut_down_gracefully() {
+fn nodes_log_no_raft_errors_on_graceful_shutdown() {
     for count in [1, 3] {
-        let nodes = Nodes::start("quiet-shutdown", count);
+        let nodes = TestCluster::start("quiet-shutdown", count);
         // The active controller stops at least once, while its successor sends it entries.
         if count > 1 {
             assert!(nodes.cluster(&["restart", "--rolling"]).status.success());
@@ -148,8 +148,8 @@ fn nodes_log_no_raft_errors_when_they_shut_down_gracefully() {
 }
 
 #[test]
-fn node_uses_its_hard_file_limit_and_refuses_connections_below_it() {
-    let nodes = Nodes::start("descriptors", 1);
+fn node_raises_file_limit_and_caps_connections_below_it() {
+    let nodes = TestCluster::start("descriptors", 1);
     let _node = restart_after(&nodes, "ulimit -Sn 64 && ulimit -Hn 256");
     let served = || {
         let mut stream = connect(nodes.base_port);
@@ -163,8 +163,8 @@ fn node_uses_its_hard_file_limit_and_refuses_connections_below_it() {
 }
 
 #[test]
-fn node_keeps_more_partitions_than_it_may_open_files() {
-    let nodes = Nodes::start("many-files", 1);
+fn node_hosts_more_partitions_than_open_file_limit() {
+    let nodes = TestCluster::start("many-files", 1);
     let node = restart_after(&nodes, "ulimit -n 128");
     nodes.ok("topic create orders -p 200");
     let mut producer = nodes.gregor(&["produce", "orders", "-K", ":"]).stdin(Stdio::piped()).spawn().expect("it runs");
@@ -177,22 +177,22 @@ fn node_keeps_more_partitions_than_it_may_open_files() {
 }
 
 #[test]
-fn cluster_stop_finds_its_nodes_when_the_folder_has_another_path() {
-    let nodes = Nodes::start("other-path", 1);
+fn cluster_stop_finds_nodes_when_dir_path_is_not_canonical() {
+    let nodes = TestCluster::start("other-path", 1);
     let stopped = nodes.ok(&format!("cluster --dir {}/node-1/.. stop", nodes.folder.display()));
     assert_eq!(stopped, "node 1 has stopped\n");
 }
 
 #[test]
 fn idle_http_connections_do_not_block_probes() {
-    let nodes = Nodes::start("probes", 1);
+    let nodes = TestCluster::start("probes", 1);
     let _idle: Vec<_> = (0..100).map(|_| connect(nodes.base_port + 552)).collect();
     assert!(http_get(&nodes, "/livez").ends_with("ok\n"));
 }
 
 #[test]
-fn node_starts_when_a_log_directory_or_its_meta_properties_is_unreadable() {
-    let nodes = Nodes::start("meta", 1);
+fn node_starts_when_log_directory_or_meta_properties_is_unreadable() {
+    let nodes = TestCluster::start("meta", 1);
     // A symbolic link to itself is unreadable for root too.
     let unreadable = "mkdir second && ln -s meta.properties second/meta.properties && ln -s third third";
     let _node =
@@ -201,8 +201,8 @@ fn node_starts_when_a_log_directory_or_its_meta_properties_is_unreadable() {
 }
 
 #[test]
-fn produce_delivers_the_lines_before_a_bad_one() {
-    let nodes = Nodes::start("bad-line", 1);
+fn produce_delivers_lines_before_invalid_line() {
+    let nodes = TestCluster::start("bad-line", 1);
     nodes.ok("topic create orders");
     let mut command = nodes.gregor(&["produce", "orders", "-K", ":"]);
     let mut producer = command.stdin(Stdio::piped()).stderr(Stdio::null()).spawn().expect("it runs");
@@ -213,8 +213,8 @@ fn produce_delivers_the_lines_before_a_bad_one() {
 }
 
 #[test]
-fn produce_reports_a_delivery_error_before_its_input_ends() {
-    let nodes = Nodes::start("delivery", 1);
+fn produce_reports_delivery_error_before_end_of_input() {
+    let nodes = TestCluster::start("delivery", 1);
     nodes.ok("topic create orders --config cleanup.policy=compact");
     let mut command = nodes.gregor(&["produce", "orders"]);
     let mut producer = Process(command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it runs"));
@@ -224,7 +224,7 @@ fn produce_reports_a_delivery_error_before_its_input_ends() {
 }
 
 /// Starts the console producer on the topic `orders`, with pipes for its input and its errors.
-fn console_producer(nodes: &Nodes, arguments: &[&str]) -> Process {
+fn console_producer(nodes: &TestCluster, arguments: &[&str]) -> Process {
     let server = nodes.address().to_string();
     let mut command = nodes.gregor(&["--bootstrap-server", &server, "--topic", "orders"]);
     command.arg0("kafka-console-producer").args(arguments);
@@ -232,8 +232,8 @@ fn console_producer(nodes: &Nodes, arguments: &[&str]) -> Process {
 }
 
 #[test]
-fn console_producer_delivers_the_lines_before_a_bad_one() {
-    let nodes = Nodes::start("console-bad-line", 1);
+fn console_producer_delivers_lines_before_invalid_line() {
+    let nodes = TestCluster::start("console-bad-line", 1);
     nodes.ok("topic create orders");
     let mut producer = console_producer(&nodes, &["--property", "parse.key=true"]);
     let input = "key\tvalue\n".repeat(5_000) + "no separator\n";
@@ -243,8 +243,8 @@ fn console_producer_delivers_the_lines_before_a_bad_one() {
 }
 
 #[test]
-fn console_producer_reports_a_delivery_error_before_its_input_ends() {
-    let nodes = Nodes::start("console-delivery", 1);
+fn console_producer_reports_delivery_error_before_end_of_input() {
+    let nodes = TestCluster::start("console-delivery", 1);
     nodes.ok("topic create orders --config cleanup.policy=compact");
     let mut producer = console_producer(&nodes, &[]);
     producer.0.stdin.as_mut().expect("a pipe").write_all(b"no key\n").expect("it reads");
@@ -253,7 +253,7 @@ fn console_producer_reports_a_delivery_error_before_its_input_ends() {
 }
 
 /// Starts the only node again, so that it never finishes loading its logs: opening a FIFO blocks without a writer.
-fn stuck_in_recovery(nodes: &Nodes) -> (Process, impl Iterator<Item = String> + use<>) {
+fn stuck_in_recovery(nodes: &TestCluster) -> (Process, impl Iterator<Item = String> + use<>) {
     let checkpoint = "data/recovery-point-offset-checkpoint";
     let shell = format!("rm -f {checkpoint} && mkfifo {checkpoint} && export GREGOR_LOG=controller=info");
     let mut node = spawn_after(nodes, &shell);
@@ -264,7 +264,7 @@ fn stuck_in_recovery(nodes: &Nodes) -> (Process, impl Iterator<Item = String> + 
 
 #[test]
 fn node_is_live_and_not_ready_during_log_recovery() {
-    let nodes = Nodes::start("recovery-probes", 1);
+    let nodes = TestCluster::start("recovery-probes", 1);
     let _node = stuck_in_recovery(&nodes);
     assert!(http_get(&nodes, "/livez").ends_with("ok\n"));
     let readiness = http_get(&nodes, "/readyz");
@@ -273,7 +273,7 @@ fn node_is_live_and_not_ready_during_log_recovery() {
 
 #[test]
 fn node_handles_sigterm_during_log_recovery() {
-    let nodes = Nodes::start("recovery-signal", 1);
+    let nodes = TestCluster::start("recovery-signal", 1);
     let (mut node, log) = stuck_in_recovery(&nodes);
     kill_process(Pid::from_child(&node.0), Signal::TERM).expect("the node runs");
     let rest: Vec<String> = log.collect();
@@ -289,13 +289,13 @@ fn produce_bytes(stream: &mut TcpStream, topic: &str, bytes: usize) -> i16 {
     let partition = PartitionProduceData::default().with_index(0).with_records(Some(batch));
     let topic = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![partition]);
     let request = ProduceRequest::default().with_acks(1).with_timeout_ms(10_000).with_topic_data(vec![topic]);
-    ask(stream, "test", 9, &request).expect("a response").responses[0].partition_responses[0].error_code
+    send_request(stream, "test", 9, &request).expect("a response").responses[0].partition_responses[0].error_code
 }
 
 #[test]
-fn delayed_fetch_does_not_read_its_backlog_at_each_append() {
+fn delayed_fetch_does_not_reread_backlog_on_each_append() {
     const BACKLOG_BYTES: usize = 500_000;
-    let nodes = Nodes::start("min-bytes", 1);
+    let nodes = TestCluster::start("min-bytes", 1);
     nodes.ok("topic create orders");
     assert_eq!(write_lines(&nodes, "waits for the leader\n"), "");
     assert_eq!(produce_bytes(&mut connect(nodes.base_port), "orders", BACKLOG_BYTES), 0);
@@ -324,9 +324,9 @@ fn delayed_fetch_does_not_read_its_backlog_at_each_append() {
 }
 
 #[test]
-fn connection_releases_its_read_buffer_when_it_is_idle() {
+fn connection_releases_read_buffer_when_idle() {
     const CONNECTIONS: u64 = 300;
-    let nodes = Nodes::start("idle-buffers", 1);
+    let nodes = TestCluster::start("idle-buffers", 1);
     let node = restart_after(&nodes, "true");
     // Two requests fill most of a buffer of 64 KiB; each is too small to get a buffer of its own.
     let used_connection = || {
@@ -344,12 +344,12 @@ fn connection_releases_its_read_buffer_when_it_is_idle() {
 }
 
 #[test]
-fn node_restarts_after_a_full_disk_when_it_runs_as_kafka_server_start_and_its_binary_is_gone() {
-    let nodes = Nodes::start("full-disk", 1);
+fn kafka_server_start_restarts_after_full_disk_when_binary_is_deleted() {
+    let nodes = TestCluster::start("full-disk", 1);
     assert!(nodes.cluster(&["stop"]).status.success());
     let folder = nodes.folder.join("node-1");
-    let (data, kept) = (folder.join("data"), folder.join("kept"));
-    std::fs::rename(&data, &kept).expect("a directory");
+    let (data, saved) = (folder.join("data"), folder.join("kept"));
+    std::fs::rename(&data, &saved).expect("a directory");
     // procfs has no free space.
     std::os::unix::fs::symlink("/proc", &data).expect("a link");
     let program = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("gregor-{}", std::process::id()));
@@ -364,6 +364,6 @@ fn node_restarts_after_a_full_disk_when_it_runs_as_kafka_server_start_and_its_bi
     let mut log = lines_of(node.0.stderr.take().expect("a pipe"));
     assert!(log.any(|line| line.contains("is full")), "the node did not wait for space");
     std::fs::remove_file(&data).expect("the link");
-    std::fs::rename(&kept, &data).expect("a directory");
+    std::fs::rename(&saved, &data).expect("a directory");
     assert!(log.any(|line| line.contains("is ready")), "the node did not restart");
 }

@@ -1,6 +1,6 @@
 //! Data directories that earlier builds wrote, and metadata from a backup, on real processes.
 
-use super::Nodes;
+use super::TestCluster;
 use metadata::image::METADATA_VERSION_RANGE;
 use std::{fs, process::Command, time::Duration};
 
@@ -10,18 +10,18 @@ fn stdout(command: &mut Command) -> String {
     String::from_utf8_lossy(&out.stdout).into_owned()
 }
 
-fn cluster(nodes: &Nodes, arguments: &[&str]) -> String {
+fn cluster(nodes: &TestCluster, arguments: &[&str]) -> String {
     stdout(nodes.gregor(&["cluster", "--dir"]).arg(&nodes.folder).args(arguments))
 }
 
-fn read_orders(nodes: &Nodes) -> String {
+fn read_orders(nodes: &TestCluster) -> String {
     stdout(&mut nodes.gregor(&["consume", "orders", "--from-beginning", "--exit"]))
 }
 
 #[test]
-fn node_serves_and_upgrades_a_data_directory_of_each_metadata_version() {
+fn node_serves_and_upgrades_data_directory_of_each_metadata_version() {
     for level in METADATA_VERSION_RANGE.min..=METADATA_VERSION_RANGE.max {
-        let nodes = Nodes::start(&format!("version-{level}"), 1);
+        let nodes = TestCluster::start(&format!("version-{level}"), 1);
         cluster(&nodes, &["stop"]);
         let (folder, state) = (nodes.folder.join("node-1"), nodes.folder.join("cluster.json"));
         let cluster_id = || {
@@ -43,8 +43,8 @@ fn node_serves_and_upgrades_a_data_directory_of_each_metadata_version() {
 }
 
 #[test]
-fn broker_restarts_itself_and_keeps_its_records_when_the_controller_is_restored() {
-    let nodes = Nodes::start_with("restore", 1, &["--controllers", "1"]);
+fn broker_restarts_and_keeps_records_when_controller_is_restored() {
+    let nodes = TestCluster::start_with("restore", 1, &["--controllers", "1"]);
     let (log, backup) = (nodes.folder.join("node-101/data/__cluster_metadata-0"), nodes.folder.join("backup"));
     let produce = |line: &str| {
         let input = nodes.folder.join("input");
@@ -61,9 +61,9 @@ fn broker_restarts_itself_and_keeps_its_records_when_the_controller_is_restored(
     cluster(&nodes, &["restart", "101"]);
     let has_restarted = (0..600).any(|_| {
         std::thread::sleep(Duration::from_millis(100));
-        nodes.first().0.matches("is ready").count() == 2
+        nodes.log_and_peak_rss().0.matches("is ready").count() == 2
     });
-    assert!(has_restarted, "{}", nodes.first().0);
+    assert!(has_restarted, "{}", nodes.log_and_peak_rss().0);
     // With the same producer id and sequence as before, it would be dropped as a duplicate.
     produce("after\n");
     assert_eq!(read_orders(&nodes), "before\nafter\n");

@@ -18,7 +18,7 @@ impl Admin {
             ListConfigResourcesRequest::default().with_resource_types(types)
         };
         let deadline = time::now() + self.timeout;
-        let response = self.call_by(request, deadline, |left| self.cluster.any_connection(left)).await?;
+        let response = self.call_with(request, deadline, |remaining| self.cluster.any_connection(remaining)).await?;
         if let Some(error) = ClientError::from_code(response.error_code, None) {
             return Err(error);
         }

@@ -1,6 +1,6 @@
 //! Deleting records: each partition is asked of its leader.
 
-use super::{ATTEMPT_TIMEOUT, Admin, wait_before};
+use super::{ATTEMPT_TIMEOUT, Admin, back_off};
 use crate::PartitionName;
 use crate::error::ClientError;
 use protocol::error_code::ErrorCode;
@@ -15,9 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 const HIGH_WATERMARK: i64 = -1;
 
 /// What became of each partition: the lowest offset that any live replica keeps.
-pub type Deleted = BTreeMap<PartitionName, Result<Offset, ClientError>>;
+pub type DeleteRecordsResults = BTreeMap<PartitionName, Result<Offset, ClientError>>;
 
-type Wanted = BTreeMap<PartitionName, Option<Offset>>;
+type RecordsToDelete = BTreeMap<PartitionName, Option<Offset>>;
 
 impl Admin {
     /// Deletes the records of partitions before an offset; without one, all that are committed (KIP-107). Leaders that
@@ -25,35 +25,35 @@ impl Admin {
     ///
     /// # Errors
     /// When nobody answers. What a broker says against one partition is that partition's outcome.
-    pub async fn delete_records(&self, partitions: &Wanted) -> Result<Deleted, ClientError> {
+    pub async fn delete_records(&self, partitions: &RecordsToDelete) -> Result<DeleteRecordsResults, ClientError> {
         let deadline = time::now() + self.timeout;
-        let (mut left, mut outcomes) = (partitions.clone(), Deleted::new());
+        let (mut remaining, mut results) = (partitions.clone(), DeleteRecordsResults::new());
         let mut failures = 0u32;
         loop {
-            let (leaders, refused) = self.leaders_of(&left, deadline).await?;
-            outcomes.extend(refused);
-            for (leader, wanted) in by_leader(&left, &leaders) {
-                let request = request(&wanted, self.attempt_ms());
-                let attempt = deadline.min(time::now() + ATTEMPT_TIMEOUT);
-                match self.call_broker(leader, &request, attempt).await {
-                    Ok(response) => outcomes.extend(outcomes_of(&response)),
-                    Err(error) => outcomes.extend(wanted.into_keys().map(|name| (name, Err(error.clone())))),
+            let (leaders, failed) = self.leaders_of(&remaining, deadline).await?;
+            results.extend(failed);
+            for (leader, offsets) in by_leader(&remaining, &leaders) {
+                let request = request(&offsets, self.attempt_timeout_ms());
+                let attempt_deadline = deadline.min(time::now() + ATTEMPT_TIMEOUT);
+                match self.call_broker(leader, &request, attempt_deadline).await {
+                    Ok(response) => results.extend(parse_results(&response)),
+                    Err(error) => results.extend(offsets.into_keys().map(|name| (name, Err(error.clone())))),
                 }
             }
-            left.retain(|name, _| match outcomes.get(name) {
+            remaining.retain(|name, _| match results.get(name) {
                 // An unknown topic is not asked for again, though a fetch of it would be.
                 Some(Err(error)) => error.is_retriable() && error.code() != Some(ErrorCode::UnknownTopicOrPartition),
                 Some(Ok(_)) => false,
                 None => true,
             });
-            if left.is_empty() || !wait_before(deadline, &mut failures).await {
-                let silent = |name: PartitionName| {
+            if remaining.is_empty() || !back_off(deadline, &mut failures).await {
+                let no_leader = |name: PartitionName| {
                     let (topic, partition) = (name.topic.to_string(), name.partition.0);
                     (name, Err(ClientError::NoLeader { topic, partition }))
                 };
-                left.retain(|name, _| !outcomes.contains_key(name));
-                outcomes.extend(left.into_keys().map(silent));
-                return Ok(outcomes);
+                remaining.retain(|name, _| !results.contains_key(name));
+                results.extend(remaining.into_keys().map(no_leader));
+                return Ok(results);
             }
         }
     }
@@ -61,16 +61,16 @@ impl Admin {
     /// Who leads these partitions, and why others cannot be asked.
     async fn leaders_of(
         &self,
-        partitions: &Wanted,
+        partitions: &RecordsToDelete,
         deadline: Instant,
-    ) -> Result<(BTreeMap<PartitionName, BrokerId>, Deleted), ClientError> {
+    ) -> Result<(BTreeMap<PartitionName, BrokerId>, DeleteRecordsResults), ClientError> {
         let topics: BTreeSet<&str> = partitions.keys().map(|name| &*name.topic).collect();
         let named = |name: &str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
         let request = MetadataRequest::default()
             .with_topics(Some(topics.into_iter().map(named).collect()))
             .with_allow_auto_topic_creation(false);
         let response = self.call(&request, deadline).await?;
-        let (mut leaders, mut refused) = (BTreeMap::new(), Deleted::new());
+        let (mut leaders, mut failed) = (BTreeMap::new(), DeleteRecordsResults::new());
         for name in partitions.keys() {
             let topic = response
                 .topics
@@ -79,7 +79,7 @@ impl Admin {
             let unknown = ErrorCode::UnknownTopicOrPartition.code();
             let Some(topic) = topic.filter(|topic| topic.error_code == ErrorCode::None.code()) else {
                 let code = topic.map_or(unknown, |topic| topic.error_code);
-                refused.extend(ClientError::from_code(code, None).map(|error| (name.clone(), Err(error))));
+                failed.extend(ClientError::from_code(code, None).map(|error| (name.clone(), Err(error))));
                 continue;
             };
             match topic.partitions.iter().find(|partition| partition.partition_index == name.partition.0) {
@@ -88,16 +88,19 @@ impl Admin {
                 }
                 // Nobody leads it at present.
                 Some(_) => {}
-                None => refused.extend(ClientError::from_code(unknown, None).map(|error| (name.clone(), Err(error)))),
+                None => failed.extend(ClientError::from_code(unknown, None).map(|error| (name.clone(), Err(error)))),
             }
         }
-        Ok((leaders, refused))
+        Ok((leaders, failed))
     }
 }
 
-fn by_leader(wanted: &Wanted, leaders: &BTreeMap<PartitionName, BrokerId>) -> BTreeMap<BrokerId, Wanted> {
-    let mut split: BTreeMap<BrokerId, Wanted> = BTreeMap::new();
-    for (name, before) in wanted {
+fn by_leader(
+    offsets: &RecordsToDelete,
+    leaders: &BTreeMap<PartitionName, BrokerId>,
+) -> BTreeMap<BrokerId, RecordsToDelete> {
+    let mut split: BTreeMap<BrokerId, RecordsToDelete> = BTreeMap::new();
+    for (name, before) in offsets {
         if let Some(leader) = leaders.get(name) {
             split.entry(*leader).or_default().insert(name.clone(), *before);
         }
@@ -105,9 +108,9 @@ fn by_leader(wanted: &Wanted, leaders: &BTreeMap<PartitionName, BrokerId>) -> BT
     split
 }
 
-fn request(wanted: &Wanted, timeout_ms: i32) -> DeleteRecordsRequest {
+fn request(offsets: &RecordsToDelete, timeout_ms: i32) -> DeleteRecordsRequest {
     let mut topics: BTreeMap<&str, Vec<DeleteRecordsPartition>> = BTreeMap::new();
-    for (name, before) in wanted {
+    for (name, before) in offsets {
         let partition = DeleteRecordsPartition::default()
             .with_partition_index(name.partition.0)
             .with_offset(before.map_or(HIGH_WATERMARK, |offset| offset.0));
@@ -119,14 +122,14 @@ fn request(wanted: &Wanted, timeout_ms: i32) -> DeleteRecordsRequest {
     DeleteRecordsRequest::default().with_topics(topics.into_iter().map(topic).collect()).with_timeout_ms(timeout_ms)
 }
 
-fn outcomes_of(response: &DeleteRecordsResponse) -> Deleted {
-    let mut outcomes = Deleted::new();
+fn parse_results(response: &DeleteRecordsResponse) -> DeleteRecordsResults {
+    let mut results = DeleteRecordsResults::new();
     for topic in &response.topics {
         for partition in &topic.partitions {
             let name = PartitionName::new(topic.name.as_str(), PartitionIndex(partition.partition_index));
-            let refused = ClientError::from_code(partition.error_code, None);
-            outcomes.insert(name, refused.map_or(Ok(Offset(partition.low_watermark)), Err));
+            let error = ClientError::from_code(partition.error_code, None);
+            results.insert(name, error.map_or(Ok(Offset(partition.low_watermark)), Err));
         }
     }
-    outcomes
+    results
 }

@@ -267,7 +267,7 @@ impl ConfigResource {
     }
 
     /// Its type and its name on the wire.
-    fn named(&self) -> (i8, String) {
+    fn type_and_name(&self) -> (i8, String) {
         match self {
             Self::Topic(name) => (TOPIC, name.clone()),
             Self::Group(name) => (GROUP, name.clone()),
@@ -276,9 +276,9 @@ impl ConfigResource {
         }
     }
 
-    pub(super) fn to_alter(&self, changes: &ConfigChanges) -> AlterConfigsResource {
-        let (resource_type, name) = self.named();
-        let change = |(key, change): (&String, &ConfigChange)| {
+    pub(super) fn to_alter(&self, changes: &AlterConfigOps) -> AlterConfigsResource {
+        let (resource_type, name) = self.type_and_name();
+        let change = |(key, change): (&String, &AlterConfigOp)| {
             let (operation, value) = change.to_wire();
             AlterableConfig::default()
                 .with_name(StrBytes::from_string(key.clone()))
@@ -292,7 +292,7 @@ impl ConfigResource {
     }
 
     pub(super) fn to_wire(&self) -> DescribeConfigsResource {
-        let (resource_type, name) = self.named();
+        let (resource_type, name) = self.type_and_name();
         DescribeConfigsResource::default()
             .with_resource_type(resource_type)
             .with_resource_name(StrBytes::from_string(name))
@@ -313,7 +313,7 @@ impl ConfigResource {
 
 /// What to do with one key of a configuration (KIP-339).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ConfigChange {
+pub enum AlterConfigOp {
     /// Give it this value.
     Set(String),
     /// Take its value back, so that the next source holds.
@@ -324,7 +324,7 @@ pub enum ConfigChange {
     Subtract(String),
 }
 
-impl ConfigChange {
+impl AlterConfigOp {
     /// The operation's number on the wire (`AlterConfigOp.OpType`), and the value that goes with it.
     fn to_wire(&self) -> (i8, Option<&str>) {
         match self {
@@ -337,7 +337,7 @@ impl ConfigChange {
 }
 
 /// What is to change in a resource's configuration, by key.
-pub type ConfigChanges = BTreeMap<String, ConfigChange>;
+pub type AlterConfigOps = BTreeMap<String, AlterConfigOp>;
 
 /// The configuration of a resource, or why it is not told.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -406,13 +406,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_topic_that_leaves_its_counts_to_the_cluster_says_minus_one() {
+    fn new_topic_encodes_minus_one_when_counts_are_unset() {
         let topic = NewTopic { name: "orders".to_owned(), ..NewTopic::default() }.to_wire();
         assert_eq!((topic.num_partitions, topic.replication_factor), (-1, -1));
     }
 
     #[test]
-    fn a_resource_survives_the_wire() {
+    fn config_resource_round_trips_through_wire_format() {
         let resources = [
             ConfigResource::Topic("orders".to_owned()),
             ConfigResource::Group("g".to_owned()),

@@ -33,8 +33,8 @@ impl Admin {
         let response = self.call(&request, time::now() + self.timeout).await?;
         let each = response.results.into_iter().map(|result| (result.error_code, result.error_message));
         let mut outcomes = std::iter::once((response.error_code, response.error_message)).chain(each);
-        let refusal =
+        let error =
             outcomes.find_map(|(code, message)| ClientError::from_code(code, message.map(|text| text.to_string())));
-        refusal.map_or(Ok(()), Err)
+        error.map_or(Ok(()), Err)
     }
 }

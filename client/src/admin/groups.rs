@@ -6,12 +6,12 @@ mod description;
 mod offsets;
 
 pub use description::{
-    GroupDescription, GroupEpoch, GroupListing, GroupState, GroupType, MemberDescription, MemberEpoch,
+    DescribedMemberEpoch, GroupDescription, GroupEpoch, GroupListing, GroupState, GroupType, MemberDescription,
 };
-pub use offsets::PartitionOutcomes;
+pub use offsets::PartitionResults;
 
-use super::coordinators::{CONNECT_TIMEOUT, Question, is_of_coordinator, text};
-use super::{Admin, Outcomes, wait_before};
+use super::coordinators::{AdminApiHandler, CONNECT_TIMEOUT, is_coordinator_error, text};
+use super::{Admin, AdminResults, back_off};
 use crate::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerId;
@@ -45,7 +45,7 @@ impl Admin {
             match self.list_once(&request, deadline).await {
                 Err(error) if error.is_retriable() => {
                     // A broker that has died stays among the others until it is fenced, and its groups are nobody's until then.
-                    if !wait_before(deadline, &mut failures).await {
+                    if !back_off(deadline, &mut failures).await {
                         return Err(error);
                     }
                 }
@@ -63,8 +63,8 @@ impl Admin {
     ) -> Result<BTreeMap<String, GroupListing>, ClientError> {
         let mut listed = BTreeMap::new();
         for broker in self.describe_cluster().await?.brokers {
-            let connect = |left: Duration| self.connection_to(broker.broker_id, left.min(CONNECT_TIMEOUT));
-            let response = self.attempt(&|_| request.clone(), deadline, &connect).await?;
+            let connect = |remaining: Duration| self.connection_to(broker.broker_id, remaining.min(CONNECT_TIMEOUT));
+            let response = self.call_once(&|_| request.clone(), deadline, &connect).await?;
             if let Some(error) = ClientError::from_code(response.error_code, None) {
                 return Err(error);
             }
@@ -79,15 +79,15 @@ impl Admin {
     ///
     /// # Errors
     /// Each group has an outcome of its own. `GROUP_ID_NOT_FOUND` where there is no such group.
-    pub async fn describe_groups(&self, groups: &BTreeSet<String>) -> Outcomes<GroupDescription> {
+    pub async fn describe_groups(&self, groups: &BTreeSet<String>) -> AdminResults<GroupDescription> {
         let deadline = time::now() + self.timeout;
-        let mut outcomes = self.ask_coordinators(&DescribeConsumer, groups, deadline).await;
-        let others = outcomes.iter().filter(|(_, outcome)| outcome.as_ref().is_err_and(may_be_classic));
+        let mut results = self.call_coordinators(&DescribeConsumerGroupsHandler, groups, deadline).await;
+        let others = results.iter().filter(|(_, result)| result.as_ref().is_err_and(may_be_classic));
         let others: BTreeSet<String> = others.map(|(group, _)| group.clone()).collect();
         if !others.is_empty() {
-            outcomes.extend(self.ask_coordinators(&DescribeClassic, &others, deadline).await);
+            results.extend(self.call_coordinators(&DescribeClassicGroupsHandler, &others, deadline).await);
         }
-        outcomes
+        results
     }
 
     /// Deletes groups with all that they have committed (DeleteGroups, KIP-229).
@@ -96,8 +96,8 @@ impl Admin {
     ///
     /// # Errors
     /// Each group has an outcome of its own. `NON_EMPTY_GROUP` while it has members.
-    pub async fn delete_groups(&self, groups: &BTreeSet<String>) -> Outcomes<()> {
-        self.ask_coordinators(&Delete, groups, time::now() + self.timeout).await
+    pub async fn delete_groups(&self, groups: &BTreeSet<String>) -> AdminResults<()> {
+        self.call_coordinators(&DeleteGroupsHandler, groups, time::now() + self.timeout).await
     }
 }
 
@@ -113,61 +113,61 @@ fn ids(groups: &[&str]) -> Vec<GroupId> {
     groups.iter().map(|group| GroupId(text(group))).collect()
 }
 
-struct DescribeConsumer;
+struct DescribeConsumerGroupsHandler;
 
-impl Question for DescribeConsumer {
+impl AdminApiHandler for DescribeConsumerGroupsHandler {
     type Request = ConsumerGroupDescribeRequest;
-    type Answer = GroupDescription;
+    type Output = GroupDescription;
 
-    fn request(&self, groups: &[&str], _version: i16) -> ConsumerGroupDescribeRequest {
+    fn build_request(&self, groups: &[&str], _version: i16) -> ConsumerGroupDescribeRequest {
         ConsumerGroupDescribeRequest::default().with_group_ids(ids(groups))
     }
 
-    fn answers(
+    fn handle_response(
         &self,
         broker: BrokerId,
         _groups: &[&str],
         response: ConsumerGroupDescribeResponse,
-    ) -> Outcomes<GroupDescription> {
+    ) -> AdminResults<GroupDescription> {
         let described = response.groups.iter();
         described.map(|group| (group.group_id.to_string(), GroupDescription::from_consumer(broker, group))).collect()
     }
 }
 
-struct DescribeClassic;
+struct DescribeClassicGroupsHandler;
 
-impl Question for DescribeClassic {
+impl AdminApiHandler for DescribeClassicGroupsHandler {
     type Request = DescribeGroupsRequest;
-    type Answer = GroupDescription;
+    type Output = GroupDescription;
 
-    fn request(&self, groups: &[&str], _version: i16) -> DescribeGroupsRequest {
+    fn build_request(&self, groups: &[&str], _version: i16) -> DescribeGroupsRequest {
         DescribeGroupsRequest::default().with_groups(ids(groups))
     }
 
-    fn answers(
+    fn handle_response(
         &self,
         broker: BrokerId,
         _groups: &[&str],
         response: DescribeGroupsResponse,
-    ) -> Outcomes<GroupDescription> {
+    ) -> AdminResults<GroupDescription> {
         let described = response.groups.iter();
         described.map(|group| (group.group_id.to_string(), GroupDescription::from_classic(broker, group))).collect()
     }
 }
 
-struct Delete;
+struct DeleteGroupsHandler;
 
-impl Question for Delete {
+impl AdminApiHandler for DeleteGroupsHandler {
     type Request = DeleteGroupsRequest;
-    type Answer = ();
+    type Output = ();
 
-    fn request(&self, groups: &[&str], _version: i16) -> DeleteGroupsRequest {
+    fn build_request(&self, groups: &[&str], _version: i16) -> DeleteGroupsRequest {
         DeleteGroupsRequest::default().with_groups_names(ids(groups))
     }
 
-    fn answers(&self, _broker: BrokerId, _groups: &[&str], response: DeleteGroupsResponse) -> Outcomes<()> {
-        let outcome = |code| ClientError::from_code(code, None).map_or(Ok(()), Err);
-        response.results.iter().map(|group| (group.group_id.to_string(), outcome(group.error_code))).collect()
+    fn handle_response(&self, _broker: BrokerId, _groups: &[&str], response: DeleteGroupsResponse) -> AdminResults<()> {
+        let result = |code| ClientError::from_code(code, None).map_or(Ok(()), Err);
+        response.results.iter().map(|group| (group.group_id.to_string(), result(group.error_code))).collect()
     }
 }
 

@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 
 /// What a broker reveals of one credential (`ScramCredentialInfo`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ScramCredential {
+pub struct ScramCredentialInfo {
     /// `SCRAM-SHA-256`, `SCRAM-SHA-512` or `UNKNOWN`.
     pub mechanism: &'static str,
     /// How often the password was hashed.
     pub iterations: i32,
 }
 
-impl ScramCredential {
+impl ScramCredentialInfo {
     fn from_wire(info: &CredentialInfo) -> Self {
         let mechanism = match info.mechanism {
             1 => "SCRAM-SHA-256",
@@ -35,10 +35,10 @@ impl Admin {
     ///
     /// # Errors
     /// When no broker responds, or the broker returns an error other than `RESOURCE_NOT_FOUND`.
-    pub async fn describe_scram_credentials(
+    pub async fn describe_user_scram_credentials(
         &self,
         user: Option<&str>,
-    ) -> Result<BTreeMap<String, Vec<ScramCredential>>, ClientError> {
+    ) -> Result<BTreeMap<String, Vec<ScramCredentialInfo>>, ClientError> {
         let users = user.map(|name| vec![UserName::default().with_name(StrBytes::from_string(name.to_owned()))]);
         let request = DescribeUserScramCredentialsRequest::default().with_users(users);
         let response = self.call(&request, time::now() + self.timeout).await?;
@@ -49,7 +49,7 @@ impl Admin {
         let mut credentials = BTreeMap::new();
         for result in response.results.iter().filter(|result| result.error_code != ErrorCode::ResourceNotFound.code()) {
             check(result.error_code, result.error_message.as_ref())?;
-            let infos = result.credential_infos.iter().map(ScramCredential::from_wire);
+            let infos = result.credential_infos.iter().map(ScramCredentialInfo::from_wire);
             credentials.insert(result.user.to_string(), infos.collect());
         }
         Ok(credentials)

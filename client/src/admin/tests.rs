@@ -1,7 +1,7 @@
 //! Administering a cluster, over real and simulated sockets.
 
 use super::*;
-use crate::fake::{FakeCluster, Fault, TOPIC, in_both_worlds};
+use crate::fake::{FakeCluster, RequestFault, TOPIC, run_real_and_simulated};
 use protocol::api;
 
 fn admin(cluster: &FakeCluster) -> Admin {
@@ -9,14 +9,15 @@ fn admin(cluster: &FakeCluster) -> Admin {
 }
 
 #[test]
-fn topics_are_created_listed_and_deleted() {
-    in_both_worlds(|| async {
+fn admin_creates_lists_and_deletes_topics() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(2, 1).await;
         let admin = admin(&cluster);
-        let later = Fault::Refuse(ErrorCode::NotController);
-        cluster.script(api::CREATE_TOPICS, [later, Fault::Drop]);
-        let wanted = [NewTopic::new("payments", 3, 2).with_config("retention.ms", "1000"), NewTopic::new(TOPIC, 1, 1)];
-        let created = admin.create_topics(&wanted, false).await.expect("answers");
+        let not_controller = RequestFault::Reject(ErrorCode::NotController);
+        cluster.inject(api::CREATE_TOPICS, [not_controller, RequestFault::Disconnect]);
+        let new_topics =
+            [NewTopic::new("payments", 3, 2).with_config("retention.ms", "1000"), NewTopic::new(TOPIC, 1, 1)];
+        let created = admin.create_topics(&new_topics, false).await.expect("answers");
         assert_eq!(created["payments"].as_ref().map(|topic| topic.partitions), Ok(Some(3)));
         let exists = created[TOPIC].as_ref().expect_err("it is there already");
         assert_eq!(exists.code(), Some(ErrorCode::TopicAlreadyExists));
@@ -33,8 +34,8 @@ fn topics_are_created_listed_and_deleted() {
 }
 
 #[test]
-fn validating_creates_nothing() {
-    in_both_worlds(|| async {
+fn create_topics_creates_nothing_when_validate_only() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let admin = admin(&cluster);
         let created = admin.create_topics(&[NewTopic::new("payments", 3, 1)], true).await.expect("answers");
@@ -44,12 +45,12 @@ fn validating_creates_nothing() {
 }
 
 #[test]
-fn a_topic_gains_partitions_and_never_loses_any() {
-    in_both_worlds(|| async {
+fn create_partitions_increases_count_and_rejects_decrease() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let admin = admin(&cluster);
         admin.create_topics(&[NewTopic::new("payments", 3, 1)], false).await.expect("answers");
-        cluster.script(api::CREATE_PARTITIONS, [Fault::Refuse(ErrorCode::NotController)]);
+        cluster.inject(api::CREATE_PARTITIONS, [RequestFault::Reject(ErrorCode::NotController)]);
         let counts = |count| BTreeMap::from([("payments".to_owned(), count), ("gone".to_owned(), count)]);
         let grown = admin.create_partitions(&counts(5), false).await.expect("answers");
         assert_eq!(grown["payments"], Ok(()));
@@ -60,8 +61,8 @@ fn a_topic_gains_partitions_and_never_loses_any() {
 }
 
 #[test]
-fn a_topic_is_described_over_all_its_pages() {
-    in_both_worlds(|| async {
+fn describe_topics_merges_all_pages() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 5).await;
         let described = admin(&cluster).describe_topics(&[TOPIC.to_owned()]).await.expect("answers");
         let partitions = &described[TOPIC].as_ref().expect("it exists").partitions;
@@ -71,8 +72,8 @@ fn a_topic_is_described_over_all_its_pages() {
 }
 
 #[test]
-fn a_cluster_is_described() {
-    in_both_worlds(|| async {
+fn describe_cluster_returns_id_controller_and_brokers() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(3, 1).await;
         let described = admin(&cluster).describe_cluster().await.expect("answers");
         assert_eq!((described.cluster_id.as_str(), described.brokers.len()), ("fake", 3));
@@ -81,24 +82,24 @@ fn a_cluster_is_described() {
 }
 
 #[test]
-fn a_broker_is_altered_through_itself() {
-    in_both_worlds(|| async {
+fn alter_configs_sends_broker_resource_to_that_broker() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(3, 1).await;
-        let set = || ConfigChanges::from([("x".to_owned(), ConfigChange::Set("1".to_owned()))]);
+        let set = || AlterConfigOps::from([("x".to_owned(), AlterConfigOp::Set("1".to_owned()))]);
         let resources = [
             ConfigResource::Topic(TOPIC.to_owned()),
             ConfigResource::Broker(Some(BrokerId(2))),
             ConfigResource::Broker(Some(BrokerId(3))),
         ];
         let changes = resources.iter().map(|resource| (resource.clone(), set())).collect();
-        let outcomes = admin(&cluster).alter_configs(&changes, false).await.expect("answers");
+        let outcomes = admin(&cluster).incremental_alter_configs(&changes, false).await.expect("answers");
         assert_eq!(outcomes, resources.map(|resource| (resource, Ok(()))).into());
     });
 }
 
 #[test]
-fn nobody_there_is_told_in_time() {
-    in_both_worlds(|| async {
+fn admin_fails_within_timeout_when_no_broker_is_reachable() {
+    run_real_and_simulated(|| async {
         let admin = Admin::new(Cluster::new(crate::ClusterOptions::new(["127.0.0.1:1"])), Duration::from_millis(300));
         let started = time::now();
         let error = admin.list_topics().await.expect_err("nobody listens there");

@@ -10,9 +10,9 @@ use std::time::Duration;
 /// What a connection is for. A broker answers each connection in order, so a Metadata request behind a long poll would wait
 /// for it: each kind of waiting has a lane of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Lane {
+pub enum ConnectionPurpose {
     /// Questions that are answered at once: metadata, offsets, administration.
-    Ask,
+    General,
     /// Fetch requests, which wait for records.
     Fetch,
     /// Produce requests, which wait for replication.
@@ -22,11 +22,11 @@ pub enum Lane {
 }
 
 /// A connection that lived this long was a good one: its end does not lengthen the wait for the next.
-const GOOD_AFTER_MS: u64 = 1000;
+const STABLE_AFTER_MS: u64 = 1000;
 
 /// Names one opening of one connection, so that news of an earlier one changes nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Attempt(u64);
+pub(super) struct ConnectAttemptId(u64);
 
 #[derive(Debug)]
 struct Slot<C> {
@@ -39,37 +39,43 @@ struct Slot<C> {
 #[derive(Debug)]
 enum State<C> {
     Idle,
-    Opening(Attempt),
-    Open { attempt: Attempt, connection: C, since: MonotonicMillis },
+    Opening(ConnectAttemptId),
+    Open { attempt: ConnectAttemptId, connection: C, since: MonotonicMillis },
 }
 
 /// What there is for whoever asks for a connection.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Found<C> {
+pub(super) enum PoolLookup<C> {
     /// Here it is.
     Open(C),
     /// Somebody is opening it already.
     Opening,
     /// The asker is to open it, after this wait, and to report under this number.
-    ToOpen(Attempt, Duration),
+    ToOpen(ConnectAttemptId, Duration),
 }
 
 /// The slots.
 #[derive(Debug)]
-pub(super) struct Pool<C> {
-    slots: BTreeMap<(BrokerId, Lane), Slot<C>>,
+pub(super) struct ConnectionPool<C> {
+    slots: BTreeMap<(BrokerId, ConnectionPurpose), Slot<C>>,
     backoff: Backoff,
     attempts: u64,
 }
 
-impl<C: Clone> Pool<C> {
+impl<C: Clone> ConnectionPool<C> {
     pub(super) fn new(backoff: Backoff) -> Self {
         Self { slots: BTreeMap::new(), backoff, attempts: 0 }
     }
 
     /// The connection to `broker` in `lane`, or who opens it. One to another endpoint than `endpoint` counts as none.
-    pub(super) fn find(&mut self, broker: BrokerId, lane: Lane, endpoint: &str, random: u64) -> Found<C> {
-        let slot = self.slots.entry((broker, lane)).or_insert_with(|| Slot {
+    pub(super) fn find(
+        &mut self,
+        broker: BrokerId,
+        purpose: ConnectionPurpose,
+        endpoint: &str,
+        random: u64,
+    ) -> PoolLookup<C> {
+        let slot = self.slots.entry((broker, purpose)).or_insert_with(|| Slot {
             endpoint: endpoint.to_owned(),
             state: State::Idle,
             failures: 0,
@@ -78,13 +84,13 @@ impl<C: Clone> Pool<C> {
             *slot = Slot { endpoint: endpoint.to_owned(), state: State::Idle, failures: 0 };
         }
         match &slot.state {
-            State::Open { connection, .. } => Found::Open(connection.clone()),
-            State::Opening(_) => Found::Opening,
+            State::Open { connection, .. } => PoolLookup::Open(connection.clone()),
+            State::Opening(_) => PoolLookup::Opening,
             State::Idle => {
                 self.attempts += 1;
-                let attempt = Attempt(self.attempts);
+                let attempt = ConnectAttemptId(self.attempts);
                 slot.state = State::Opening(attempt);
-                Found::ToOpen(attempt, self.backoff.after(slot.failures, random))
+                PoolLookup::ToOpen(attempt, self.backoff.after(slot.failures, random))
             }
         }
     }
@@ -93,12 +99,12 @@ impl<C: Clone> Pool<C> {
     pub(super) fn opened(
         &mut self,
         broker: BrokerId,
-        lane: Lane,
-        attempt: Attempt,
+        purpose: ConnectionPurpose,
+        attempt: ConnectAttemptId,
         connection: C,
         now: MonotonicMillis,
     ) -> bool {
-        match self.slots.get_mut(&(broker, lane)) {
+        match self.slots.get_mut(&(broker, purpose)) {
             Some(slot) if matches!(slot.state, State::Opening(current) if current == attempt) => {
                 slot.state = State::Open { attempt, connection, since: now };
                 true
@@ -108,17 +114,23 @@ impl<C: Clone> Pool<C> {
     }
 
     /// The attempt led to nothing, or its connection has closed. Returns the connection, to be dropped outside any lock.
-    pub(super) fn ended(&mut self, broker: BrokerId, lane: Lane, attempt: Attempt, now: MonotonicMillis) -> Option<C> {
-        let slot = self.slots.get_mut(&(broker, lane))?;
-        let (current, was_good) = match &slot.state {
+    pub(super) fn ended(
+        &mut self,
+        broker: BrokerId,
+        purpose: ConnectionPurpose,
+        attempt: ConnectAttemptId,
+        now: MonotonicMillis,
+    ) -> Option<C> {
+        let slot = self.slots.get_mut(&(broker, purpose))?;
+        let (current, was_stable) = match &slot.state {
             State::Idle => return None,
             State::Opening(current) => (*current, false),
-            State::Open { attempt: current, since, .. } => (*current, now.since(*since) >= GOOD_AFTER_MS),
+            State::Open { attempt: current, since, .. } => (*current, now.since(*since) >= STABLE_AFTER_MS),
         };
         if current != attempt {
             return None;
         }
-        slot.failures = if was_good { 1 } else { slot.failures.saturating_add(1) };
+        slot.failures = if was_stable { 1 } else { slot.failures.saturating_add(1) };
         match std::mem::replace(&mut slot.state, State::Idle) {
             State::Open { connection, .. } => Some(connection),
             State::Idle | State::Opening(_) => None,
@@ -126,9 +138,9 @@ impl<C: Clone> Pool<C> {
     }
 
     /// Whether the last that was heard of `broker` in `lane` was a failure.
-    pub(super) fn is_failing(&self, broker: BrokerId, lane: Lane) -> bool {
+    pub(super) fn is_failing(&self, broker: BrokerId, purpose: ConnectionPurpose) -> bool {
         self.slots
-            .get(&(broker, lane))
+            .get(&(broker, purpose))
             .is_some_and(|slot| slot.failures > 0 && !matches!(slot.state, State::Open { .. }))
     }
 
@@ -152,62 +164,62 @@ mod tests {
     const BROKER: BrokerId = BrokerId(1);
     const START: MonotonicMillis = MonotonicMillis(0);
 
-    fn pool() -> Pool<&'static str> {
-        Pool::new(Backoff::new(Duration::from_millis(50), Duration::from_millis(1000)))
+    fn pool() -> ConnectionPool<&'static str> {
+        ConnectionPool::new(Backoff::new(Duration::from_millis(50), Duration::from_millis(1000)))
     }
 
-    fn to_open(found: Found<&'static str>) -> (Attempt, u128) {
+    fn to_open(found: PoolLookup<&'static str>) -> (ConnectAttemptId, u128) {
         match found {
-            Found::ToOpen(attempt, wait) => (attempt, wait.as_millis()),
+            PoolLookup::ToOpen(attempt, wait) => (attempt, wait.as_millis()),
             other => panic!("{other:?} is nothing to open"),
         }
     }
 
     #[test]
-    fn one_asker_opens_and_the_others_wait() {
+    fn pool_lets_first_caller_connect_while_others_wait() {
         let mut pool = pool();
-        let (attempt, wait) = to_open(pool.find(BROKER, Lane::Ask, "b1:1", 200));
+        let (attempt, wait) = to_open(pool.find(BROKER, ConnectionPurpose::General, "b1:1", 200));
         assert_eq!(wait, 0);
-        assert_eq!(pool.find(BROKER, Lane::Ask, "b1:1", 200), Found::Opening);
-        assert!(pool.opened(BROKER, Lane::Ask, attempt, "first", START));
-        assert_eq!(pool.find(BROKER, Lane::Ask, "b1:1", 200), Found::Open("first"));
-        to_open(pool.find(BROKER, Lane::Fetch, "b1:1", 200));
+        assert_eq!(pool.find(BROKER, ConnectionPurpose::General, "b1:1", 200), PoolLookup::Opening);
+        assert!(pool.opened(BROKER, ConnectionPurpose::General, attempt, "first", START));
+        assert_eq!(pool.find(BROKER, ConnectionPurpose::General, "b1:1", 200), PoolLookup::Open("first"));
+        to_open(pool.find(BROKER, ConnectionPurpose::Fetch, "b1:1", 200));
     }
 
     #[test]
-    fn each_failure_lengthens_the_wait_and_a_good_connection_shortens_it() {
+    fn reconnect_backoff_grows_on_failure_and_resets_after_stable_connection() {
         let mut pool = pool();
         for expected in [0, 50, 100] {
-            let (attempt, wait) = to_open(pool.find(BROKER, Lane::Ask, "b1:1", 200));
+            let (attempt, wait) = to_open(pool.find(BROKER, ConnectionPurpose::General, "b1:1", 200));
             assert_eq!(wait, expected);
-            assert_eq!(pool.ended(BROKER, Lane::Ask, attempt, START), None);
+            assert_eq!(pool.ended(BROKER, ConnectionPurpose::General, attempt, START), None);
         }
-        let (attempt, wait) = to_open(pool.find(BROKER, Lane::Ask, "b1:1", 200));
+        let (attempt, wait) = to_open(pool.find(BROKER, ConnectionPurpose::General, "b1:1", 200));
         assert_eq!(wait, 200);
-        assert!(pool.opened(BROKER, Lane::Ask, attempt, "good", START));
-        assert_eq!(pool.ended(BROKER, Lane::Ask, attempt, MonotonicMillis(5000)), Some("good"));
-        assert_eq!(to_open(pool.find(BROKER, Lane::Ask, "b1:1", 200)).1, 50);
+        assert!(pool.opened(BROKER, ConnectionPurpose::General, attempt, "good", START));
+        assert_eq!(pool.ended(BROKER, ConnectionPurpose::General, attempt, MonotonicMillis(5000)), Some("good"));
+        assert_eq!(to_open(pool.find(BROKER, ConnectionPurpose::General, "b1:1", 200)).1, 50);
     }
 
     #[test]
-    fn a_connection_that_closes_at_once_counts_as_a_failure() {
+    fn pool_counts_short_lived_connection_as_failure() {
         let mut pool = pool();
         for expected in [0, 50, 100, 200] {
-            let (attempt, wait) = to_open(pool.find(BROKER, Lane::Ask, "b1:1", 200));
+            let (attempt, wait) = to_open(pool.find(BROKER, ConnectionPurpose::General, "b1:1", 200));
             assert_eq!(wait, expected);
-            assert!(pool.opened(BROKER, Lane::Ask, attempt, "short", START));
-            assert_eq!(pool.ended(BROKER, Lane::Ask, attempt, MonotonicMillis(3)), Some("short"));
+            assert!(pool.opened(BROKER, ConnectionPurpose::General, attempt, "short", START));
+            assert_eq!(pool.ended(BROKER, ConnectionPurpose::General, attempt, MonotonicMillis(3)), Some("short"));
         }
     }
 
     #[test]
-    fn news_of_an_earlier_attempt_changes_nothing() {
+    fn pool_ignores_result_of_stale_attempt() {
         let mut pool = pool();
-        let (old, _) = to_open(pool.find(BROKER, Lane::Ask, "b1:1", 200));
-        let (new, _) = to_open(pool.find(BROKER, Lane::Ask, "b1:2", 200));
-        assert!(!pool.opened(BROKER, Lane::Ask, old, "to the old endpoint", START));
-        assert!(pool.opened(BROKER, Lane::Ask, new, "to the new endpoint", START));
-        assert_eq!(pool.ended(BROKER, Lane::Ask, old, START), None);
+        let (old, _) = to_open(pool.find(BROKER, ConnectionPurpose::General, "b1:1", 200));
+        let (new, _) = to_open(pool.find(BROKER, ConnectionPurpose::General, "b1:2", 200));
+        assert!(!pool.opened(BROKER, ConnectionPurpose::General, old, "to the old endpoint", START));
+        assert!(pool.opened(BROKER, ConnectionPurpose::General, new, "to the new endpoint", START));
+        assert_eq!(pool.ended(BROKER, ConnectionPurpose::General, old, START), None);
         assert_eq!(pool.close(), ["to the new endpoint"]);
     }
 }

@@ -3,8 +3,8 @@
 //! The broker asked moves on each time, because one that is cut off from the others goes on answering with what it last knew.
 //! Driven by `cluster`, as one task of its own.
 
-use super::{Refreshed, Shared, connection};
-use crate::cluster::Lane;
+use super::{RefreshResult, Shared, connection};
+use crate::cluster::ConnectionPurpose;
 use crate::connection::Connection;
 use crate::error::ClientError;
 use protocol::ids::BrokerId;
@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A refresh this long after the one before begins a new row of them.
-const ROW_ENDS_AFTER: Duration = Duration::from_secs(1);
+const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(1);
 
 /// Whom to ask.
 #[derive(Clone, Debug)]
@@ -30,7 +30,7 @@ enum Candidate {
 }
 
 /// Refreshes whenever somebody wants it, and when the metadata has grown old, until the cluster is closed.
-pub(super) async fn follow(shared: Arc<Shared>) {
+pub(super) async fn run(shared: Arc<Shared>) {
     let closed = shared.clone();
     let mut closing = pin!(closed.closing.notified());
     closing.as_mut().enable();
@@ -39,22 +39,22 @@ pub(super) async fn follow(shared: Arc<Shared>) {
     }
     runtime::select! {
         () = closing => {}
-        () = refresh_for_ever(shared) => {}
+        () = refresh_loop(shared) => {}
     }
 }
 
-async fn refresh_for_ever(shared: Arc<Shared>) {
+async fn refresh_loop(shared: Arc<Shared>) {
     let options = &shared.options;
     let mut finished = time::now();
-    let (mut in_a_row, mut failures, mut turn) = (0u32, 0u32, 0usize);
+    let (mut consecutive, mut failures, mut rotation) = (0u32, 0u32, 0usize);
     loop {
         // Old metadata needs no haste: only a refresh that somebody wants is waited for.
-        let _ = time::timeout(options.metadata_age_max, shared.wanted.notified()).await;
-        in_a_row = if finished.elapsed() > ROW_ENDS_AFTER { 0 } else { in_a_row.saturating_add(1) };
+        let _ = time::timeout(options.metadata_age_max, shared.refresh_requested.notified()).await;
+        consecutive = if finished.elapsed() > BACKOFF_RESET_AFTER { 0 } else { consecutive.saturating_add(1) };
         let pause = if failures > 0 {
             options.reconnect_backoff.after(failures, rand::next())
         } else {
-            options.refresh_backoff.after(in_a_row, rand::next())
+            options.refresh_backoff.after(consecutive, rand::next())
         };
         time::sleep_until(finished + pause).await;
         let number = {
@@ -63,10 +63,10 @@ async fn refresh_for_ever(shared: Arc<Shared>) {
             state.refreshes_started
         };
         let request = request(&shared);
-        let answer = ask_in_turn(&shared, &request, turn).await;
-        turn = turn.wrapping_add(1);
+        let result = fetch_hedged(&shared, &request, rotation).await;
+        rotation = rotation.wrapping_add(1);
         finished = time::now();
-        let error = match answer {
+        let error = match result {
             Ok(response) => {
                 let view = &mut shared.state.lock().view;
                 match request.topics {
@@ -79,14 +79,14 @@ async fn refresh_for_ever(shared: Arc<Shared>) {
             Err(error) => {
                 tracing::debug!(%error, failures, "cannot refresh the metadata");
                 failures = failures.saturating_add(1);
-                shared.wanted.notify_one();
+                shared.refresh_requested.notify_one();
                 Some(error)
             }
         };
         shared.refreshes.send_if_modified(|refreshed| {
             let is_open = refreshed.number < number;
             if is_open {
-                *refreshed = Refreshed { number, error };
+                *refreshed = RefreshResult { number, error };
             }
             is_open
         });
@@ -96,46 +96,46 @@ async fn refresh_for_ever(shared: Arc<Shared>) {
 
 /// The candidates in the order of this turn: the known brokers from another one on each time, those that were not reached
 /// last time behind the others, then the bootstrap list.
-fn candidates(shared: &Shared, turn: usize) -> VecDeque<Candidate> {
+fn candidates(shared: &Shared, rotation: usize) -> VecDeque<Candidate> {
     let state = shared.state.lock();
     let known: Vec<BrokerId> = state.view.brokers().keys().copied().collect();
-    let from = turn.checked_rem(known.len()).unwrap_or(0);
-    let mut turned: Vec<BrokerId> = known.iter().cycle().skip(from).take(known.len()).copied().collect();
-    turned.sort_by_key(|broker| state.pool.is_failing(*broker, Lane::Ask));
-    let brokers = turned.into_iter().map(Candidate::Broker);
+    let from = rotation.checked_rem(known.len()).unwrap_or(0);
+    let mut rotated: Vec<BrokerId> = known.iter().cycle().skip(from).take(known.len()).copied().collect();
+    rotated.sort_by_key(|broker| state.pool.is_failing(*broker, ConnectionPurpose::General));
+    let brokers = rotated.into_iter().map(Candidate::Broker);
     let listed = &shared.options.bootstrap;
-    let from = turn.checked_rem(listed.len()).unwrap_or(0);
+    let from = rotation.checked_rem(listed.len()).unwrap_or(0);
     let bootstrap = listed.iter().cycle().skip(from).take(listed.len()).cloned().map(Candidate::Bootstrap);
     brokers.chain(bootstrap).collect()
 }
 
 /// Asks one candidate, and one more each time a while passes or one fails, until one has answered.
-async fn ask_in_turn(
+async fn fetch_hedged(
     shared: &Arc<Shared>,
     request: &MetadataRequest,
-    turn: usize,
+    rotation: usize,
 ) -> Result<MetadataResponse, ClientError> {
-    let mut left = candidates(shared, turn);
-    let (answered, mut answers) = mpsc::channel(left.len().max(1));
+    let mut remaining = candidates(shared, rotation);
+    let (sender, mut receiver) = mpsc::channel(remaining.len().max(1));
     let mut last = "the bootstrap list is empty".to_owned();
-    let mut asked = 0usize;
+    let mut in_flight = 0usize;
     loop {
-        if let Some(candidate) = left.pop_front() {
-            asked += 1;
-            let (shared, request, answered) = (shared.clone(), request.clone(), answered.clone());
+        if let Some(candidate) = remaining.pop_front() {
+            in_flight += 1;
+            let (shared, request, sender) = (shared.clone(), request.clone(), sender.clone());
             task::spawn(async move {
-                let answer = ask(&shared, candidate, &request).await;
+                let result = fetch_from(&shared, candidate, &request).await;
                 // Nobody listens any more when another one was faster.
-                let _ = answered.send(answer).await;
+                let _ = sender.send(result).await;
             });
-        } else if asked == 0 {
+        } else if in_flight == 0 {
             return Err(ClientError::NoBroker { last });
         }
-        let patience = if left.is_empty() { shared.options.metadata_timeout } else { shared.options.metadata_hedge };
-        match time::timeout(patience, answers.recv()).await {
+        let wait = if remaining.is_empty() { shared.options.metadata_timeout } else { shared.options.metadata_hedge };
+        match time::timeout(wait, receiver.recv()).await {
             Ok(Some(Ok(response))) => return Ok(response),
             Ok(Some(Err(error))) => {
-                asked -= 1;
+                in_flight -= 1;
                 last = error.to_string();
             }
             Ok(None) => unreachable!("a sender is kept here"),
@@ -153,22 +153,22 @@ fn request(shared: &Shared) -> MetadataRequest {
 }
 
 /// One answer of one candidate. A broker that does not answer in time loses its connection: the next one is a new one.
-async fn ask(
+async fn fetch_from(
     shared: &Arc<Shared>,
     candidate: Candidate,
     request: &MetadataRequest,
 ) -> Result<MetadataResponse, ClientError> {
     let timeout = shared.options.metadata_timeout;
     let connection = match candidate {
-        Candidate::Broker(broker) => connection(shared, broker, Lane::Ask, timeout).await?,
+        Candidate::Broker(broker) => connection(shared, broker, ConnectionPurpose::General, timeout).await?,
         Candidate::Bootstrap(address) => {
             let mut options = shared.options.connection.clone();
             options.connect_timeout = options.connect_timeout.min(timeout);
             Connection::connect(&address, options).await?
         }
     };
-    let answer = connection.call_with_timeout(request, timeout).await;
-    let response = answer.inspect_err(|error| error.close(&connection))?;
+    let result = connection.call_with_timeout(request, timeout).await;
+    let response = result.inspect_err(|error| error.close_on_timeout(&connection))?;
     match ClientError::from_code(response.error_code, None) {
         Some(error) => Err(error),
         None => Ok(response),

@@ -1,7 +1,7 @@
 //! Following a cluster whose leaders move and whose brokers go away, over real and simulated sockets.
 
 use super::*;
-use crate::fake::{FakeCluster, Fault, TOPIC, in_both_worlds};
+use crate::fake::{FakeCluster, RequestFault, TOPIC, run_real_and_simulated};
 use protocol::api;
 use protocol::ids::{LeaderEpoch, PartitionIndex};
 
@@ -24,8 +24,8 @@ async fn wait_for_leader(cluster: &Cluster, broker: i32) -> Duration {
 }
 
 #[test]
-fn a_topic_is_found_through_any_broker_of_the_list() {
-    in_both_worlds(|| async {
+fn cluster_bootstraps_when_first_address_is_unreachable() {
+    run_real_and_simulated(|| async {
         let fake = FakeCluster::start(2, 3).await;
         let mut addresses = fake.addresses();
         addresses[0] = "127.0.0.1:1".to_owned();
@@ -38,8 +38,8 @@ fn a_topic_is_found_through_any_broker_of_the_list() {
 }
 
 #[test]
-fn a_topic_that_nobody_has_is_told_when_the_time_is_over() {
-    in_both_worlds(|| async {
+fn topic_lookup_fails_with_unknown_topic_after_timeout() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await.client();
         let missing = cluster.topic("nowhere", Duration::from_millis(300)).await;
         assert_eq!(missing, Err(ClientError::UnknownTopic { topic: "nowhere".to_owned() }));
@@ -47,8 +47,8 @@ fn a_topic_that_nobody_has_is_told_when_the_time_is_over() {
 }
 
 #[test]
-fn a_new_leader_is_found_soon_after_its_election() {
-    in_both_worlds(|| async {
+fn cluster_finds_new_leader_soon_after_election() {
+    run_real_and_simulated(|| async {
         let fake = FakeCluster::start(3, 1).await;
         let cluster = fake.client();
         cluster.topic(TOPIC, LONG).await.expect("it exists");
@@ -66,13 +66,13 @@ fn a_new_leader_is_found_soon_after_its_election() {
 }
 
 #[test]
-fn a_new_leader_is_found_while_the_old_one_answers_nothing() {
-    in_both_worlds(|| async {
+fn cluster_finds_new_leader_while_connect_to_old_leader_hangs() {
+    run_real_and_simulated(|| async {
         let fake = FakeCluster::start(3, 1).await;
         let cluster = fake.client();
         cluster.topic(TOPIC, LONG).await.expect("it exists");
-        fake.script(api::API_VERSIONS, [Fault::Wait(LONG)]);
-        assert!(cluster.open_connection(BrokerId(1), Lane::Produce).is_none());
+        fake.inject(api::API_VERSIONS, [RequestFault::Delay(LONG)]);
+        assert!(cluster.open_connection(BrokerId(1), ConnectionPurpose::Produce).is_none());
         fake.elect(P0, BrokerId(2));
         let mut changes = cluster.changes();
         let found = async {
@@ -85,12 +85,12 @@ fn a_new_leader_is_found_while_the_old_one_answers_nothing() {
 }
 
 #[test]
-fn a_broker_that_hangs_does_not_keep_a_refresh_waiting() {
-    in_both_worlds(|| async {
+fn refresh_uses_another_broker_when_first_one_hangs() {
+    run_real_and_simulated(|| async {
         let fake = FakeCluster::start(3, 1).await;
         let cluster = fake.client();
         cluster.topic(TOPIC, LONG).await.expect("it exists");
-        fake.script(api::METADATA, [Fault::Wait(LONG)]);
+        fake.inject(api::METADATA, [RequestFault::Delay(LONG)]);
         let started = time::now();
         cluster.refresh().await.expect("another broker answers");
         assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());
@@ -98,8 +98,8 @@ fn a_broker_that_hangs_does_not_keep_a_refresh_waiting() {
 }
 
 #[test]
-fn brokers_are_found_again_through_the_list() {
-    in_both_worlds(|| async {
+fn refresh_fails_with_no_broker_when_only_broker_is_stopped() {
+    run_real_and_simulated(|| async {
         let fake = FakeCluster::start(1, 1).await;
         let cluster = fake.client();
         cluster.topic(TOPIC, LONG).await.expect("it exists");
@@ -110,27 +110,27 @@ fn brokers_are_found_again_through_the_list() {
 }
 
 #[test]
-fn a_connection_is_shared_and_replaced_when_it_closes() {
-    in_both_worlds(|| async {
+fn pooled_connection_is_shared_and_replaced_after_close() {
+    run_real_and_simulated(|| async {
         let fake = FakeCluster::start(1, 1).await;
         let cluster = fake.client();
         cluster.topic(TOPIC, LONG).await.expect("it exists");
-        let first = cluster.connection(BrokerId(1), Lane::Produce, LONG).await.expect("it runs");
-        let again = cluster.connection(BrokerId(1), Lane::Produce, LONG).await.expect("it runs");
+        let first = cluster.connection(BrokerId(1), ConnectionPurpose::Produce, LONG).await.expect("it runs");
+        let again = cluster.connection(BrokerId(1), ConnectionPurpose::Produce, LONG).await.expect("it runs");
         assert!(first.is_same(&again));
-        let other = cluster.connection(BrokerId(1), Lane::Fetch, LONG).await.expect("it runs");
+        let other = cluster.connection(BrokerId(1), ConnectionPurpose::Fetch, LONG).await.expect("it runs");
         assert!(!first.is_same(&other), "each lane has its own");
         let mut changes = cluster.changes();
         first.close();
         changes.changed().await.expect("it is followed");
-        let next = cluster.connection(BrokerId(1), Lane::Produce, LONG).await.expect("it runs");
+        let next = cluster.connection(BrokerId(1), ConnectionPurpose::Produce, LONG).await.expect("it runs");
         assert!(!first.is_same(&next));
     });
 }
 
 #[test]
-fn nobody_waits_for_a_closed_cluster() {
-    in_both_worlds(|| async {
+fn pending_calls_fail_with_stopped_when_cluster_closes() {
+    run_real_and_simulated(|| async {
         let fake = FakeCluster::start(1, 1).await;
         let cluster = Cluster::new(ClusterOptions::new(["127.0.0.1:1"]));
         let waiting = {

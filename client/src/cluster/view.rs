@@ -40,18 +40,18 @@ impl BrokerAddress {
 
 /// A topic as the newest metadata has it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Topic {
+pub struct TopicMetadata {
     /// Its identity; all zeroes from brokers that know of none (Metadata before version 10).
     pub topic_id: TopicId,
     /// Whether the cluster keeps its own state in it.
     pub is_internal: bool,
     /// Its partitions, from zero on.
-    pub partitions: BTreeMap<PartitionIndex, Partition>,
+    pub partitions: BTreeMap<PartitionIndex, PartitionMetadata>,
 }
 
 /// A partition as the newest metadata has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Partition {
+pub struct PartitionMetadata {
     /// Who leads it, or nobody.
     pub leader: Option<BrokerId>,
     /// In which leader epoch; [`LeaderEpoch::UNKNOWN`] from brokers that do not say (Metadata before version 7).
@@ -77,7 +77,7 @@ pub struct ClusterView {
     cluster_id: Option<String>,
     controller: Option<BrokerId>,
     brokers: BTreeMap<BrokerId, BrokerAddress>,
-    topics: BTreeMap<Arc<str>, Arc<Topic>>,
+    topics: BTreeMap<Arc<str>, Arc<TopicMetadata>>,
     /// What the newest answer said against a topic that was asked for.
     errors: BTreeMap<Arc<str>, ErrorCode>,
     /// Topic ids that another id has replaced under the same name.
@@ -103,12 +103,12 @@ impl ClusterView {
     }
 
     /// A topic by name, once the metadata has had it.
-    pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
+    pub fn topic(&self, name: &str) -> Option<&Arc<TopicMetadata>> {
         self.topics.get(name)
     }
 
     /// The name of the topic with this identity.
-    pub fn name_of(&self, topic_id: TopicId) -> Option<&Arc<str>> {
+    pub fn topic_name(&self, topic_id: TopicId) -> Option<&Arc<str>> {
         self.topics.iter().find(|(_, topic)| topic.topic_id == topic_id).map(|(name, _)| name)
     }
 
@@ -118,16 +118,16 @@ impl ClusterView {
     }
 
     /// The topics that exist, by name: those that the newest answer about them says nothing against.
-    pub fn existing(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<Topic>)> {
-        self.topics.iter().filter(|(name, _)| !self.is_gone(name))
+    pub fn existing(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<TopicMetadata>)> {
+        self.topics.iter().filter(|(name, _)| !self.is_unknown(name))
     }
 
     /// A topic by name, if it exists as far as is known.
-    pub fn existing_topic(&self, name: &str) -> Option<&Arc<Topic>> {
-        self.topics.get(name).filter(|_| !self.is_gone(name))
+    pub fn existing_topic(&self, name: &str) -> Option<&Arc<TopicMetadata>> {
+        self.topics.get(name).filter(|_| !self.is_unknown(name))
     }
 
-    fn is_gone(&self, name: &str) -> bool {
+    fn is_unknown(&self, name: &str) -> bool {
         self.errors.get(name) == Some(&ErrorCode::UnknownTopicOrPartition)
     }
 
@@ -168,18 +168,18 @@ impl ClusterView {
         }
     }
 
-    fn apply_topic(&mut self, answered: &MetadataResponseTopic) {
-        let Some(name) = answered.name.as_ref().filter(|name| !name.is_empty()) else { return };
+    fn apply_topic(&mut self, metadata: &MetadataResponseTopic) {
+        let Some(name) = metadata.name.as_ref().filter(|name| !name.is_empty()) else { return };
         let name = match self.topics.get_key_value(name.as_str()) {
             Some((known, _)) => known.clone(),
             None => Arc::from(name.as_str()),
         };
-        let code = ErrorCode::from_code(answered.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        let code = ErrorCode::from_code(metadata.error_code).unwrap_or(ErrorCode::UnknownServerError);
         if code != ErrorCode::None {
             self.errors.insert(name, code);
             return;
         }
-        let topic_id = TopicId(answered.topic_id);
+        let topic_id = TopicId(metadata.topic_id);
         let disputed = self.disputed.remove(&name);
         if let Some((other, responses)) = disputed.filter(|(id, responses)| *id != topic_id && *responses > 1) {
             // Clearing the count would let one stale broker of three block the right id forever.
@@ -202,10 +202,10 @@ impl ClusterView {
             if known.topic_id != TopicId::ZERO {
                 self.retired.insert(known.topic_id);
             }
-            *known = Topic { topic_id, ..Topic::default() };
+            *known = TopicMetadata { topic_id, ..TopicMetadata::default() };
         }
-        known.is_internal = answered.is_internal;
-        for partition in &answered.partitions {
+        known.is_internal = metadata.is_internal;
+        for partition in &metadata.partitions {
             known.apply_partition(partition);
         }
     }
@@ -214,7 +214,7 @@ impl ClusterView {
     ///
     /// `address` is where the leader is, when the answer said so too. `topic_id` is the id that the topic had when the request
     /// was sent: a leader epoch of a deleted topic would outrank every leader of the topic that replaced it.
-    pub fn learn_leader(
+    pub fn update_leader(
         &mut self,
         partition: &PartitionName,
         topic_id: TopicId,
@@ -241,18 +241,18 @@ impl ClusterView {
     }
 }
 
-impl Topic {
-    fn apply_partition(&mut self, answered: &MetadataResponsePartition) {
+impl TopicMetadata {
+    fn apply_partition(&mut self, metadata: &MetadataResponsePartition) {
         let ids = |nodes: &[WireBrokerId]| nodes.iter().map(|node| BrokerId(node.0)).collect::<Vec<_>>();
-        let heard = Partition {
-            leader: BrokerId::from_wire(answered.leader_id.0),
-            leader_epoch: LeaderEpoch(answered.leader_epoch),
-            replicas: ids(&answered.replica_nodes),
-            isr: ids(&answered.isr_nodes),
+        let received = PartitionMetadata {
+            leader: BrokerId::from_wire(metadata.leader_id.0),
+            leader_epoch: LeaderEpoch(metadata.leader_epoch),
+            replicas: ids(&metadata.replica_nodes),
+            isr: ids(&metadata.isr_nodes),
         };
-        let known = self.partitions.entry(PartitionIndex(answered.partition_index)).or_insert_with(|| heard.clone());
-        if heard.leader_epoch >= known.leader_epoch || heard.leader_epoch == LeaderEpoch::UNKNOWN {
-            *known = heard;
+        let known = self.partitions.entry(PartitionIndex(metadata.partition_index)).or_insert_with(|| received.clone());
+        if received.leader_epoch >= known.leader_epoch || received.leader_epoch == LeaderEpoch::UNKNOWN {
+            *known = received;
         }
     }
 }
@@ -288,63 +288,63 @@ mod tests {
         PartitionName::new("orders", PartitionIndex(0))
     }
 
-    fn leader_after(answers: &[MetadataResponse]) -> Option<(i32, i32)> {
+    fn leader_after(responses: &[MetadataResponse]) -> Option<(i32, i32)> {
         let mut view = ClusterView::default();
-        answers.iter().for_each(|answer| view.apply(answer));
+        responses.iter().for_each(|response| view.apply(response));
         view.leader(&partition()).map(|leader| (leader.broker.0, leader.leader_epoch.0))
     }
 
     #[test]
-    fn an_older_leader_epoch_is_ignored() {
+    fn view_ignores_older_leader_epoch() {
         assert_eq!(leader_after(&[orders(1, 1, 4), orders(1, 2, 5), orders(1, 1, 4)]), Some((2, 5)));
     }
 
     #[test]
-    fn a_partition_without_a_leader_has_none_to_ask() {
+    fn view_returns_no_leader_when_partition_is_leaderless() {
         assert_eq!(leader_after(&[orders(1, 1, 4), orders(1, -1, 5)]), None);
     }
 
     #[test]
-    fn a_leader_that_an_answer_leaves_out_is_to_be_looked_for() {
-        let mut late = orders(1, 2, 4);
-        late.brokers.retain(|broker| broker.node_id.0 == 2);
-        assert_eq!(leader_after(&[orders(1, 1, 5), late.clone()]), None);
-        assert_eq!(leader_after(&[orders(1, 1, 5), late, orders(1, 1, 5)]), Some((1, 5)));
+    fn view_returns_no_leader_when_response_omits_its_broker() {
+        let mut stale = orders(1, 2, 4);
+        stale.brokers.retain(|broker| broker.node_id.0 == 2);
+        assert_eq!(leader_after(&[orders(1, 1, 5), stale.clone()]), None);
+        assert_eq!(leader_after(&[orders(1, 1, 5), stale, orders(1, 1, 5)]), Some((1, 5)));
     }
 
     #[test]
-    fn a_topic_created_again_starts_over_in_epoch_zero() {
+    fn view_accepts_epoch_zero_when_topic_is_recreated() {
         assert_eq!(leader_after(&[orders(1, 1, 4), orders(2, 2, 0)]), Some((2, 0)));
     }
 
     #[test]
-    fn view_keeps_the_new_topic_id_when_one_broker_stays_stale() {
+    fn view_keeps_new_topic_id_when_one_broker_stays_stale() {
         let (old, new) = (orders(1, 1, 9), orders(2, 2, 0));
         let responses = [&old, &new, &old, &new, &old, &new, &old].map(Clone::clone);
         assert_eq!(leader_after(&responses), Some((2, 0)));
     }
 
     #[test]
-    fn view_returns_to_the_right_topic_id_when_a_stale_response_replaced_it() {
+    fn view_reinstates_topic_id_when_stale_response_replaced_it() {
         let (old, new) = (orders(1, 1, 9), orders(2, 2, 0));
         assert_eq!(leader_after(&[&new, &old, &new, &new, &new].map(Clone::clone)), Some((2, 0)));
         assert_eq!(leader_after(&[&new, &old, &new, &new, &new, &old].map(Clone::clone)), Some((2, 0)));
     }
 
     #[test]
-    fn view_returns_to_the_right_topic_id_when_one_broker_of_three_stays_stale() {
+    fn view_reinstates_topic_id_when_one_broker_of_three_stays_stale() {
         let (old, new) = (orders(1, 1, 9), orders(2, 2, 0));
         let responses = [&new, &old, &new, &new, &old, &new, &new, &old, &new, &new, &old].map(Clone::clone);
         assert_eq!(leader_after(&responses), Some((2, 0)));
     }
 
     #[test]
-    fn view_keeps_the_topic_id_when_a_response_has_none() {
+    fn view_keeps_topic_id_when_response_has_none() {
         assert_eq!(leader_after(&[orders(1, 1, 4), orders(0, 1, 4), orders(1, 2, 5)]), Some((2, 5)));
     }
 
     #[test]
-    fn a_topic_in_error_keeps_what_was_known_of_it() {
+    fn view_keeps_topic_metadata_when_response_has_topic_error() {
         let mut view = ClusterView::default();
         view.apply(&orders(1, 1, 4));
         let mut gone = orders(1, -1, -1);
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_a_listing_leaves_out_does_not_exist() {
+    fn view_marks_topic_unknown_when_full_listing_omits_it() {
         let mut view = ClusterView::default();
         view.apply_listing(&orders(1, 1, 4));
         assert_eq!(view.existing().count(), 1);
@@ -372,38 +372,38 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_heard_of_in_an_error_counts_only_when_it_is_newer() {
+    fn view_applies_leader_hint_only_when_epoch_is_newer() {
         let mut view = ClusterView::default();
         view.apply(&orders(1, 1, 4));
         let leader = |broker, epoch| Leader { broker: BrokerId(broker), leader_epoch: LeaderEpoch(epoch) };
         let topic_id = TopicId(Uuid::from_u128(1));
-        assert!(!view.learn_leader(&partition(), topic_id, leader(2, 4), None));
-        assert!(!view.learn_leader(&partition(), topic_id, leader(7, 5), None), "broker 7 has no known address");
-        assert!(view.learn_leader(&partition(), topic_id, leader(2, 5), None));
+        assert!(!view.update_leader(&partition(), topic_id, leader(2, 4), None));
+        assert!(!view.update_leader(&partition(), topic_id, leader(7, 5), None), "broker 7 has no known address");
+        assert!(view.update_leader(&partition(), topic_id, leader(2, 5), None));
         assert_eq!(view.leader(&partition()), Some(leader(2, 5)));
     }
 
     #[test]
-    fn view_ignores_a_leader_hint_when_it_is_about_a_deleted_topic() {
+    fn view_ignores_leader_hint_for_deleted_topic() {
         let mut view = ClusterView::default();
         view.apply(&orders(2, 2, 0));
         let hint = Leader { broker: BrokerId(1), leader_epoch: LeaderEpoch(9) };
-        assert!(!view.learn_leader(&partition(), TopicId(Uuid::from_u128(1)), hint, None));
+        assert!(!view.update_leader(&partition(), TopicId(Uuid::from_u128(1)), hint, None));
         assert_eq!(view.leader(&partition()).map(|leader| leader.broker), Some(BrokerId(2)));
     }
 
     #[test]
-    fn an_ipv6_address_is_bracketed() {
+    fn endpoint_brackets_ipv6_address() {
         let address = |host: &str| BrokerAddress { host: host.to_owned(), port: 9092, rack: None }.endpoint();
         assert_eq!([address("::1"), address("kafka-1")], ["[::1]:9092", "kafka-1:9092"]);
     }
 
     proptest! {
         #[test]
-        fn the_leader_epoch_of_a_topic_never_goes_back(answers in prop::collection::vec((1i32..3, 0i32..6), 1..20)) {
+        fn cached_leader_epoch_never_decreases(responses in prop::collection::vec((1i32..3, 0i32..6), 1..20)) {
             let mut view = ClusterView::default();
             let mut newest = -1;
-            for (leader, epoch) in answers {
+            for (leader, epoch) in responses {
                 view.apply(&orders(1, leader, epoch));
                 newest = newest.max(epoch);
                 prop_assert_eq!(view.leader(&partition()).map(|leader| leader.leader_epoch), Some(LeaderEpoch(newest)));

@@ -11,7 +11,7 @@ use runtime::net::{ReadHalf, WriteHalf};
 use std::collections::BTreeMap;
 
 /// The newest ApiVersions that we speak; `kafka-protocol` knows no newer one.
-const NEWEST: i16 = 4;
+const LATEST_VERSION: i16 = 4;
 
 /// What the peer serves: an API's key, and the versions.
 pub(super) type PeerVersions = BTreeMap<i16, VersionRange>;
@@ -26,7 +26,7 @@ pub(super) enum HandshakeError {
 }
 
 /// The two halves of a new connection, and what was read past the last frame.
-pub(super) struct Wire {
+pub(super) struct RawConnection {
     pub(super) read: ReadHalf,
     pub(super) write: WriteHalf,
     pub(super) buffer: BytesMut,
@@ -34,10 +34,13 @@ pub(super) struct Wire {
 }
 
 /// Asks for the peer's versions at our newest, and once more as the peer says when it is older (error 35, version 0 layout).
-pub(super) async fn negotiate(wire: &mut Wire, options: &ConnectionOptions) -> Result<PeerVersions, HandshakeError> {
-    let mut version = NEWEST;
+pub(super) async fn negotiate(
+    wire: &mut RawConnection,
+    options: &ConnectionOptions,
+) -> Result<PeerVersions, HandshakeError> {
+    let mut version = LATEST_VERSION;
     for correlation_id in [0, 1] {
-        let response = ask(wire, options, correlation_id, version).await?;
+        let response = request_versions(wire, options, correlation_id, version).await?;
         let code = ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
         if code == ErrorCode::None {
             let range = |min, max| VersionRange { min, max };
@@ -51,13 +54,13 @@ pub(super) async fn negotiate(wire: &mut Wire, options: &ConnectionOptions) -> R
             return Err(HandshakeError::Protocol(format!("answers ApiVersions with {code}")));
         }
         let served = response.api_keys.iter().find(|api| api.api_key == ApiVersionsRequest::KEY);
-        version = served.map_or(0, |api| api.max_version.clamp(0, NEWEST - 1));
+        version = served.map_or(0, |api| api.max_version.clamp(0, LATEST_VERSION - 1));
     }
     Err(HandshakeError::Protocol("refuses the version of ApiVersions that it offered".to_owned()))
 }
 
-async fn ask(
-    wire: &mut Wire,
+async fn request_versions(
+    wire: &mut RawConnection,
     options: &ConnectionOptions,
     correlation_id: i32,
     version: i16,
@@ -72,14 +75,14 @@ async fn ask(
         .map_err(|cause| protocol(&cause))?;
     wire.write.send(&frame, &[]).await.map_err(|cause| HandshakeError::Io(cause.to_string()))?;
     let frame = next_frame(wire).await?;
-    let answered = response_correlation_id(&frame).map_err(|cause| protocol(&cause))?;
-    if answered != correlation_id {
-        return Err(HandshakeError::Protocol(format!("answers request {answered}, which nobody asked")));
+    let received = response_correlation_id(&frame).map_err(|cause| protocol(&cause))?;
+    if received != correlation_id {
+        return Err(HandshakeError::Protocol(format!("answers request {received}, which nobody asked")));
     }
     decode_response::<ApiVersionsRequest>(version, frame).map_err(|cause| protocol(&cause))
 }
 
-async fn next_frame(wire: &mut Wire) -> Result<Bytes, HandshakeError> {
+async fn next_frame(wire: &mut RawConnection) -> Result<Bytes, HandshakeError> {
     loop {
         let next = wire.frames.next(&mut wire.buffer);
         if let Some(frame) = next.map_err(|cause| HandshakeError::Protocol(cause.to_string()))? {

@@ -6,19 +6,19 @@ use bytes::Bytes;
 use std::collections::{BTreeSet, VecDeque};
 
 /// The most bytes that are written in one turn, but for a single frame: what is written cannot be taken back any more.
-const TURN_BYTES: usize = 256 << 10;
+const WRITE_BYTES_MAX: usize = 256 << 10;
 
 /// A whole encoded request.
 #[derive(Debug)]
-pub(super) struct Frame {
+pub(super) struct RequestFrame {
     pub(super) correlation_id: i32,
     pub(super) bytes: Bytes,
 }
 
 /// Queue and turn. `W` is the writing half.
 #[derive(Debug)]
-pub(super) struct Outgoing<W> {
-    queue: VecDeque<Frame>,
+pub(super) struct SendQueue<W> {
+    queue: VecDeque<RequestFrame>,
     queued_bytes: usize,
     /// Present while nobody writes and the connection is open.
     writer: Option<W>,
@@ -27,7 +27,7 @@ pub(super) struct Outgoing<W> {
 
 /// What whoever holds the writing half does next.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Turn<W> {
+pub(super) enum WriteStep<W> {
     /// Write these, in order; at least one.
     Write(W, Vec<Bytes>),
     /// Nothing is left: the half lies in the queue again.
@@ -36,12 +36,12 @@ pub(super) enum Turn<W> {
     Closed(W),
 }
 
-impl<W> Outgoing<W> {
+impl<W> SendQueue<W> {
     pub(super) fn new(writer: W) -> Self {
         Self { queue: VecDeque::new(), queued_bytes: 0, writer: Some(writer), closed: false }
     }
 
-    pub(super) fn push(&mut self, frame: Frame) {
+    pub(super) fn push(&mut self, frame: RequestFrame) {
         self.queued_bytes += frame.bytes.len();
         self.queue.push_back(frame);
     }
@@ -64,25 +64,25 @@ impl<W> Outgoing<W> {
     }
 
     /// What to write next, for whoever has the writing half; with nothing queued its turn is over.
-    pub(super) fn next_turn(&mut self, writer: W) -> Turn<W> {
+    pub(super) fn next_step(&mut self, writer: W) -> WriteStep<W> {
         assert!(self.writer.is_none(), "there is one writing half");
         if self.closed {
-            return Turn::Closed(writer);
+            return WriteStep::Closed(writer);
         }
         if self.queue.is_empty() {
             self.writer = Some(writer);
-            return Turn::Idle;
+            return WriteStep::Idle;
         }
         let (mut frames, mut bytes) = (Vec::new(), 0);
         while let Some(frame) = self.queue.front() {
-            if bytes > 0 && bytes + frame.bytes.len() > TURN_BYTES {
+            if bytes > 0 && bytes + frame.bytes.len() > WRITE_BYTES_MAX {
                 break;
             }
             bytes += frame.bytes.len();
             frames.extend(self.queue.pop_front().map(|frame| frame.bytes));
         }
         self.queued_bytes -= bytes;
-        Turn::Write(writer, frames)
+        WriteStep::Write(writer, frames)
     }
 
     /// Ends it: what never left, and the writing half if nobody writes.
@@ -97,40 +97,40 @@ impl<W> Outgoing<W> {
 mod tests {
     use super::*;
 
-    fn frame(correlation_id: i32) -> Frame {
-        Frame { correlation_id, bytes: Bytes::from_static(b"12345") }
+    fn frame(correlation_id: i32) -> RequestFrame {
+        RequestFrame { correlation_id, bytes: Bytes::from_static(b"12345") }
     }
 
     #[test]
-    fn one_writer_at_a_time_takes_all_that_is_queued() {
-        let mut outgoing = Outgoing::new("the writer");
+    fn queue_admits_one_writer_that_drains_all_frames() {
+        let mut outgoing = SendQueue::new("the writer");
         assert_eq!(outgoing.start_writing(), None, "nothing to write");
         outgoing.push(frame(1));
         let writer = outgoing.start_writing().expect("it is free");
         outgoing.push(frame(2));
         assert_eq!(outgoing.start_writing(), None, "somebody writes");
         assert_eq!(outgoing.queued_bytes(), 10);
-        let Turn::Write(writer, frames) = outgoing.next_turn(writer) else { panic!("two frames wait") };
+        let WriteStep::Write(writer, frames) = outgoing.next_step(writer) else { panic!("two frames wait") };
         assert_eq!((frames.len(), outgoing.queued_bytes()), (2, 0));
-        assert_eq!(outgoing.next_turn(writer), Turn::Idle);
+        assert_eq!(outgoing.next_step(writer), WriteStep::Idle);
         outgoing.push(frame(3));
         assert_eq!(outgoing.start_writing(), Some("the writer"));
     }
 
     #[test]
-    fn a_turn_takes_large_frames_one_at_a_time() {
-        let mut outgoing = Outgoing::new(());
+    fn write_step_takes_single_frame_when_frames_are_oversized() {
+        let mut outgoing = SendQueue::new(());
         (1..=3).for_each(|correlation_id| {
-            outgoing.push(Frame { correlation_id, bytes: Bytes::from(vec![0; TURN_BYTES + 1]) });
+            outgoing.push(RequestFrame { correlation_id, bytes: Bytes::from(vec![0; WRITE_BYTES_MAX + 1]) });
         });
         outgoing.start_writing().expect("it is free");
-        let Turn::Write((), frames) = outgoing.next_turn(()) else { panic!("three frames wait") };
-        assert_eq!((frames.len(), outgoing.queued_bytes()), (1, 2 * (TURN_BYTES + 1)));
+        let WriteStep::Write((), frames) = outgoing.next_step(()) else { panic!("three frames wait") };
+        assert_eq!((frames.len(), outgoing.queued_bytes()), (1, 2 * (WRITE_BYTES_MAX + 1)));
     }
 
     #[test]
-    fn what_has_not_left_can_be_taken_back() {
-        let mut outgoing = Outgoing::new(());
+    fn queue_removes_only_unsent_frames() {
+        let mut outgoing = SendQueue::new(());
         outgoing.push(frame(1));
         outgoing.push(frame(2));
         assert!(outgoing.remove(1));
@@ -140,11 +140,11 @@ mod tests {
     }
 
     #[test]
-    fn a_writer_at_work_during_the_close_keeps_nothing() {
-        let mut outgoing = Outgoing::new("the writer");
+    fn active_writer_gets_closed_step_after_queue_closes() {
+        let mut outgoing = SendQueue::new("the writer");
         outgoing.push(frame(1));
         let writer = outgoing.start_writing().expect("it is free");
         assert_eq!(outgoing.close(), (BTreeSet::from([1]), None));
-        assert_eq!(outgoing.next_turn(writer), Turn::Closed("the writer"));
+        assert_eq!(outgoing.next_step(writer), WriteStep::Closed("the writer"));
     }
 }

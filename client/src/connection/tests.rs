@@ -1,7 +1,7 @@
 //! A connection against brokers that answer late, wrongly, or not at all, over real and simulated sockets.
 
 use super::*;
-use crate::fake::{FakeCluster, Fault, TOPIC, in_both_worlds, until};
+use crate::fake::{FakeCluster, RequestFault, TOPIC, run_real_and_simulated, wait_until};
 use bytes::BytesMut;
 use protocol::ids::BrokerId;
 use protocol::messages::metadata_request::MetadataRequestTopic;
@@ -22,8 +22,8 @@ fn metadata() -> MetadataRequest {
 const SOON: Duration = Duration::from_millis(50);
 
 #[test]
-fn versions_are_negotiated_once_at_the_newest() {
-    in_both_worlds(|| async {
+fn connection_negotiates_latest_versions_once() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let connection = connect(&cluster).await;
         assert_eq!(connection.version_of::<MetadataRequest>(), Ok(13));
@@ -35,21 +35,21 @@ fn versions_are_negotiated_once_at_the_newest() {
 }
 
 #[test]
-fn an_older_broker_is_asked_in_its_own_version() {
-    in_both_worlds(|| async {
-        for (newest, asked) in [(3, vec![4, 3]), (0, vec![4, 0])] {
+fn handshake_retries_at_lower_version_when_broker_is_older() {
+    run_real_and_simulated(|| async {
+        for (newest, expected) in [(3, vec![4, 3]), (0, vec![4, 0])] {
             let cluster = FakeCluster::start(1, 1).await;
             cluster.set_api_versions_max(newest);
             let connection = connect(&cluster).await;
-            assert_eq!(cluster.versions_seen(api::API_VERSIONS), asked);
+            assert_eq!(cluster.versions_seen(api::API_VERSIONS), expected);
             connection.call(&metadata()).await.expect("an answer");
         }
     });
 }
 
 #[test]
-fn many_calls_are_under_way_at_once() {
-    in_both_worlds(|| async {
+fn connection_pipelines_many_requests() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let connection = connect(&cluster).await;
         let version = connection.version_of::<MetadataRequest>().expect("it is served");
@@ -63,11 +63,11 @@ fn many_calls_are_under_way_at_once() {
 }
 
 #[test]
-fn a_late_answer_is_dropped_and_the_connection_goes_on() {
-    in_both_worlds(|| async {
+fn connection_drops_late_response_and_stays_open() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let connection = connect(&cluster).await;
-        cluster.script(api::METADATA, [Fault::Wait(SOON * 4)]);
+        cluster.inject(api::METADATA, [RequestFault::Delay(SOON * 4)]);
         let late = connection.call_with_timeout(&metadata(), SOON).await;
         assert!(matches!(late, Err(ClientError::Timeout { sent: true, .. })), "{late:?}");
         connection.call(&metadata()).await.expect("the next answer is its own");
@@ -76,30 +76,33 @@ fn a_late_answer_is_dropped_and_the_connection_goes_on() {
 }
 
 #[test]
-fn whoever_answers_nothing_for_as_long_as_any_request_may_take_is_not_asked_again() {
-    in_both_worlds(|| async {
+fn connection_closes_when_abandoned_request_exceeds_request_timeout() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let options = ConnectionOptions { request_timeout: SOON * 4, ..ConnectionOptions::default() };
         let connection = Connection::connect(&cluster.address(BROKER), options).await.expect("the broker listens");
-        cluster.script(api::METADATA, [Fault::Wait(Duration::from_secs(500))]);
+        cluster.inject(api::METADATA, [RequestFault::Delay(Duration::from_secs(500))]);
         let version = connection.version_of::<MetadataRequest>().expect("it is served");
         // Nobody waits for this one.
         drop(connection.submit(version, &metadata(), SOON).expect("open"));
-        let asked = connection.call_with_timeout(&metadata(), SOON).await;
-        assert!(matches!(asked, Err(ClientError::Timeout { sent: true, .. })), "{asked:?}");
+        let result = connection.call_with_timeout(&metadata(), SOON).await;
+        assert!(matches!(result, Err(ClientError::Timeout { sent: true, .. })), "{result:?}");
         time::sleep(SOON * 4).await;
         let closed = connection.call(&metadata()).await.expect_err("it is silent");
-        assert!(matches!(closed, ClientError::Closed { sent: false, cause: CloseCause::Silent, .. }), "{closed:?}");
+        assert!(
+            matches!(closed, ClientError::Closed { sent: false, cause: CloseCause::Unresponsive, .. }),
+            "{closed:?}"
+        );
         assert!(connection.is_closed());
     });
 }
 
 #[test]
-fn a_close_by_the_peer_fails_every_waiting_call_at_once() {
-    in_both_worlds(|| async {
+fn pending_requests_fail_immediately_when_peer_closes() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let connection = connect(&cluster).await;
-        cluster.script(api::METADATA, [Fault::Wait(SOON), Fault::Drop]);
+        cluster.inject(api::METADATA, [RequestFault::Delay(SOON), RequestFault::Disconnect]);
         let version = connection.version_of::<MetadataRequest>().expect("it is served");
         let submitted: Vec<_> =
             (0..4).map(|_| connection.submit(version, &metadata(), Duration::from_secs(500)).expect("open")).collect();
@@ -122,8 +125,8 @@ fn a_close_by_the_peer_fails_every_waiting_call_at_once() {
 }
 
 #[test]
-fn closing_wakes_those_who_watch_for_it() {
-    in_both_worlds(|| async {
+fn closed_future_resolves_when_last_handle_is_dropped() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let connection = connect(&cluster).await;
         let closed = connection.closed();
@@ -136,17 +139,14 @@ fn closing_wakes_those_who_watch_for_it() {
 }
 
 #[test]
-fn nobody_listens_is_said_at_once() {
-    in_both_worlds(|| async {
+fn connect_fails_with_connection_refused_when_broker_is_stopped() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(2, 1).await;
         let address = cluster.address(BrokerId(2));
         cluster.stop_broker(BrokerId(2));
         time::sleep(SOON).await;
-        let refused = Connection::connect(&address, ConnectionOptions::default()).await.expect_err("nobody listens");
-        assert!(
-            matches!(refused, ClientError::Connect { kind: std::io::ErrorKind::ConnectionRefused, .. }),
-            "{refused:?}"
-        );
+        let error = Connection::connect(&address, ConnectionOptions::default()).await.expect_err("nobody listens");
+        assert!(matches!(error, ClientError::Connect { kind: std::io::ErrorKind::ConnectionRefused, .. }), "{error:?}");
     });
 }
 
@@ -166,38 +166,38 @@ where
 }
 
 #[test]
-fn a_peer_that_never_answers_is_given_up() {
-    in_both_worlds(|| async {
+fn connect_times_out_when_peer_never_responds() {
+    run_real_and_simulated(|| async {
         let address = listen(|stream| async move {
             let _held = stream;
             time::sleep(Duration::from_secs(600)).await;
         });
         let options = ConnectionOptions { connect_timeout: SOON, ..ConnectionOptions::default() };
-        let silent = Connection::connect(&address.await, options).await.expect_err("nobody answers");
-        assert!(matches!(silent, ClientError::ConnectTimedOut { .. }), "{silent:?}");
+        let error = Connection::connect(&address.await, options).await.expect_err("nobody answers");
+        assert!(matches!(error, ClientError::ConnectTimedOut { .. }), "{error:?}");
     });
 }
 
 #[test]
-fn a_frame_larger_than_allowed_is_not_waited_for() {
-    in_both_worlds(|| async {
+fn connect_fails_with_protocol_error_when_frame_is_oversized() {
+    run_real_and_simulated(|| async {
         let address = listen(|mut stream| async move {
             let mut buffer = BytesMut::new();
             let _ = stream.read(&mut buffer).await;
             let _ = stream.send(&[0x7f, 0xff, 0xff, 0xff], &[]).await;
             time::sleep(Duration::from_secs(600)).await;
         });
-        let refused = Connection::connect(&address.await, ConnectionOptions::default()).await.expect_err("no broker");
-        assert!(matches!(refused, ClientError::Protocol { .. }), "{refused:?}");
+        let error = Connection::connect(&address.await, ConnectionOptions::default()).await.expect_err("no broker");
+        assert!(matches!(error, ClientError::Protocol { .. }), "{error:?}");
     });
 }
 
 #[test]
-fn a_peer_that_reads_nothing_holds_nobody_up() {
-    in_both_worlds(|| async {
+fn requests_time_out_and_close_completes_when_peer_does_not_read() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let connection = connect(&cluster).await;
-        cluster.script(api::METADATA, [Fault::Wait(Duration::from_secs(600))]);
+        cluster.inject(api::METADATA, [RequestFault::Delay(Duration::from_secs(600))]);
         let version = connection.version_of::<MetadataRequest>().expect("it is served");
         // More than any socket's buffers hold.
         let topic = MetadataRequestTopic::default().with_name(Some(topic_name(&"x".repeat(200))));
@@ -216,27 +216,27 @@ fn a_peer_that_reads_nothing_holds_nobody_up() {
 }
 
 #[test]
-fn a_dropped_call_leaves_nothing_behind() {
-    in_both_worlds(|| async {
+fn connection_removes_waiter_when_pending_response_is_dropped() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let connection = connect(&cluster).await;
-        cluster.script(api::METADATA, [Fault::Wait(SOON * 2)]);
+        cluster.inject(api::METADATA, [RequestFault::Delay(SOON * 2)]);
         let version = connection.version_of::<MetadataRequest>().expect("it is served");
         drop(connection.submit(version, &metadata(), Duration::from_secs(5)).expect("open"));
         assert!(connection.handle.shared.state.lock().waiting.is_empty());
-        until("the answer was read and dropped", || cluster.versions_seen(api::METADATA).len() == 1).await;
+        wait_until("the answer was read and dropped", || cluster.versions_seen(api::METADATA).len() == 1).await;
         connection.call(&metadata()).await.expect("an answer");
     });
 }
 
 #[test]
-fn an_api_that_the_peer_lacks_is_not_asked() {
-    in_both_worlds(|| async {
+fn call_fails_with_unsupported_version_when_peer_does_not_serve_api() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let connection = connect(&cluster).await;
         let request = protocol::messages::AlterPartitionRequest::default();
-        let refused = connection.call(&request).await.expect_err("not on a client's listener");
-        assert!(matches!(refused, ClientError::UnsupportedVersion { .. }), "{refused:?}");
+        let error = connection.call(&request).await.expect_err("not on a client's listener");
+        assert!(matches!(error, ClientError::UnsupportedVersion { .. }), "{error:?}");
         assert!(connection.call(&ApiVersionsRequest::default()).await.is_ok());
     });
 }

@@ -19,7 +19,7 @@ use std::sync::Arc;
 pub type PartitionCounts = BTreeMap<Arc<str>, i32>;
 
 /// What each member is to read. Every member is in it.
-pub type Assignments = BTreeMap<MemberId, BTreeSet<PartitionName>>;
+pub type GroupAssignment = BTreeMap<MemberId, BTreeSet<PartitionName>>;
 
 /// A way to share partitions (`partition.assignment.strategy`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,7 +44,7 @@ pub enum RebalanceProtocol {
 
 /// A member as an assignor sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct MemberInfo {
     /// Its id.
     pub member_id: MemberId,
     /// Its `group.instance.id`, by which it keeps its place in the order when its id changes.
@@ -81,9 +81,9 @@ impl Assignor {
     }
 
     /// Shares the partitions of all subscribed topics among `members`.
-    pub fn assign(self, members: &[Member], counts: &PartitionCounts) -> Assignments {
-        let mut sorted: Vec<&Member> = members.iter().collect();
-        sorted.sort_by_key(|member| member.order());
+    pub fn assign(self, members: &[MemberInfo], counts: &PartitionCounts) -> GroupAssignment {
+        let mut sorted: Vec<&MemberInfo> = members.iter().collect();
+        sorted.sort_by_key(|member| member.sort_key());
         let assignments = match self {
             Self::Range => range::assign(&sorted, counts),
             Self::RoundRobin => round_robin::assign(&sorted, counts),
@@ -103,38 +103,38 @@ pub fn rebalance_protocol(assignors: &[Assignor]) -> RebalanceProtocol {
     }
 }
 
-impl Member {
+impl MemberInfo {
     /// Members with an instance id come first, in the order of those (`AbstractPartitionAssignor.MemberInfo.compareTo`).
-    fn order(&self) -> (bool, &str) {
+    fn sort_key(&self) -> (bool, &str) {
         match &self.instance_id {
             Some(instance_id) => (false, instance_id),
             None => (true, &self.member_id.0),
         }
     }
 
-    fn wants(&self, partition: &PartitionName) -> bool {
+    fn subscribes_to(&self, partition: &PartitionName) -> bool {
         self.subscription.topics.contains(&partition.topic)
     }
 }
 
 /// Every member with nothing.
-fn nothing(members: &[&Member]) -> Assignments {
+fn empty_assignment(members: &[&MemberInfo]) -> GroupAssignment {
     members.iter().map(|member| (member.member_id.clone(), BTreeSet::new())).collect()
 }
 
 /// The topics that somebody wants and that exist, in order, with their counts.
-fn wanted_topics<'a>(members: &[&Member], counts: &'a PartitionCounts) -> Vec<(&'a Arc<str>, i32)> {
-    let is_wanted = |topic: &Arc<str>| members.iter().any(|member| member.subscription.topics.contains(topic));
-    counts.iter().filter(|(topic, _)| is_wanted(topic)).map(|(topic, count)| (topic, *count)).collect()
+fn subscribed_topics<'a>(members: &[&MemberInfo], counts: &'a PartitionCounts) -> Vec<(&'a Arc<str>, i32)> {
+    let is_subscribed = |topic: &Arc<str>| members.iter().any(|member| member.subscription.topics.contains(topic));
+    counts.iter().filter(|(topic, _)| is_subscribed(topic)).map(|(topic, count)| (topic, *count)).collect()
 }
 
 /// Every partition that somebody wants, in order.
-fn wanted_partitions(members: &[&Member], counts: &PartitionCounts) -> Vec<PartitionName> {
-    let topics = wanted_topics(members, counts).into_iter();
-    topics.flat_map(|(topic, count)| (0..count).map(move |index| named(topic, index))).collect()
+fn subscribed_partitions(members: &[&MemberInfo], counts: &PartitionCounts) -> Vec<PartitionName> {
+    let topics = subscribed_topics(members, counts).into_iter();
+    topics.flat_map(|(topic, count)| (0..count).map(move |index| topic_partition(topic, index))).collect()
 }
 
-fn named(topic: &Arc<str>, index: i32) -> PartitionName {
+fn topic_partition(topic: &Arc<str>, index: i32) -> PartitionName {
     PartitionName { topic: topic.clone(), partition: PartitionIndex(index) }
 }
 

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The highest version of both messages; a later one is read as if it were this one, for fields are only ever added.
-const HIGHEST: i16 = 3;
+const HIGHEST_VERSION: i16 = 3;
 
 /// The kind of group that consumers make (`ConsumerProtocol.PROTOCOL_TYPE`).
 pub const PROTOCOL_TYPE: &str = "consumer";
@@ -41,10 +41,10 @@ pub struct Subscription {
 pub enum ConsumerProtocolError {
     /// They end too soon, or have counts that cannot be.
     #[error("not a message of the consumer protocol: {0}")]
-    Undecodable(String),
+    Malformed(String),
     /// A version below zero.
     #[error("version {0} of the consumer protocol does not exist")]
-    BadVersion(i16),
+    InvalidVersion(i16),
 }
 
 /// The bytes of a subscription, as `ConsumerProtocol.serializeSubscription` makes them: topics and partitions in order.
@@ -59,7 +59,7 @@ pub fn encode_subscription(subscription: &Subscription) -> Bytes {
         .with_owned_partitions(owned.collect())
         .with_generation_id(subscription.generation.map_or(Generation::NONE.0, |generation| generation.0))
         .with_rack_id(subscription.rack.as_ref().map(|rack| StrBytes::from_string(rack.to_string())));
-    prefixed(&message)
+    encode_versioned(&message)
 }
 
 /// Reads a subscription of any version.
@@ -67,7 +67,7 @@ pub fn encode_subscription(subscription: &Subscription) -> Bytes {
 /// # Errors
 /// [`ConsumerProtocolError`], for what another member may send and no coordinator checks.
 pub fn decode_subscription(bytes: &Bytes) -> Result<Subscription, ConsumerProtocolError> {
-    let message: ConsumerProtocolSubscription = decoded(bytes)?;
+    let message: ConsumerProtocolSubscription = decode_versioned(bytes)?;
     let owned = message.owned_partitions.iter().flat_map(|topic| partitions_of(&topic.topic, &topic.partitions));
     Ok(Subscription {
         topics: message.topics.iter().map(|topic| Arc::from(topic.as_str())).collect(),
@@ -83,7 +83,7 @@ pub fn encode_assignment(partitions: &BTreeSet<PartitionName>) -> Bytes {
     let topics = by_topic(partitions)
         .into_iter()
         .map(|(topic, partitions)| AssignedTopic::default().with_topic(topic).with_partitions(partitions));
-    prefixed(&ConsumerProtocolAssignment::default().with_assigned_partitions(topics.collect()))
+    encode_versioned(&ConsumerProtocolAssignment::default().with_assigned_partitions(topics.collect()))
 }
 
 /// Reads an assignment of any version. No bytes are no partitions: the coordinator has none for a member that the leader
@@ -95,7 +95,7 @@ pub fn decode_assignment(bytes: &Bytes) -> Result<BTreeSet<PartitionName>, Consu
     if bytes.is_empty() {
         return Ok(BTreeSet::new());
     }
-    let message: ConsumerProtocolAssignment = decoded(bytes)?;
+    let message: ConsumerProtocolAssignment = decode_versioned(bytes)?;
     let topics = message.assigned_partitions.iter();
     Ok(topics.flat_map(|topic| partitions_of(&topic.topic, &topic.partitions)).collect())
 }
@@ -114,21 +114,22 @@ fn partitions_of(topic: &TopicName, partitions: &[i32]) -> Vec<PartitionName> {
     partitions.iter().map(name).collect()
 }
 
-fn prefixed(message: &impl Encodable) -> Bytes {
+fn encode_versioned(message: &impl Encodable) -> Bytes {
     let mut bytes = BytesMut::new();
-    bytes.put_i16(HIGHEST);
-    message.encode(&mut bytes, HIGHEST).expect("version 3 has every field");
+    bytes.put_i16(HIGHEST_VERSION);
+    message.encode(&mut bytes, HIGHEST_VERSION).expect("version 3 has every field");
     bytes.freeze()
 }
 
-fn decoded<M: Decodable>(bytes: &Bytes) -> Result<M, ConsumerProtocolError> {
+fn decode_versioned<M: Decodable>(bytes: &Bytes) -> Result<M, ConsumerProtocolError> {
     let mut rest = bytes.clone();
-    let version = rest.try_get_i16().map_err(|error| ConsumerProtocolError::Undecodable(error.to_string()))?;
+    let version = rest.try_get_i16().map_err(|error| ConsumerProtocolError::Malformed(error.to_string()))?;
     if version < 0 {
-        return Err(ConsumerProtocolError::BadVersion(version));
+        return Err(ConsumerProtocolError::InvalidVersion(version));
     }
     check_counts(&rest)?;
-    M::decode(&mut rest, version.min(HIGHEST)).map_err(|error| ConsumerProtocolError::Undecodable(error.to_string()))
+    M::decode(&mut rest, version.min(HIGHEST_VERSION))
+        .map_err(|error| ConsumerProtocolError::Malformed(error.to_string()))
 }
 
 /// Refuses a first count that is larger than the bytes behind it, for which the codec would reserve memory.
@@ -137,7 +138,7 @@ fn check_counts(rest: &Bytes) -> Result<(), ConsumerProtocolError> {
     if usize::try_from(count).is_ok_and(|count| count <= rest.len()) {
         return Ok(());
     }
-    Err(ConsumerProtocolError::Undecodable(format!("{count} topics in {} bytes", rest.len())))
+    Err(ConsumerProtocolError::Malformed(format!("{count} topics in {} bytes", rest.len())))
 }
 
 #[cfg(test)]
@@ -150,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subscription_has_kafkas_bytes() {
+    fn subscription_encoding_matches_kafka() {
         let subscription = Subscription {
             topics: ["b", "a"].map(Arc::from).into(),
             user_data: None,
@@ -172,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subscription_of_version_zero_is_read() {
+    fn subscription_decodes_at_version_zero() {
         let bytes = Bytes::from_static(&[0, 0, 0, 0, 0, 1, 0, 1, b'a', 0, 0, 0, 1, 9]);
         let read = decode_subscription(&bytes).expect("it is sound");
         assert_eq!(read.topics, BTreeSet::from([Arc::from("a")]));
@@ -180,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_version_is_read_as_far_as_it_is_known() {
+    fn subscription_decodes_known_fields_of_future_version() {
         let mut bytes = encode_subscription(&Subscription::default()).to_vec();
         bytes[1] = 9;
         bytes.extend([1, 2, 3]);
@@ -188,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn an_assignment_has_kafkas_bytes() {
+    fn assignment_encoding_matches_kafka() {
         let partitions = owned(&[("t", 2), ("t", 0)]);
         let bytes = encode_assignment(&partitions);
         let expected = [&[0, 3, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 2][..], &[255, 255, 255, 255]];
@@ -199,7 +200,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_it_panic(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
+        fn decoders_do_not_panic_on_arbitrary_bytes(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
             let bytes = Bytes::from(bytes);
             let _ = (decode_subscription(&bytes), decode_assignment(&bytes));
         }

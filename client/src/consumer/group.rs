@@ -4,19 +4,21 @@
 //! as duties that the membership's machine has for the poller. It has no opinion on what an answer means: the machine does.
 //! Driven by the user of a `Consumer`.
 
-pub(super) mod committed;
-pub mod committing;
 mod coordinator;
-mod driving;
+mod membership_task;
+pub mod offset_commit;
+pub(super) mod offset_fetch;
 
-pub use committing::{CommitError, OffsetAndMetadata};
+pub use offset_commit::{CommitError, OffsetAndMetadata};
 
 use super::membership::options::{GroupOptions, GroupProtocol};
-use super::membership::{self, Duty, GroupMetadata, Interest, Life, MemberId, Membership};
+use super::membership::{
+    self, ConsumerGroupMetadata, Incarnation, MemberId, Membership, RebalanceCallback, TopicSubscription,
+};
 use super::{Consumer, ConsumerError, Shared, State, now};
 use crate::PartitionName;
 use crate::retry::Backoff;
-use committing::Commits;
+use offset_commit::CommitTracker;
 use protocol::ids::MonotonicMillis;
 use regex::Regex;
 use runtime::{rand, task};
@@ -27,91 +29,103 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// What a user does in a rebalance, on its way.
-pub type Told<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
+pub type ListenerFuture<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 
 /// Who is told of a rebalance, within a poll (`ConsumerRebalanceListener`).
 ///
 /// A poll that is dropped while it tells may tell the same again.
 pub trait RebalanceListener: Send + Sync {
     /// These are read from now on. Their positions are being asked for: a seek goes before.
-    fn assigned<'a>(&'a self, consumer: &'a Consumer, partitions: &'a BTreeSet<PartitionName>) -> Told<'a> {
+    fn on_partitions_assigned<'a>(
+        &'a self,
+        consumer: &'a Consumer,
+        partitions: &'a BTreeSet<PartitionName>,
+    ) -> ListenerFuture<'a> {
         let _ = (consumer, partitions);
         Box::pin(ready(()))
     }
 
     /// These are read no more after this. They are still the consumer's to commit.
-    fn revoked<'a>(&'a self, consumer: &'a Consumer, partitions: &'a BTreeSet<PartitionName>) -> Told<'a> {
+    fn on_partitions_revoked<'a>(
+        &'a self,
+        consumer: &'a Consumer,
+        partitions: &'a BTreeSet<PartitionName>,
+    ) -> ListenerFuture<'a> {
         let _ = (consumer, partitions);
         Box::pin(ready(()))
     }
 
     /// These are others' already: the consumer was thrown out of the group. As revoked, unless it is told apart.
-    fn lost<'a>(&'a self, consumer: &'a Consumer, partitions: &'a BTreeSet<PartitionName>) -> Told<'a> {
-        self.revoked(consumer, partitions)
+    fn on_partitions_lost<'a>(
+        &'a self,
+        consumer: &'a Consumer,
+        partitions: &'a BTreeSet<PartitionName>,
+    ) -> ListenerFuture<'a> {
+        self.on_partitions_revoked(consumer, partitions)
     }
 }
 
 /// What the user wants to read.
 #[derive(Clone)]
-enum Wanted {
+enum UserSubscription {
     Topics(BTreeSet<Arc<str>>),
     /// What matches, as this client sees it.
-    Matching(Regex),
+    Pattern(Regex),
     /// What matches, as the coordinator sees it.
-    MatchingThere(Arc<str>),
+    RemotePattern(Arc<str>),
 }
 
 /// What a consumer keeps of its group, under its lock.
-pub(super) struct Group {
+pub(super) struct GroupContext {
     membership: Box<dyn Membership>,
-    wanted: Option<Wanted>,
+    subscription: Option<UserSubscription>,
     listener: Option<Arc<dyn RebalanceListener>>,
-    commits: Commits,
+    commits: CommitTracker,
     /// There is a task for the membership.
-    is_driven: bool,
+    has_task: bool,
 }
 
-impl Group {
+impl GroupContext {
     pub(super) fn new(options: &GroupOptions, retry_backoff: Backoff) -> Self {
         Self {
             membership: membership::new(options, retry_backoff, || MemberId::from(rand::uuid().to_string().as_str())),
-            wanted: None,
+            subscription: None,
             listener: None,
-            commits: Commits::default(),
-            is_driven: false,
+            commits: CommitTracker::default(),
+            has_task: false,
         }
     }
 
     pub(super) fn is_subscribed(&self) -> bool {
-        self.wanted.is_some()
+        self.subscription.is_some()
     }
 }
 
 impl State {
     /// For whoever has checked that there is a group.
-    fn group(&mut self) -> &mut Group {
+    fn group(&mut self) -> &mut GroupContext {
         self.group.as_mut().expect("a group's shell runs for a consumer with a group")
     }
 }
 
 /// Marks a poll as under way: a user who waits in one is not slow.
-pub(super) struct Polling<'a> {
+pub(super) struct PollGuard<'a> {
     shared: &'a Shared,
 }
 
-impl<'a> Polling<'a> {
-    pub(super) fn begin(shared: &'a Shared) -> Self {
+impl<'a> PollGuard<'a> {
+    pub(super) fn new(shared: &'a Shared) -> Self {
         if let Some(group) = &mut shared.state.lock().group {
-            group.membership.contact_mut().poll_began();
+            group.membership.session_mut().on_poll_start();
         }
         Self { shared }
     }
 }
 
-impl Drop for Polling<'_> {
+impl Drop for PollGuard<'_> {
     fn drop(&mut self) {
         if let Some(group) = &mut self.shared.state.lock().group {
-            group.membership.contact_mut().poll_ended(now());
+            group.membership.session_mut().on_poll_end(now());
         }
     }
 }
@@ -129,7 +143,7 @@ impl Consumer {
         for topic in &topics {
             self.shared.cluster.track(topic);
         }
-        self.want(Wanted::Topics(topics))
+        self.set_subscription(UserSubscription::Topics(topics))
     }
 
     /// Reads the topics whose whole name matches a regular expression, those that are created later too. This client looks which
@@ -142,10 +156,10 @@ impl Consumer {
     /// # Panics
     /// As [`Consumer::subscribe`].
     pub fn subscribe_pattern(&self, pattern: &str) -> Result<(), ConsumerError> {
-        let whole =
-            Regex::new(&format!("^(?:{pattern})$")).map_err(|error| ConsumerError::BadPattern(error.to_string()))?;
+        let anchored = Regex::new(&format!("^(?:{pattern})$"))
+            .map_err(|error| ConsumerError::InvalidPattern(error.to_string()))?;
         self.shared.cluster.track_all();
-        self.want(Wanted::Matching(whole))
+        self.set_subscription(UserSubscription::Pattern(anchored))
     }
 
     /// Reads the topics that match a regular expression of RE2's syntax as a whole, those that are created later too, as the
@@ -161,11 +175,11 @@ impl Consumer {
     pub fn subscribe_remote_pattern(&self, pattern: &str) -> Result<(), ConsumerError> {
         let group = self.shared.options.group.as_ref().ok_or(ConsumerError::NoGroup)?;
         if matches!(group.protocol, GroupProtocol::Classic(_)) {
-            return Err(ConsumerError::PatternOfClassicGroup);
+            return Err(ConsumerError::RemotePatternUnsupported);
         }
         // What is assigned is named by id alone; its name is in a listing of all topics.
         self.shared.cluster.track_all();
-        self.want(Wanted::MatchingThere(Arc::from(pattern)))
+        self.set_subscription(UserSubscription::RemotePattern(Arc::from(pattern)))
     }
 
     /// Tells `listener` of every rebalance from now on.
@@ -178,29 +192,31 @@ impl Consumer {
         Ok(())
     }
 
-    fn want(&self, wanted: Wanted) -> Result<(), ConsumerError> {
+    fn set_subscription(&self, subscription: UserSubscription) -> Result<(), ConsumerError> {
         let shared = &self.shared;
-        let interest = match &wanted {
-            Wanted::Topics(_) | Wanted::Matching(_) => Interest::Topics(shared.topics_of(&wanted)),
-            Wanted::MatchingThere(pattern) => Interest::Pattern(pattern.clone()),
+        let topics = match &subscription {
+            UserSubscription::Topics(_) | UserSubscription::Pattern(_) => {
+                TopicSubscription::Topics(shared.subscribed_topics(&subscription))
+            }
+            UserSubscription::RemotePattern(pattern) => TopicSubscription::Pattern(pattern.clone()),
         };
         {
             let mut state = shared.state.lock();
             let is_assigned = state.positions.assignment().next().is_some();
             let group = state.group.as_mut().ok_or(ConsumerError::NoGroup)?;
             assert!(group.is_subscribed() || !is_assigned, "a consumer with partitions by hand does not subscribe");
-            group.wanted = Some(wanted);
-            group.membership.subscribe(interest, now());
-            if !std::mem::replace(&mut group.is_driven, true) {
-                task::spawn(driving::drive(shared.clone()));
+            group.subscription = Some(subscription);
+            group.membership.subscribe(topics, now());
+            if !std::mem::replace(&mut group.has_task, true) {
+                task::spawn(membership_task::run(shared.clone()));
             }
         }
-        shared.group_wanted.notify_one();
+        shared.group_wakeup.notify_one();
         Ok(())
     }
 
     /// Who this consumer is in its group, for a producer whose transactions commit its offsets. Nothing without a group.
-    pub fn group_metadata(&self) -> Option<GroupMetadata> {
+    pub fn group_metadata(&self) -> Option<ConsumerGroupMetadata> {
         self.shared.state.lock().group.as_ref().map(|group| group.membership.metadata())
     }
 
@@ -208,7 +224,7 @@ impl Consumer {
     /// decide, and nothing comes of it.
     pub fn enforce_rebalance(&self) {
         if let Some(group) = &mut self.shared.state.lock().group {
-            group.membership.want_rejoin("its user wants it");
+            group.membership.request_rejoin("its user wants it");
         }
     }
 
@@ -217,41 +233,43 @@ impl Consumer {
     ///
     /// # Errors
     /// [`ConsumerError::Group`] when the consumer is no member.
-    pub(super) async fn attend(&self) -> Result<Option<MonotonicMillis>, ConsumerError> {
+    pub(super) async fn poll_group(&self) -> Result<Option<MonotonicMillis>, ConsumerError> {
         let shared = &self.shared;
         loop {
-            let duty = shared.state.lock().group().membership.duty();
-            match duty {
-                Some(Duty::GiveUp { partitions, is_lost }) => self.give_up(&partitions, is_lost).await,
-                Some(Duty::Adopt { life, assigned, added, revoked }) => {
-                    self.adopt(life, &assigned, &added, &revoked).await;
+            let callback = shared.state.lock().group().membership.next_callback();
+            match callback {
+                Some(RebalanceCallback::Revoke { partitions, is_lost }) => {
+                    self.revoke_partitions(&partitions, is_lost).await
+                }
+                Some(RebalanceCallback::Assign { incarnation, assigned, added, revoked }) => {
+                    self.apply_assignment(incarnation, &assigned, &added, &revoked).await;
                 }
                 None => break,
             }
-            shared.group_wanted.notify_one();
+            shared.group_wakeup.notify_one();
         }
-        if let Some(error) = shared.state.lock().group().membership.failure() {
+        if let Some(error) = shared.state.lock().group().membership.poll_error() {
             return Err(error.into());
         }
-        Ok(committing::commit_when_due(shared))
+        Ok(offset_commit::maybe_auto_commit(shared))
     }
 
-    async fn give_up(&self, partitions: &BTreeSet<PartitionName>, is_lost: bool) {
+    async fn revoke_partitions(&self, partitions: &BTreeSet<PartitionName>, is_lost: bool) {
         let shared = &self.shared;
         if !is_lost {
             shared.commit_before_revocation(None, shared.options.request_timeout).await;
         }
-        self.tell_gone(partitions, is_lost).await;
+        self.notify_revoked_or_lost(partitions, is_lost).await;
         let mut guard = shared.state.lock();
         let state = &mut *guard;
         let group = state.group.as_mut().expect("it has one");
-        group.membership.gave_up(partitions);
+        group.membership.on_revoked(partitions);
         state.positions.assign_committed(group.membership.owned().iter().cloned());
     }
 
-    async fn adopt(
+    async fn apply_assignment(
         &self,
-        life: Life,
+        incarnation: Incarnation,
         assigned: &BTreeSet<PartitionName>,
         added: &BTreeSet<PartitionName>,
         revoked: &BTreeSet<PartitionName>,
@@ -259,7 +277,7 @@ impl Consumer {
         let shared = &self.shared;
         if !revoked.is_empty() {
             shared.commit_before_revocation(Some(revoked), shared.options.request_timeout).await;
-            self.tell_gone(revoked, false).await;
+            self.notify_revoked_or_lost(revoked, false).await;
         }
         for partition in added {
             shared.cluster.track(&partition.topic);
@@ -267,16 +285,16 @@ impl Consumer {
         shared.state.lock().positions.assign_committed(assigned.iter().cloned());
         let listener = shared.state.lock().group().listener.clone();
         if let Some(listener) = listener {
-            listener.assigned(self, added).await;
+            listener.on_partitions_assigned(self, added).await;
         }
-        shared.state.lock().group().membership.adopted(life, assigned);
+        shared.state.lock().group().membership.on_assigned(incarnation, assigned);
     }
 
-    async fn tell_gone(&self, partitions: &BTreeSet<PartitionName>, is_lost: bool) {
+    async fn notify_revoked_or_lost(&self, partitions: &BTreeSet<PartitionName>, is_lost: bool) {
         let listener = self.shared.state.lock().group().listener.clone();
         match listener {
-            Some(listener) if !partitions.is_empty() && is_lost => listener.lost(self, partitions).await,
-            Some(listener) if !partitions.is_empty() => listener.revoked(self, partitions).await,
+            Some(listener) if !partitions.is_empty() && is_lost => listener.on_partitions_lost(self, partitions).await,
+            Some(listener) if !partitions.is_empty() => listener.on_partitions_revoked(self, partitions).await,
             Some(_) | None => {}
         }
     }
@@ -297,37 +315,37 @@ impl Consumer {
         if may_commit {
             shared.commit_before_revocation(None, timeout).await;
         }
-        self.tell_gone(&owned, !may_commit).await;
+        self.notify_revoked_or_lost(&owned, !may_commit).await;
         let leaving = {
             let mut state = shared.state.lock();
             state.positions.assign([]);
             let group = state.group();
-            group.wanted = None;
-            let coordinator = group.membership.contact().coordinator();
+            group.subscription = None;
+            let coordinator = group.membership.session().coordinator();
             coordinator.zip(group.membership.leave("the consumer is being closed"))
         };
         shared.group_interrupted.notify_waiters();
-        shared.group_wanted.notify_one();
-        if let Some((broker, goodbye)) = leaving {
-            coordinator::leave(&shared.cluster, broker, &goodbye, deadline - runtime::time::now()).await;
+        shared.group_wakeup.notify_one();
+        if let Some((broker, request)) = leaving {
+            coordinator::leave(&shared.cluster, broker, &request, deadline - runtime::time::now()).await;
         }
     }
 
     /// Ends the consumer: as [`Consumer::unsubscribe`], and for good. A static member keeps its partitions until its session ends.
     pub async fn close(&self, timeout: Duration) {
         self.unsubscribe(timeout).await;
-        self.shared.end();
+        self.shared.stop();
     }
 }
 
 impl Shared {
     /// The topics that are wanted, as far as the cluster is known; none where the coordinator knows.
-    fn topics_of(&self, wanted: &Wanted) -> BTreeSet<Arc<str>> {
-        let excludes_internal = self.options.group.as_ref().is_none_or(|group| group.excludes_internal_topics);
-        match wanted {
-            Wanted::Topics(topics) => topics.clone(),
-            Wanted::MatchingThere(_) => BTreeSet::new(),
-            Wanted::Matching(pattern) => self
+    fn subscribed_topics(&self, subscription: &UserSubscription) -> BTreeSet<Arc<str>> {
+        let excludes_internal = self.options.group.as_ref().is_none_or(|group| group.exclude_internal_topics);
+        match subscription {
+            UserSubscription::Topics(topics) => topics.clone(),
+            UserSubscription::RemotePattern(_) => BTreeSet::new(),
+            UserSubscription::Pattern(pattern) => self
                 .cluster
                 .topics_where(|name, topic| pattern.is_match(name) && !(excludes_internal && topic.is_internal)),
         }

@@ -5,15 +5,15 @@
 //! partitions among themselves, in [`reconciling`] the coordinator does (KIP-848). Driven by `group`.
 
 pub mod classic;
-pub mod contact;
+pub mod consumer_group;
 pub mod options;
-pub mod reconciling;
+pub mod session;
 
 use super::assignors::PartitionCounts;
 use crate::PartitionName;
 use crate::retry::Backoff;
-use classic::Classic;
-use contact::Contact;
+use classic::ClassicMembership;
+use consumer_group::ConsumerProtocolMembership;
 use options::{GroupOptions, GroupProtocol};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{MonotonicMillis, TopicId};
@@ -21,7 +21,7 @@ use protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest, HeartbeatResponse,
     JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, StrBytes, SyncGroupRequest, SyncGroupResponse,
 };
-use reconciling::Reconciling;
+use session::MemberSession;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -92,7 +92,7 @@ impl fmt::Display for MemberId {
 
 /// How a consumer says who it is: what a commit carries, and a transaction that commits offsets (`ConsumerGroupMetadata`).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupMetadata {
+pub struct ConsumerGroupMetadata {
     /// Its group.
     pub group_id: Arc<str>,
     /// In which generation, or member epoch, it is a member, or [`Generation::NONE`].
@@ -114,7 +114,7 @@ pub enum GroupError {
     },
     /// The coordinator refuses: the group is full, has other assignors, is of the other protocol. The next poll tries again.
     #[error("the coordinator refuses: {code}{}", message.as_ref().map(|message| format!(": {message}")).unwrap_or_default())]
-    Refused {
+    Rejected {
         /// Why.
         code: ErrorCode,
         /// What the coordinator says to it.
@@ -128,16 +128,16 @@ pub enum GroupError {
     },
     /// The coordinator chose an assignor that this member did not offer, or sent it what no consumer says.
     #[error("the group does not speak as consumers do: {0}")]
-    NotConsumers(String),
+    InconsistentProtocol(String),
 }
 
 /// Names one life of a member. What was asked in an earlier one is answered to nobody.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Life(pub(super) u64);
+pub struct Incarnation(pub(super) u64);
 
 /// What a member wants to read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Interest {
+pub enum TopicSubscription {
     /// These topics.
     Topics(BTreeSet<Arc<str>>),
     /// The topics that match this regular expression, as the coordinator sees it (`SubscriptionPattern`).
@@ -146,9 +146,9 @@ pub enum Interest {
 
 /// What is known of the cluster's topics.
 #[derive(Clone, Debug, Default)]
-pub struct Seen {
+pub struct SubscriptionMetadata {
     /// Those that the user wants, unless the coordinator says which those are.
-    pub wanted: BTreeSet<Arc<str>>,
+    pub topics: BTreeSet<Arc<str>>,
     /// How many partitions each of [`Membership::watched`] has; one that does not exist is left out.
     pub counts: PartitionCounts,
     /// What those of [`Membership::unnamed`] are called; one that is not known is left out.
@@ -157,35 +157,35 @@ pub struct Seen {
 
 /// What the shell has to do next.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Step {
+pub enum MembershipAction {
     /// Nothing before then, or before something happens.
     Wait(Option<MonotonicMillis>),
     /// Find out who coordinates the group.
-    Find(Life),
+    FindCoordinator(Incarnation),
     /// Send this to the coordinator, and wait for as long as the rebalance takes.
-    Join(Life, Box<JoinGroupRequest>),
+    JoinGroup(Incarnation, Box<JoinGroupRequest>),
     /// Find out how many partitions these topics have: this member shares them out.
-    Count(Life, BTreeSet<Arc<str>>),
+    CountPartitions(Incarnation, BTreeSet<Arc<str>>),
     /// Send this to the coordinator, and wait for the leader's.
-    Sync(Life, Box<SyncGroupRequest>),
+    SyncGroup(Incarnation, Box<SyncGroupRequest>),
     /// Send this to the coordinator.
-    Heartbeat(Life, Box<HeartbeatRequest>),
+    Heartbeat(Incarnation, Box<HeartbeatRequest>),
     /// Send this to the coordinator.
-    ConsumerGroupHeartbeat(Life, Box<ConsumerGroupHeartbeatRequest>),
+    ConsumerGroupHeartbeat(Incarnation, Box<ConsumerGroupHeartbeatRequest>),
     /// Send this to the coordinator, and do not care for the answer: the user has not polled for too long. There may be nothing
     /// to send.
-    Leave(Option<Goodbye>),
+    Leave(Option<LeaveRequest>),
 }
 
 /// What the coordinator, or for [`Step::Count`] the metadata, had to say to a step.
 #[derive(Clone, Copy, Debug)]
-pub enum Answer<'a> {
+pub enum MembershipResponse<'a> {
     /// To [`Step::Join`].
-    Join(&'a JoinGroupResponse),
+    JoinGroup(&'a JoinGroupResponse),
     /// To [`Step::Count`]. A topic that does not exist is left out.
-    Count(&'a PartitionCounts),
+    PartitionCounts(&'a PartitionCounts),
     /// To [`Step::Sync`].
-    Sync(&'a SyncGroupResponse),
+    SyncGroup(&'a SyncGroupResponse),
     /// To [`Step::Heartbeat`].
     Heartbeat(&'a HeartbeatResponse),
     /// To [`Step::ConsumerGroupHeartbeat`].
@@ -194,7 +194,7 @@ pub enum Answer<'a> {
 
 /// What a member says when it goes.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Goodbye {
+pub enum LeaveRequest {
     /// Of the classic protocol.
     Classic(Box<LeaveGroupRequest>),
     /// By KIP-848.
@@ -203,18 +203,18 @@ pub enum Goodbye {
 
 /// What the poller has to do before it reads on. It reports when it has; a duty that is not reported stays.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Duty {
+pub enum RebalanceCallback {
     /// Commit, tell the user, and read these no more. The member joins after that.
-    GiveUp {
+    Revoke {
         /// Which; there may be none.
         partitions: BTreeSet<PartitionName>,
         /// They are others' already: nothing can be committed.
         is_lost: bool,
     },
     /// Read these from now on.
-    Adopt {
+    Assign {
         /// In which life they were given: in a later one they are lost.
-        life: Life,
+        incarnation: Incarnation,
         /// All of them.
         assigned: BTreeSet<PartitionName>,
         /// Those that are new.
@@ -227,19 +227,19 @@ pub enum Duty {
 /// A member, whatever its protocol: what its shell, its poller and whoever commits say to its machine.
 pub trait Membership: fmt::Debug + Send {
     /// How it stands with its coordinator and its poller.
-    fn contact(&self) -> &Contact;
+    fn session(&self) -> &MemberSession;
 
     /// The same, to be told of either.
-    fn contact_mut(&mut self) -> &mut Contact;
+    fn session_mut(&mut self) -> &mut MemberSession;
 
     /// The partitions that it reads.
     fn owned(&self) -> &BTreeSet<PartitionName>;
 
     /// Who this member is.
-    fn metadata(&self) -> GroupMetadata;
+    fn metadata(&self) -> ConsumerGroupMetadata;
 
     /// As whom it asks what the group has committed; nothing where that is told to anybody.
-    fn asks_as(&self) -> Option<(MemberId, MemberEpoch)>;
+    fn offset_fetch_identity(&self) -> Option<(MemberId, MemberEpoch)>;
 
     /// Whether it has a subscription.
     fn is_subscribed(&self) -> bool;
@@ -251,55 +251,61 @@ pub trait Membership: fmt::Debug + Send {
     fn is_joining(&self) -> bool;
 
     /// Without an answer to a heartbeat for so long, the coordinator may be gone.
-    fn heartbeat_patience(&self) -> Duration;
+    fn heartbeat_timeout(&self) -> Duration;
 
     /// Wants this from now on. A member says so to its coordinator; a fenced one begins anew.
-    fn subscribe(&mut self, interest: Interest, now: MonotonicMillis);
+    fn subscribe(&mut self, subscription: TopicSubscription, now: MonotonicMillis);
 
     /// Wants the group to share its partitions anew, if members can want that.
-    fn want_rejoin(&mut self, reason: &'static str);
+    fn request_rejoin(&mut self, reason: &'static str);
 
     /// Takes in what the cluster's topics are like now.
-    fn look_at(&mut self, seen: &Seen);
+    fn on_metadata_update(&mut self, metadata: &SubscriptionMetadata);
 
     /// The topics whose partitions matter to the member.
-    fn watched(&self) -> BTreeSet<Arc<str>>;
+    fn watched_topics(&self) -> BTreeSet<Arc<str>>;
 
     /// The topics that it is to read, and does not know by name.
-    fn unnamed(&self) -> BTreeSet<TopicId>;
+    fn unresolved_topics(&self) -> BTreeSet<TopicId>;
 
     /// Why it is no member, if so. Said at every poll to who was fenced, else once: then it tries again.
-    fn failure(&mut self) -> Option<GroupError>;
+    fn poll_error(&mut self) -> Option<GroupError>;
 
     /// Whether there is something for the poller to do.
-    fn has_duty(&self) -> bool;
+    fn has_callback(&self) -> bool;
 
     /// What the poller has to do now, and begins to.
-    fn duty(&mut self) -> Option<Duty>;
+    fn next_callback(&mut self) -> Option<RebalanceCallback>;
 
     /// The poller has given these up.
-    fn gave_up(&mut self, partitions: &BTreeSet<PartitionName>);
+    fn on_revoked(&mut self, partitions: &BTreeSet<PartitionName>);
 
     /// The poller reads these now, and has given up what it had beside.
-    fn adopted(&mut self, life: Life, assigned: &BTreeSet<PartitionName>);
+    fn on_assigned(&mut self, incarnation: Incarnation, assigned: &BTreeSet<PartitionName>);
 
     /// Ends the membership: what to send to the coordinator, if anything.
-    fn leave(&mut self, reason: &'static str) -> Option<Goodbye>;
+    fn leave(&mut self, reason: &'static str) -> Option<LeaveRequest>;
 
     /// What to do at `now`.
-    fn next(&mut self, now: MonotonicMillis) -> Step;
+    fn next_action(&mut self, now: MonotonicMillis) -> MembershipAction;
 
     /// No coordinator is known, or the one that is does not answer.
-    fn unanswered(&mut self, life: Life, now: MonotonicMillis, random: u64);
+    fn on_request_failed(&mut self, incarnation: Incarnation, now: MonotonicMillis, random: u64);
 
     /// The group may not be asked about, or not in this way.
-    fn refused(&mut self, life: Life, code: ErrorCode, message: Option<String>);
+    fn on_fatal_error(&mut self, incarnation: Incarnation, code: ErrorCode, message: Option<String>);
 
     /// A step was answered.
-    fn answered(&mut self, life: Life, answer: Answer<'_>, now: MonotonicMillis, random: u64);
+    fn on_response(
+        &mut self,
+        incarnation: Incarnation,
+        response: MembershipResponse<'_>,
+        now: MonotonicMillis,
+        random: u64,
+    );
 
     /// The coordinator refused a commit that was sent under this identity.
-    fn commit_refused(&mut self, sent_as: &GroupMetadata, code: ErrorCode, now: MonotonicMillis, random: u64);
+    fn on_commit_error(&mut self, sent_as: &ConsumerGroupMetadata, code: ErrorCode, now: MonotonicMillis, random: u64);
 }
 
 /// A member of no group yet, of the protocol that its user wants; `member_id` makes an id for one that brings its own.
@@ -308,10 +314,12 @@ pub fn new(
     retry_backoff: Backoff,
     member_id: impl FnOnce() -> MemberId,
 ) -> Box<dyn Membership> {
-    let contact = Contact::new(options.clone(), retry_backoff);
+    let session = MemberSession::new(options.clone(), retry_backoff);
     match &options.protocol {
-        GroupProtocol::Classic(classic) => Box::new(Classic::new(contact, classic.clone())),
-        GroupProtocol::Consumer(consumer) => Box::new(Reconciling::new(contact, consumer.clone(), member_id())),
+        GroupProtocol::Classic(classic) => Box::new(ClassicMembership::new(session, classic.clone())),
+        GroupProtocol::Consumer(consumer) => {
+            Box::new(ConsumerProtocolMembership::new(session, consumer.clone(), member_id()))
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 //! One request to each leader, about all its partitions. It never retries. Driven by `consumer`.
 
 use crate::PartitionName;
-use crate::cluster::{Cluster, Lane, Leader};
+use crate::cluster::{Cluster, ConnectionPurpose, Leader};
 use crate::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{LeaderEpoch, Offset, WallMillis};
@@ -20,11 +20,11 @@ pub(super) const EARLIEST: WallMillis = WallMillis(-2);
 pub(super) const LATEST: WallMillis = WallMillis(-1);
 
 /// "A consumer" where the wire has the id of a replica.
-const CONSUMER: WireBrokerId = WireBrokerId(-1);
+const CONSUMER_REPLICA_ID: WireBrokerId = WireBrokerId(-1);
 
 /// An offset that a leader named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Listed {
+pub(super) struct ListedOffset {
     /// Nothing when no record is that late.
     pub(super) offset: Option<Offset>,
     /// The timestamp of the record there, when it was asked by timestamp.
@@ -34,15 +34,15 @@ pub(super) struct Listed {
 }
 
 /// Answers about partitions; a partition that the leader left out is missing.
-pub(super) type Answers<T> = BTreeMap<PartitionName, Result<T, ErrorCode>>;
+pub(super) type PartitionResponses<T> = BTreeMap<PartitionName, Result<T, ErrorCode>>;
 
 /// Asks one leader for the offsets at `timestamps` ([`EARLIEST`] and [`LATEST`] among them).
 pub(super) async fn list_offsets(
     cluster: &Cluster,
     partitions: &[(PartitionName, Leader, WallMillis)],
-    is_committed_only: bool,
+    read_committed: bool,
     timeout: Duration,
-) -> Result<Answers<Listed>, ClientError> {
+) -> Result<PartitionResponses<ListedOffset>, ClientError> {
     let Some((_, leader, _)) = partitions.first() else { return Ok(BTreeMap::new()) };
     let mut topics: BTreeMap<Arc<str>, ListOffsetsTopic> = BTreeMap::new();
     for (partition, leader, timestamp) in partitions {
@@ -56,34 +56,36 @@ pub(super) async fn list_offsets(
         );
     }
     let request = ListOffsetsRequest::default()
-        .with_replica_id(CONSUMER)
-        .with_isolation_level(i8::from(is_committed_only))
+        .with_replica_id(CONSUMER_REPLICA_ID)
+        .with_isolation_level(i8::from(read_committed))
         .with_topics(topics.into_values().collect());
-    let connection = cluster.connection(leader.broker, Lane::Ask, timeout).await?;
-    let response =
-        connection.call_with_timeout(&request, timeout).await.inspect_err(|error| error.close(&connection))?;
-    let mut answers = BTreeMap::new();
+    let connection = cluster.connection(leader.broker, ConnectionPurpose::General, timeout).await?;
+    let response = connection
+        .call_with_timeout(&request, timeout)
+        .await
+        .inspect_err(|error| error.close_on_timeout(&connection))?;
+    let mut results = BTreeMap::new();
     for topic in &response.topics {
         let name: Arc<str> = Arc::from(topic.name.as_str());
         for partition in &topic.partitions {
-            let listed = Listed {
+            let listed = ListedOffset {
                 offset: (partition.offset >= 0).then_some(Offset(partition.offset)),
                 timestamp: WallMillis(partition.timestamp),
                 leader_epoch: (partition.leader_epoch >= 0).then_some(LeaderEpoch(partition.leader_epoch)),
             };
-            let answer = code_of(partition.error_code).map_or(Ok(listed), Err);
-            answers.insert(PartitionName { topic: name.clone(), partition: partition.partition_index.into() }, answer);
+            let result = code_of(partition.error_code).map_or(Ok(listed), Err);
+            results.insert(PartitionName { topic: name.clone(), partition: partition.partition_index.into() }, result);
         }
     }
-    Ok(answers)
+    Ok(results)
 }
 
 /// Asks one leader where leader epochs end: for each partition the largest epoch up to the one asked, and its end offset.
-pub(super) async fn epoch_ends(
+pub(super) async fn epoch_end_offsets(
     cluster: &Cluster,
     partitions: &[(PartitionName, Leader, LeaderEpoch)],
     timeout: Duration,
-) -> Result<Answers<Option<(LeaderEpoch, Offset)>>, ClientError> {
+) -> Result<PartitionResponses<Option<(LeaderEpoch, Offset)>>, ClientError> {
     let Some((_, leader, _)) = partitions.first() else { return Ok(BTreeMap::new()) };
     let mut topics: BTreeMap<Arc<str>, OffsetForLeaderTopic> = BTreeMap::new();
     for (partition, leader, leader_epoch) in partitions {
@@ -96,22 +98,25 @@ pub(super) async fn epoch_ends(
                 .with_leader_epoch(leader_epoch.0),
         );
     }
-    let request =
-        OffsetForLeaderEpochRequest::default().with_replica_id(CONSUMER).with_topics(topics.into_values().collect());
-    let connection = cluster.connection(leader.broker, Lane::Ask, timeout).await?;
-    let response =
-        connection.call_with_timeout(&request, timeout).await.inspect_err(|error| error.close(&connection))?;
-    let mut answers = BTreeMap::new();
+    let request = OffsetForLeaderEpochRequest::default()
+        .with_replica_id(CONSUMER_REPLICA_ID)
+        .with_topics(topics.into_values().collect());
+    let connection = cluster.connection(leader.broker, ConnectionPurpose::General, timeout).await?;
+    let response = connection
+        .call_with_timeout(&request, timeout)
+        .await
+        .inspect_err(|error| error.close_on_timeout(&connection))?;
+    let mut results = BTreeMap::new();
     for topic in &response.topics {
         let name: Arc<str> = Arc::from(topic.topic.as_str());
         for partition in &topic.partitions {
             let is_known = partition.leader_epoch >= 0 && partition.end_offset >= 0;
             let end = is_known.then_some((LeaderEpoch(partition.leader_epoch), Offset(partition.end_offset)));
-            let answer = code_of(partition.error_code).map_or(Ok(end), Err);
-            answers.insert(PartitionName { topic: name.clone(), partition: partition.partition.into() }, answer);
+            let result = code_of(partition.error_code).map_or(Ok(end), Err);
+            results.insert(PartitionName { topic: name.clone(), partition: partition.partition.into() }, result);
         }
     }
-    Ok(answers)
+    Ok(results)
 }
 
 /// The error that a code stands for, `None` for `NONE`.

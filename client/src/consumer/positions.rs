@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// Where to begin when there is no position, or its data is gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ResetTo {
+pub enum OffsetResetStrategy {
     /// At the first offset that the log still has.
     Earliest,
     /// Behind the last record.
@@ -25,7 +25,7 @@ pub enum ResetTo {
 
 /// The next record to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Position {
+pub struct FetchPosition {
     /// Its offset.
     pub offset: Offset,
     /// The leader epoch of the record before it, as far as is known: what the position is validated by.
@@ -39,7 +39,7 @@ pub enum PositionError {
     #[error("the log was truncated below offset {}", position.offset)]
     Truncated {
         /// Where the consumer was.
-        position: Position,
+        position: FetchPosition,
         /// The leader epoch and the offset up to which the log is as it was, as far as the leader knows.
         diverges_at: Option<(LeaderEpoch, Offset)>,
     },
@@ -51,69 +51,69 @@ pub enum PositionError {
     },
     /// There is no position to begin at, and the policy is to do nothing about it.
     #[error("no position to begin at")]
-    NoPosition,
+    NoOffset,
     /// The cluster refuses, and would again.
     #[error("{0}")]
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
 }
 
 /// Names one question about one partition. The answer counts only while nothing else has happened to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ticket(u64);
+pub struct FetchToken(u64);
 
 /// A question to a partition's leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Errand {
+pub struct PartitionRequest {
     /// About which partition.
-    pub partition: PartitionName,
+    pub tp: PartitionName,
     /// To hand in with the answer.
-    pub ticket: Ticket,
+    pub token: FetchToken,
     /// Whom to ask.
     pub leader: Leader,
     /// What to ask.
-    pub question: Question,
+    pub kind: RequestKind,
 }
 
 /// What to ask a leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Question {
+pub enum RequestKind {
     /// Where the log begins or ends (ListOffsets).
-    Offset(ResetTo),
+    ListOffsets(OffsetResetStrategy),
     /// Where this leader epoch ends (OffsetForLeaderEpoch).
     EpochEnd(LeaderEpoch),
     /// The records from here (Fetch).
-    Records(Position),
+    Fetch(FetchPosition),
 }
 
 /// What to ask now.
 #[derive(Debug)]
-pub struct Plan {
+pub struct PollPlan {
     /// Questions, in the order of partitions.
-    pub errands: Vec<Errand>,
+    pub requests: Vec<PartitionRequest>,
     /// Look again then, if nothing happens before.
     pub wake_at: Option<MonotonicMillis>,
     /// Some partition has no known leader.
-    pub wants_leader: bool,
+    pub needs_metadata: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     /// Waits for what the group has committed.
-    Awaiting,
-    Resetting(ResetTo),
+    Initializing,
+    Resetting(OffsetResetStrategy),
     Validating {
-        position: Position,
+        position: FetchPosition,
         /// The position is known to be out of range: what to do if it proves not to be truncated.
         out_of_range: bool,
     },
-    Fetching(Position),
+    Fetching(FetchPosition),
     /// Waits for a seek; the reason has been handed out.
-    Resting,
+    Failed,
 }
 
 #[derive(Debug)]
-struct Tracked {
-    ticket: Ticket,
+struct PartitionState {
+    token: FetchToken,
     state: State,
     /// A question is under way, or its records are not all taken.
     is_busy: bool,
@@ -123,7 +123,7 @@ struct Tracked {
     validated_in: LeaderEpoch,
     retry_at: MonotonicMillis,
     /// The leader epoch that was asked last.
-    asked_in: LeaderEpoch,
+    requested_in: LeaderEpoch,
     /// Who was asked for the records that it is busy with.
     fetched_from: Option<BrokerId>,
     /// Its `state` and `validated_in` under earlier ids of its topic. An id returns when stale metadata had replaced it.
@@ -132,26 +132,26 @@ struct Tracked {
 
 /// Every assigned partition.
 #[derive(Debug)]
-pub struct Positions {
-    reset: Option<ResetTo>,
-    partitions: BTreeMap<PartitionName, Tracked>,
+pub struct SubscriptionState {
+    reset: Option<OffsetResetStrategy>,
+    partitions: BTreeMap<PartitionName, PartitionState>,
     /// The id of the topic that the positions under each name belong to.
     topic_ids: BTreeMap<Arc<str>, TopicId>,
     fetching: BTreeSet<BrokerId>,
-    ticket_next: u64,
+    last_token: u64,
     reloads: u64,
     failures: Vec<(PartitionName, PositionError)>,
 }
 
-impl Positions {
+impl SubscriptionState {
     /// Nothing assigned yet. `reset` is the policy, `auto.offset.reset`; nothing means `none`.
-    pub fn new(reset: Option<ResetTo>) -> Self {
+    pub fn new(reset: Option<OffsetResetStrategy>) -> Self {
         Self {
             reset,
             partitions: BTreeMap::new(),
             topic_ids: BTreeMap::new(),
             fetching: BTreeSet::new(),
-            ticket_next: 0,
+            last_token: 0,
             reloads: 0,
             failures: Vec::new(),
         }
@@ -159,41 +159,41 @@ impl Positions {
 
     /// Replaces the assignment. Partitions that stay keep their position, new ones begin as the policy says.
     pub fn assign(&mut self, partitions: impl IntoIterator<Item = PartitionName>) {
-        self.replace(partitions, Self::begin);
+        self.replace(partitions, Self::initialize);
     }
 
     /// As [`Positions::assign`], for a member of a group: new partitions wait for what the group has committed.
     pub fn assign_committed(&mut self, partitions: impl IntoIterator<Item = PartitionName>) {
-        self.replace(partitions, |positions, partition| positions.set(&partition, State::Awaiting));
+        self.replace(partitions, |positions, tp| positions.set(&tp, State::Initializing));
     }
 
     fn replace(
         &mut self,
         partitions: impl IntoIterator<Item = PartitionName>,
-        begin: impl Fn(&mut Self, PartitionName),
+        initialize: impl Fn(&mut Self, PartitionName),
     ) {
         let mut before = std::mem::take(&mut self.partitions);
-        for partition in partitions {
-            match before.remove(&partition) {
-                Some(tracked) => drop(self.partitions.insert(partition, tracked)),
-                None => begin(self, partition),
+        for tp in partitions {
+            match before.remove(&tp) {
+                Some(tracked) => drop(self.partitions.insert(tp, tracked)),
+                None => initialize(self, tp),
             }
         }
         let assigned = &self.partitions;
         let id = |topic: &Arc<str>| (topic.clone(), self.topic_ids.get(topic).copied().unwrap_or(TopicId::ZERO));
-        self.topic_ids = assigned.keys().map(|partition| id(&partition.topic)).collect();
-        self.failures.retain(|(partition, _)| assigned.contains_key(partition));
+        self.topic_ids = assigned.keys().map(|tp| id(&tp.topic)).collect();
+        self.failures.retain(|(tp, _)| assigned.contains_key(tp));
     }
 
-    fn begin(&mut self, partition: PartitionName) {
+    fn initialize(&mut self, tp: PartitionName) {
         let state = match self.reset {
             Some(reset) => State::Resetting(reset),
             None => {
-                self.failures.push((partition.clone(), PositionError::NoPosition));
-                State::Resting
+                self.failures.push((tp.clone(), PositionError::NoOffset));
+                State::Failed
             }
         };
-        self.set(&partition, state);
+        self.set(&tp, state);
     }
 
     /// Resets the positions in recreated topics, where they would skip records; with a group it asks for the committed offsets again.
@@ -204,26 +204,26 @@ impl Positions {
             let current = current(topic);
             let before = *known;
             if current != TopicId::ZERO && current != before && std::mem::replace(known, current) != TopicId::ZERO {
-                let partitions = self.partitions.keys().filter(|partition| partition.topic == *topic);
-                stale.extend(partitions.map(|partition| (partition.clone(), before, current)));
+                let partitions = self.partitions.keys().filter(|tp| tp.topic == *topic);
+                stale.extend(partitions.map(|tp| (tp.clone(), before, current)));
             }
         }
-        for (partition, before, current) in stale {
-            let tracked = self.partitions.get_mut(&partition).expect("it is assigned");
+        for (tp, before, current) in stale {
+            let tracked = self.partitions.get_mut(&tp).expect("it is assigned");
             let (state, former) = (tracked.state, tracked.former.remove(&current));
             if matches!(state, State::Fetching(_) | State::Validating { .. }) {
                 tracked.former.insert(before, (state, tracked.validated_in));
             }
             match (state, former) {
-                (State::Resting, _) => {}
+                (State::Failed, _) => {}
                 (_, Some((state, validated_in))) => {
-                    self.set(&partition, state);
-                    self.partitions.get_mut(&partition).expect("it is assigned").validated_in = validated_in;
+                    self.set(&tp, state);
+                    self.partitions.get_mut(&tp).expect("it is assigned").validated_in = validated_in;
                 }
                 // A response that is on its way is about the old topic.
-                (State::Resetting(_), None) => self.set(&partition, state),
-                _ if has_group => self.set(&partition, State::Awaiting),
-                _ => self.begin(partition),
+                (State::Resetting(_), None) => self.set(&tp, state),
+                _ if has_group => self.set(&tp, State::Initializing),
+                _ => self.initialize(tp),
             }
         }
     }
@@ -241,16 +241,16 @@ impl Positions {
     /// Goes to an offset. With the leader epoch of the record before it, the position is validated first.
     ///
     /// False when the partition is not assigned.
-    pub fn seek(&mut self, partition: &PartitionName, position: Position) -> bool {
-        self.seek_under_every_id(partition, Self::state_at(position))
+    pub fn seek(&mut self, tp: &PartitionName, position: FetchPosition) -> bool {
+        self.seek_under_every_id(tp, Self::state_at(position))
     }
 
     /// Goes to the beginning or the end, as the leader says where that is. False when the partition is not assigned.
-    pub fn seek_to(&mut self, partition: &PartitionName, to: ResetTo) -> bool {
-        self.seek_under_every_id(partition, State::Resetting(to))
+    pub fn seek_to(&mut self, tp: &PartitionName, to: OffsetResetStrategy) -> bool {
+        self.seek_under_every_id(tp, State::Resetting(to))
     }
 
-    fn state_at(position: Position) -> State {
+    fn state_at(position: FetchPosition) -> State {
         match position.leader_epoch {
             Some(_) => State::Validating { position, out_of_range: false },
             None => State::Fetching(position),
@@ -258,58 +258,58 @@ impl Positions {
     }
 
     /// The user seeks by name, so the seek also holds when an earlier id of the topic returns.
-    fn seek_under_every_id(&mut self, partition: &PartitionName, state: State) -> bool {
-        if let Some(tracked) = self.partitions.get_mut(partition) {
+    fn seek_under_every_id(&mut self, tp: &PartitionName, state: State) -> bool {
+        if let Some(tracked) = self.partitions.get_mut(tp) {
             tracked.former.values_mut().for_each(|former| *former = (state, LeaderEpoch::UNKNOWN));
         }
-        self.seek_in(partition, state)
+        self.seek_in(tp, state)
     }
 
-    fn seek_in(&mut self, partition: &PartitionName, state: State) -> bool {
-        let is_assigned = self.partitions.contains_key(partition);
+    fn seek_in(&mut self, tp: &PartitionName, state: State) -> bool {
+        let is_assigned = self.partitions.contains_key(tp);
         if is_assigned {
-            self.failures.retain(|(failed, _)| failed != partition);
-            self.set(partition, state);
+            self.failures.retain(|(other, _)| other != tp);
+            self.set(tp, state);
         }
         is_assigned
     }
 
-    fn set(&mut self, partition: &PartitionName, state: State) {
-        self.ticket_next += 1;
-        self.reloads += u64::from(state == State::Awaiting);
-        let kept = self.partitions.remove(partition).map(|tracked| (tracked.is_paused, tracked.former));
+    fn set(&mut self, tp: &PartitionName, state: State) {
+        self.last_token += 1;
+        self.reloads += u64::from(state == State::Initializing);
+        let kept = self.partitions.remove(tp).map(|tracked| (tracked.is_paused, tracked.former));
         let (is_paused, former) = kept.unwrap_or_default();
-        let tracked = Tracked {
-            ticket: Ticket(self.ticket_next),
+        let tracked = PartitionState {
+            token: FetchToken(self.last_token),
             state,
             is_busy: false,
             is_paused,
             validated_in: LeaderEpoch::UNKNOWN,
             retry_at: MonotonicMillis(0),
-            asked_in: LeaderEpoch::UNKNOWN,
+            requested_in: LeaderEpoch::UNKNOWN,
             fetched_from: None,
             former,
         };
-        self.partitions.insert(partition.clone(), tracked);
+        self.partitions.insert(tp.clone(), tracked);
     }
 
     /// The next offset that will be read; nothing while it is not known.
-    pub fn position(&self, partition: &PartitionName) -> Option<Position> {
-        match self.partitions.get(partition)?.state {
+    pub fn position(&self, tp: &PartitionName) -> Option<FetchPosition> {
+        match self.partitions.get(tp)?.state {
             State::Fetching(position) | State::Validating { position, .. } => Some(position),
-            State::Awaiting | State::Resetting(_) | State::Resting => None,
+            State::Initializing | State::Resetting(_) | State::Failed => None,
         }
     }
 
     /// Wants no records of a partition until [`Positions::resume`]; what has arrived of it is fetched again then. False when it
     /// is not assigned.
-    pub fn pause(&mut self, partition: &PartitionName) -> bool {
-        let Some(tracked) = self.partitions.get_mut(partition) else { return false };
+    pub fn pause(&mut self, tp: &PartitionName) -> bool {
+        let Some(tracked) = self.partitions.get_mut(tp) else { return false };
         if !tracked.is_paused {
             tracked.is_paused = true;
             if matches!(tracked.state, State::Fetching(_)) {
-                self.ticket_next += 1;
-                tracked.ticket = Ticket(self.ticket_next);
+                self.last_token += 1;
+                tracked.token = FetchToken(self.last_token);
                 tracked.is_busy = false;
                 tracked.fetched_from = None;
             }
@@ -318,13 +318,13 @@ impl Positions {
     }
 
     /// Wants records of a partition again. False when it is not assigned.
-    pub fn resume(&mut self, partition: &PartitionName) -> bool {
-        self.partitions.get_mut(partition).map(|tracked| tracked.is_paused = false).is_some()
+    pub fn resume(&mut self, tp: &PartitionName) -> bool {
+        self.partitions.get_mut(tp).map(|tracked| tracked.is_paused = false).is_some()
     }
 
     /// The paused partitions, in order.
     pub fn paused(&self) -> impl Iterator<Item = &PartitionName> {
-        self.partitions.iter().filter(|(_, tracked)| tracked.is_paused).map(|(partition, _)| partition)
+        self.partitions.iter().filter(|(_, tracked)| tracked.is_paused).map(|(tp, _)| tp)
     }
 
     /// How many times a partition has begun again from the group's committed offset.
@@ -333,158 +333,160 @@ impl Positions {
     }
 
     /// What to commit: where each partition is that is known to be somewhere.
-    pub fn consumed(&self) -> impl Iterator<Item = (&PartitionName, Position)> {
+    pub fn consumed(&self) -> impl Iterator<Item = (&PartitionName, FetchPosition)> {
         let ahead = i64::from(runtime::mutant!("S24"));
-        self.partitions.keys().filter_map(move |partition| {
-            let position = self.position(partition)?;
+        self.partitions.keys().filter_map(move |tp| {
+            let position = self.position(tp)?;
             if ahead > 0 {
                 runtime::mutant_diverged!("S24");
             }
-            Some((partition, Position { offset: position.offset.plus(ahead), ..position }))
+            Some((tp, FetchPosition { offset: position.offset.plus(ahead), ..position }))
         })
     }
 
     /// The partitions to ask the group's coordinator about at `now`, and when to look again if there are others.
-    pub fn plan_committed(&mut self, now: MonotonicMillis) -> (Vec<(PartitionName, Ticket)>, Option<MonotonicMillis>) {
-        let (mut asked, mut wake_at) = (Vec::new(), None);
+    pub fn plan_committed(
+        &mut self,
+        now: MonotonicMillis,
+    ) -> (Vec<(PartitionName, FetchToken)>, Option<MonotonicMillis>) {
+        let (mut requested, mut wake_at) = (Vec::new(), None);
         let awaiting = self.partitions.iter_mut();
-        for (partition, tracked) in awaiting.filter(|(_, tracked)| tracked.state == State::Awaiting && !tracked.is_busy)
-        {
+        for (tp, tracked) in awaiting.filter(|(_, tracked)| tracked.state == State::Initializing && !tracked.is_busy) {
             if now < tracked.retry_at {
                 wake_at = Some(wake_at.map_or(tracked.retry_at, |at: MonotonicMillis| at.min(tracked.retry_at)));
                 continue;
             }
             tracked.is_busy = true;
-            asked.push((partition.clone(), tracked.ticket));
+            requested.push((tp.clone(), tracked.token));
         }
-        (asked, wake_at)
+        (requested, wake_at)
     }
 
     /// The coordinator said where the group is in a partition, nothing when it has committed nothing: then it begins as the
     /// policy says.
-    pub fn committed_told(&mut self, partition: &PartitionName, ticket: Ticket, committed: Option<Position>) {
-        if !self.is_current(partition, ticket) {
+    pub fn on_committed_offset(&mut self, tp: &PartitionName, token: FetchToken, committed: Option<FetchPosition>) {
+        if !self.is_current(tp, token) {
             return;
         }
         match committed {
-            Some(position) => drop(self.seek_in(partition, Self::state_at(position))),
-            None => self.begin(partition.clone()),
+            Some(position) => drop(self.seek_in(tp, Self::state_at(position))),
+            None => self.initialize(tp.clone()),
         }
     }
 
     /// What to ask at `now`, where `leader` says who leads a partition.
-    pub fn plan(&mut self, now: MonotonicMillis, mut leader: impl FnMut(&PartitionName) -> Option<Leader>) -> Plan {
-        let mut plan = Plan { errands: Vec::new(), wake_at: None, wants_leader: false };
+    pub fn plan(&mut self, now: MonotonicMillis, mut leader: impl FnMut(&PartitionName) -> Option<Leader>) -> PollPlan {
+        let mut plan = PollPlan { requests: Vec::new(), wake_at: None, needs_metadata: false };
         let mut fetching_from = BTreeSet::new();
         // While records of one partition wait to be taken, its leader is not asked about the others: that fetch could find
         // nothing, wait, and hold back the next one about the first (as `AbstractFetch` since KAFKA-17182).
         let busy = self.partitions.values().filter(|tracked| tracked.is_busy);
-        let untaken: BTreeSet<BrokerId> = busy.filter_map(|tracked| tracked.fetched_from).collect();
-        for (partition, tracked) in &mut self.partitions {
-            if tracked.is_busy || matches!(tracked.state, State::Resting | State::Awaiting) {
+        let buffered: BTreeSet<BrokerId> = busy.filter_map(|tracked| tracked.fetched_from).collect();
+        for (tp, tracked) in &mut self.partitions {
+            if tracked.is_busy || matches!(tracked.state, State::Failed | State::Initializing) {
                 continue;
             }
-            let Some(leader) = leader(partition).filter(|leader| tracked.can_be_judged_by(*leader)) else {
-                plan.wants_leader = true;
+            let Some(leader) = leader(tp).filter(|leader| tracked.can_validate_with(*leader)) else {
+                plan.needs_metadata = true;
                 continue;
             };
-            if now < tracked.retry_at && leader.leader_epoch <= tracked.asked_in {
+            if now < tracked.retry_at && leader.leader_epoch <= tracked.requested_in {
                 plan.wake_at = Some(plan.wake_at.map_or(tracked.retry_at, |at| at.min(tracked.retry_at)));
                 continue;
             }
-            let question = tracked.question(leader);
-            if matches!(question, Question::Records(_)) {
+            let kind = tracked.next_request(leader);
+            if matches!(kind, RequestKind::Fetch(_)) {
                 if tracked.is_paused {
                     continue;
                 }
-                if self.fetching.contains(&leader.broker) || untaken.contains(&leader.broker) {
+                if self.fetching.contains(&leader.broker) || buffered.contains(&leader.broker) {
                     continue;
                 }
                 fetching_from.insert(leader.broker);
             }
             tracked.is_busy = true;
-            tracked.asked_in = leader.leader_epoch;
-            tracked.fetched_from = matches!(question, Question::Records(_)).then_some(leader.broker);
-            plan.errands.push(Errand { partition: partition.clone(), ticket: tracked.ticket, leader, question });
+            tracked.requested_in = leader.leader_epoch;
+            tracked.fetched_from = matches!(kind, RequestKind::Fetch(_)).then_some(leader.broker);
+            plan.requests.push(PartitionRequest { tp: tp.clone(), token: tracked.token, leader, kind });
         }
         self.fetching.append(&mut fetching_from);
         plan
     }
 
     /// A fetch request to `broker` has been answered, or has failed.
-    pub fn fetch_ended(&mut self, broker: BrokerId) {
+    pub fn on_fetch_done(&mut self, broker: BrokerId) {
         self.fetching.remove(&broker);
     }
 
     /// Whether an answer to this ticket still counts.
-    pub fn is_current(&self, partition: &PartitionName, ticket: Ticket) -> bool {
-        self.partitions.get(partition).is_some_and(|tracked| tracked.ticket == ticket)
+    pub fn is_current(&self, tp: &PartitionName, token: FetchToken) -> bool {
+        self.partitions.get(tp).is_some_and(|tracked| tracked.token == token)
     }
 
-    fn current(&mut self, partition: &PartitionName, ticket: Ticket) -> Option<&mut Tracked> {
-        self.partitions.get_mut(partition).filter(|tracked| tracked.ticket == ticket)
+    fn current(&mut self, tp: &PartitionName, token: FetchToken) -> Option<&mut PartitionState> {
+        self.partitions.get_mut(tp).filter(|tracked| tracked.token == token)
     }
 
     /// The leader said where the log begins or ends.
-    pub fn offset_told(&mut self, partition: &PartitionName, ticket: Ticket, offset: Offset) {
-        let Some(tracked) = self.current(partition, ticket) else { return };
+    pub fn on_listed_offset(&mut self, tp: &PartitionName, token: FetchToken, offset: Offset) {
+        let Some(tracked) = self.current(tp, token) else { return };
         tracked.is_busy = false;
         // The epoch that ListOffsets names is of the record at the offset, not of the one before: it validates nothing.
-        tracked.state = State::Fetching(Position { offset, leader_epoch: None });
-        tracked.validated_in = tracked.asked_in;
+        tracked.state = State::Fetching(FetchPosition { offset, leader_epoch: None });
+        tracked.validated_in = tracked.requested_in;
     }
 
     /// The leader has no record as late as was asked: the next one comes behind the last.
-    pub fn nothing_so_late(&mut self, partition: &PartitionName, ticket: Ticket) {
-        if self.is_current(partition, ticket) {
-            self.set(partition, State::Resetting(ResetTo::Latest));
+    pub fn on_timestamp_not_found(&mut self, tp: &PartitionName, token: FetchToken) {
+        if self.is_current(tp, token) {
+            self.set(tp, State::Resetting(OffsetResetStrategy::Latest));
         }
     }
 
     /// The leader said where the position's leader epoch ends in its log; `end` is nothing when it does not know the epoch.
-    pub fn epoch_end_told(&mut self, partition: &PartitionName, ticket: Ticket, end: Option<(LeaderEpoch, Offset)>) {
+    pub fn on_epoch_end(&mut self, tp: &PartitionName, token: FetchToken, end: Option<(LeaderEpoch, Offset)>) {
         let reset = self.reset;
-        let Some(tracked) = self.current(partition, ticket) else { return };
+        let Some(tracked) = self.current(tp, token) else { return };
         tracked.is_busy = false;
         let State::Validating { position, out_of_range } = tracked.state else { return };
-        let asked = position.leader_epoch.unwrap_or(LeaderEpoch::UNKNOWN);
-        let is_good = end.is_some_and(|(leader_epoch, offset)| leader_epoch >= asked && offset >= position.offset);
-        if !is_good {
-            return self.fail(partition, PositionError::Truncated { position, diverges_at: end });
+        let requested = position.leader_epoch.unwrap_or(LeaderEpoch::UNKNOWN);
+        let is_valid = end.is_some_and(|(leader_epoch, offset)| leader_epoch >= requested && offset >= position.offset);
+        if !is_valid {
+            return self.fail(tp, PositionError::Truncated { position, diverges_at: end });
         }
         match (out_of_range, reset) {
             (false, _) => {
-                tracked.validated_in = tracked.asked_in;
+                tracked.validated_in = tracked.requested_in;
                 tracked.state = State::Fetching(position);
             }
             (true, Some(reset)) => tracked.state = State::Resetting(reset),
-            (true, None) => self.fail(partition, PositionError::OutOfRange { offset: position.offset }),
+            (true, None) => self.fail(tp, PositionError::OutOfRange { offset: position.offset }),
         }
     }
 
     /// The leader says that its log parted from the position's at this point (`diverging_epoch` of a fetch).
-    pub fn diverged(&mut self, partition: &PartitionName, ticket: Ticket, at: (LeaderEpoch, Offset)) {
-        if !self.is_current(partition, ticket) {
+    pub fn on_divergence(&mut self, tp: &PartitionName, token: FetchToken, at: (LeaderEpoch, Offset)) {
+        if !self.is_current(tp, token) {
             return;
         }
-        let Some(position) = self.position(partition) else { return };
-        self.fail(partition, PositionError::Truncated { position, diverges_at: Some(at) });
+        let Some(position) = self.position(tp) else { return };
+        self.fail(tp, PositionError::Truncated { position, diverges_at: Some(at) });
     }
 
     /// The leader answered with an error, or not at all (`None`). Ask again after `wait_ms`, unless there is a newer leader.
     /// True when newer metadata may help.
-    pub fn failed(
+    pub fn on_error(
         &mut self,
-        partition: &PartitionName,
-        ticket: Ticket,
+        tp: &PartitionName,
+        token: FetchToken,
         code: Option<ErrorCode>,
         now: MonotonicMillis,
-        wait_ms: u64,
+        backoff_ms: u64,
     ) -> bool {
         let reset = self.reset;
-        let Some(tracked) = self.current(partition, ticket) else { return false };
+        let Some(tracked) = self.current(tp, token) else { return false };
         tracked.is_busy = false;
-        tracked.retry_at = now.plus(wait_ms);
+        tracked.retry_at = now.plus(backoff_ms);
         match (code, tracked.state) {
             (Some(ErrorCode::OffsetOutOfRange), State::Fetching(position)) => {
                 if position.leader_epoch.is_some() {
@@ -493,14 +495,14 @@ impl Positions {
                 } else if let Some(reset) = reset {
                     tracked.state = State::Resetting(reset);
                 } else {
-                    self.fail(partition, PositionError::OutOfRange { offset: position.offset });
+                    self.fail(tp, PositionError::OutOfRange { offset: position.offset });
                     return false;
                 }
-                tracked_retry_now(self.current(partition, ticket));
+                clear_backoff(self.current(tp, token));
                 false
             }
-            (Some(code), _) if is_refusal(code) => {
-                self.fail(partition, PositionError::Refused(code));
+            (Some(code), _) if is_fatal(code) => {
+                self.fail(tp, PositionError::Rejected(code));
                 false
             }
             (Some(ErrorCode::OffsetNotAvailable), _) => false,
@@ -509,28 +511,28 @@ impl Positions {
     }
 
     /// Nothing came of the question, and nothing is wrong: a fetch without records.
-    pub fn nothing_new(&mut self, partition: &PartitionName, ticket: Ticket) {
-        if let Some(tracked) = self.current(partition, ticket) {
+    pub fn on_empty_fetch(&mut self, tp: &PartitionName, token: FetchToken) {
+        if let Some(tracked) = self.current(tp, token) {
             tracked.is_busy = false;
         }
     }
 
     /// Records up to `position` have been taken; `is_drained` when there are no more of this fetch. False when the ticket is
     /// no longer current: then they must not be handed out.
-    pub fn taken(&mut self, partition: &PartitionName, ticket: Ticket, position: Position, is_drained: bool) -> bool {
-        let Some(tracked) = self.current(partition, ticket) else { return false };
+    pub fn advance(&mut self, tp: &PartitionName, token: FetchToken, position: FetchPosition, drained: bool) -> bool {
+        let Some(tracked) = self.current(tp, token) else { return false };
         let State::Fetching(before) = tracked.state else { return false };
         assert!(position.offset >= before.offset, "{} is before {}", position.offset, before.offset);
         tracked.state = State::Fetching(position);
         // They came from the leader of the epoch that was asked.
-        tracked.validated_in = tracked.asked_in;
-        tracked.is_busy = !is_drained;
+        tracked.validated_in = tracked.requested_in;
+        tracked.is_busy = !drained;
         true
     }
 
-    fn fail(&mut self, partition: &PartitionName, error: PositionError) {
-        self.set(partition, State::Resting);
-        self.failures.push((partition.clone(), error));
+    fn fail(&mut self, tp: &PartitionName, error: PositionError) {
+        self.set(tp, State::Failed);
+        self.failures.push((tp.clone(), error));
     }
 
     /// The oldest failure that has not been handed out yet. Its partition rests until a seek.
@@ -540,29 +542,31 @@ impl Positions {
 }
 
 /// A state that follows from an answer is acted on at once: the wait is for the same question again.
-fn tracked_retry_now(tracked: Option<&mut Tracked>) {
+fn clear_backoff(tracked: Option<&mut PartitionState>) {
     if let Some(tracked) = tracked {
         tracked.retry_at = MonotonicMillis(0);
     }
 }
 
-impl Tracked {
+impl PartitionState {
     /// Whether a leader may say if a position from elsewhere is good: one of an older leader epoch than the position's has not
     /// heard of it, and would call it truncated (`Metadata.updateLastSeenEpochIfNewer`).
-    fn can_be_judged_by(&self, leader: Leader) -> bool {
+    fn can_validate_with(&self, leader: Leader) -> bool {
         match self.state {
             State::Validating { position, out_of_range: false } if self.validated_in == LeaderEpoch::UNKNOWN => {
                 leader.leader_epoch == LeaderEpoch::UNKNOWN
                     || position.leader_epoch.is_none_or(|leader_epoch| leader_epoch <= leader.leader_epoch)
             }
-            State::Validating { .. } | State::Fetching(_) | State::Awaiting | State::Resetting(_) | State::Resting => {
-                true
-            }
+            State::Validating { .. }
+            | State::Fetching(_)
+            | State::Initializing
+            | State::Resetting(_)
+            | State::Failed => true,
         }
     }
 
     /// What to ask `leader`. A position that was good under an older leader epoch is validated first.
-    fn question(&mut self, leader: Leader) -> Question {
+    fn next_request(&mut self, leader: Leader) -> RequestKind {
         if let State::Fetching(position) = self.state
             && leader.leader_epoch > self.validated_in
             && position.leader_epoch.is_some()
@@ -570,19 +574,19 @@ impl Tracked {
             self.state = State::Validating { position, out_of_range: false };
         }
         match self.state {
-            State::Resetting(to) => Question::Offset(to),
-            State::Fetching(position) => Question::Records(position),
+            State::Resetting(to) => RequestKind::ListOffsets(to),
+            State::Fetching(position) => RequestKind::Fetch(position),
             State::Validating { position, .. } => match position.leader_epoch {
-                Some(leader_epoch) => Question::EpochEnd(leader_epoch),
-                None => Question::Records(position),
+                Some(leader_epoch) => RequestKind::EpochEnd(leader_epoch),
+                None => RequestKind::Fetch(position),
             },
-            State::Resting | State::Awaiting => unreachable!("its leader is not asked about it"),
+            State::Failed | State::Initializing => unreachable!("its leader is not asked about it"),
         }
     }
 }
 
 /// Whether the cluster would say the same again.
-fn is_refusal(code: ErrorCode) -> bool {
+fn is_fatal(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::TopicAuthorizationFailed

@@ -1,7 +1,7 @@
 //! Consuming from brokers that fail, move and lose their log's end, over real and simulated sockets.
 
 use super::*;
-use crate::fake::{FakeCluster, Fault, TOPIC, epoch, in_both_worlds, until};
+use crate::fake::{FakeCluster, RequestFault, TOPIC, epoch, run_real_and_simulated, wait_until};
 use protocol::api;
 use protocol::compression::Compression;
 use protocol::error_code::ErrorCode;
@@ -49,11 +49,11 @@ async fn read(consumer: &Consumer, count: usize) -> Vec<u32> {
 }
 
 #[test]
-fn records_are_read_once_in_order_and_as_they_come() {
-    in_both_worlds(|| async {
+fn poll_returns_records_once_in_order_and_wakes_on_append() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         append(&cluster, 0, 0..10);
-        let few = ConsumerOptions { poll_records_max: 4, ..ConsumerOptions::default() };
+        let few = ConsumerOptions { max_poll_records: 4, ..ConsumerOptions::default() };
         let consumer = consumer(&cluster, few);
         assert_eq!(consumer.poll(LONG).await.expect("records").len(), 4);
         assert_eq!(read(&consumer, 6).await, (4..10).collect::<Vec<_>>());
@@ -71,8 +71,8 @@ fn records_are_read_once_in_order_and_as_they_come() {
 }
 
 #[test]
-fn several_partitions_and_leaders_are_read_at_once() {
-    in_both_worlds(|| async {
+fn consumer_fetches_from_several_partitions_and_leaders() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(2, 4).await;
         cluster.elect(PartitionIndex(1), BrokerId(2));
         cluster.elect(PartitionIndex(3), BrokerId(2));
@@ -92,17 +92,20 @@ fn several_partitions_and_leaders_are_read_at_once() {
 }
 
 #[test]
-fn the_reset_policy_says_where_to_begin() {
-    in_both_worlds(|| async {
+fn reset_strategy_determines_initial_position() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         append(&cluster, 0, 0..10);
-        let latest = consumer(&cluster, ConsumerOptions { reset: Some(ResetTo::Latest), ..ConsumerOptions::default() });
+        let latest = consumer(
+            &cluster,
+            ConsumerOptions { auto_offset_reset: Some(OffsetResetStrategy::Latest), ..ConsumerOptions::default() },
+        );
         assert_eq!(latest.poll(Duration::from_millis(200)).await, Ok(Vec::new()));
         append(&cluster, 0, 10..12);
         assert_eq!(read(&latest, 2).await, [10, 11]);
-        let none = consumer(&cluster, ConsumerOptions { reset: None, ..ConsumerOptions::default() });
+        let none = consumer(&cluster, ConsumerOptions { auto_offset_reset: None, ..ConsumerOptions::default() });
         let error = none.poll(LONG).await.expect_err("no position");
-        assert!(matches!(error, ConsumerError::Position { cause: PositionError::NoPosition, .. }), "{error:?}");
+        assert!(matches!(error, ConsumerError::Position { cause: PositionError::NoOffset, .. }), "{error:?}");
         assert!(none.seek(&orders(0), Offset(11)));
         assert_eq!(read(&none, 1).await, [11]);
         assert!(none.seek_to_beginning(&orders(0)));
@@ -111,12 +114,16 @@ fn the_reset_policy_says_where_to_begin() {
 }
 
 #[test]
-fn reading_goes_on_while_brokers_fail() {
-    in_both_worlds(|| async {
+fn consumer_continues_after_errors_and_leader_failover() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(3, 1).await;
         append(&cluster, 0, 0..10);
-        cluster.script(api::LIST_OFFSETS, [Fault::Refuse(ErrorCode::OffsetNotAvailable), Fault::Drop]);
-        cluster.script(api::FETCH, [Fault::Drop, Fault::Refuse(ErrorCode::NotLeaderOrFollower), Fault::Drop]);
+        cluster
+            .inject(api::LIST_OFFSETS, [RequestFault::Reject(ErrorCode::OffsetNotAvailable), RequestFault::Disconnect]);
+        cluster.inject(
+            api::FETCH,
+            [RequestFault::Disconnect, RequestFault::Reject(ErrorCode::NotLeaderOrFollower), RequestFault::Disconnect],
+        );
         let consumer = consumer(&cluster, ConsumerOptions::default());
         assert_eq!(read(&consumer, 10).await, (0..10).collect::<Vec<_>>());
         cluster.elect(P0, BrokerId(2));
@@ -131,14 +138,14 @@ fn reading_goes_on_while_brokers_fail() {
 }
 
 #[test]
-fn a_truncated_log_is_reported_even_when_it_has_grown_again() {
-    in_both_worlds(|| async {
+fn truncation_is_reported_even_after_log_has_grown_again() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(2, 1).await;
         append(&cluster, 0, 0..5);
         append(&cluster, 0, 5..10);
         let consumer = consumer(&cluster, ConsumerOptions::default());
         assert_eq!(read(&consumer, 10).await.len(), 10);
-        cluster.with(P0, |partition| partition.truncate(Offset(5), BrokerId(2)));
+        cluster.with_partition(P0, |partition| partition.truncate(Offset(5), BrokerId(2)));
         append(&cluster, 0, 100..120);
         let error = loop {
             match consumer.poll(LONG).await {
@@ -146,7 +153,7 @@ fn a_truncated_log_is_reported_even_when_it_has_grown_again() {
                 Err(error) => break error,
             }
         };
-        let position = Position { offset: Offset(10), leader_epoch: Some(epoch(0)) };
+        let position = FetchPosition { offset: Offset(10), leader_epoch: Some(epoch(0)) };
         let cause = PositionError::Truncated { position, diverges_at: Some((epoch(0), Offset(5))) };
         assert_eq!(error, ConsumerError::Position { partition: orders(0), cause });
         assert_eq!(consumer.position(&orders(0)), None);
@@ -156,8 +163,8 @@ fn a_truncated_log_is_reported_even_when_it_has_grown_again() {
 }
 
 #[test]
-fn a_position_that_retention_has_passed_is_reset() {
-    in_both_worlds(|| async {
+fn position_is_reset_when_below_log_start_offset() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         append(&cluster, 0, 0..5);
         let consumer = consumer(&cluster, ConsumerOptions::default());
@@ -165,47 +172,49 @@ fn a_position_that_retention_has_passed_is_reset() {
         append(&cluster, 0, 5..10);
         append(&cluster, 0, 10..15);
         consumer.seek(&orders(0), Offset(2));
-        cluster.with(P0, |partition| partition.delete_to(Offset(10)));
+        cluster.with_partition(P0, |partition| partition.delete_to(Offset(10)));
         assert_eq!(read(&consumer, 5).await, (10..15).collect::<Vec<_>>());
     });
 }
 
 #[test]
-fn a_damaged_batch_is_not_skipped() {
-    in_both_worlds(|| async {
+fn poll_does_not_skip_corrupt_batch() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         append(&cluster, 0, 0..5);
         append(&cluster, 0, 5..10);
-        cluster.with(P0, |partition| partition.damage());
+        cluster.with_partition(P0, |partition| partition.corrupt());
         let consumer = consumer(&cluster, ConsumerOptions::default());
         assert_eq!(read(&consumer, 5).await.len(), 5);
         for _ in 0..2 {
             let error = consumer.poll(LONG).await.expect_err("it is damaged");
-            assert!(matches!(&error, ConsumerError::Damaged { offset: Offset(5), .. }), "{error:?}");
+            assert!(matches!(&error, ConsumerError::CorruptBatch { offset: Offset(5), .. }), "{error:?}");
         }
-        cluster.with(P0, |partition| partition.damage());
+        cluster.with_partition(P0, |partition| partition.corrupt());
         assert_eq!(read(&consumer, 5).await, (5..10).collect::<Vec<_>>());
     });
 }
 
 #[test]
-fn offsets_are_told_by_end_and_by_time() {
-    in_both_worlds(|| async {
+fn consumer_lists_beginning_end_and_timestamp_offsets() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(2, 2).await;
         cluster.elect(PartitionIndex(1), BrokerId(2));
         append(&cluster, 0, 0..5);
         append(&cluster, 0, 5..10);
-        cluster.with(P0, |partition| partition.delete_to(Offset(5)));
-        cluster.script(api::LIST_OFFSETS, [Fault::Drop, Fault::Refuse(ErrorCode::LeaderNotAvailable)]);
+        cluster.with_partition(P0, |partition| partition.delete_to(Offset(5)));
+        cluster
+            .inject(api::LIST_OFFSETS, [RequestFault::Disconnect, RequestFault::Reject(ErrorCode::LeaderNotAvailable)]);
         let consumer = consumer(&cluster, ConsumerOptions::default());
         let both = [orders(0), orders(1)];
         let offsets = |first: i64, second: i64| Ok([Offset(first), Offset(second)]);
-        let told =
-            |told: Result<BTreeMap<_, Offset>, _>| told.map(|told| both.clone().map(|partition| told[&partition]));
-        assert_eq!(told(consumer.beginning_offsets(&both, LONG).await), offsets(5, 0));
-        assert_eq!(told(consumer.end_offsets(&both, LONG).await), offsets(10, 0));
-        let asked = BTreeMap::from([(orders(0), WallMillis(7)), (orders(1), WallMillis(7))]);
-        let found = consumer.offsets_for_times(asked, LONG).await.expect("answers");
+        let listed = |listed: Result<BTreeMap<_, Offset>, _>| {
+            listed.map(|listed| both.clone().map(|partition| listed[&partition]))
+        };
+        assert_eq!(listed(consumer.beginning_offsets(&both, LONG).await), offsets(5, 0));
+        assert_eq!(listed(consumer.end_offsets(&both, LONG).await), offsets(10, 0));
+        let timestamps = BTreeMap::from([(orders(0), WallMillis(7)), (orders(1), WallMillis(7))]);
+        let found = consumer.offsets_for_times(timestamps, LONG).await.expect("answers");
         assert_eq!(found[&orders(0)].map(|found| found.offset), Some(Offset(7)));
         assert_eq!(found[&orders(1)], None);
         let missing = consumer.end_offsets(&[orders(9)], Duration::from_millis(200)).await;
@@ -214,13 +223,13 @@ fn offsets_are_told_by_end_and_by_time() {
 }
 
 #[test]
-fn a_poll_that_is_dropped_loses_nothing() {
-    in_both_worlds(|| async {
+fn cancelled_poll_loses_no_records() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let consumer = consumer(&cluster, ConsumerOptions::default());
         runtime::select! {
             polled = consumer.poll(LONG) => panic!("the poll ended without a fetch: {:?}", polled.map(|records| records.len())),
-            () = until("the fetch is asked", || !cluster.versions_seen(api::FETCH).is_empty()) => {}
+            () = wait_until("the fetch is asked", || !cluster.versions_seen(api::FETCH).is_empty()) => {}
         }
         append(&cluster, 0, 0..5);
         time::sleep(Duration::from_millis(30)).await;
@@ -229,11 +238,11 @@ fn a_poll_that_is_dropped_loses_nothing() {
 }
 
 #[test]
-fn poll_fetches_again_when_the_previous_poll_took_exactly_the_last_record() {
-    in_both_worlds(|| async {
+fn poll_fetches_again_when_previous_poll_ended_exactly_at_last_record() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         append(&cluster, 0, 0..4);
-        let consumer = consumer(&cluster, ConsumerOptions { poll_records_max: 4, ..ConsumerOptions::default() });
+        let consumer = consumer(&cluster, ConsumerOptions { max_poll_records: 4, ..ConsumerOptions::default() });
         assert_eq!(read(&consumer, 4).await, [0, 1, 2, 3]);
         append(&cluster, 0, 4..5);
         let started = time::now();

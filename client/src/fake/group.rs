@@ -1,7 +1,7 @@
 //! One group of a test's cluster: a coordinator that knows the rules a member relies on, and no timeouts but the shortest.
 
-use super::consumer_group::{self, Members};
-use super::{FakeCluster, Fault};
+use super::consumer_group::{self, FakeConsumerGroup};
+use super::{FakeCluster, RequestFault};
 use bytes::{Bytes, BytesMut};
 use protocol::api;
 use protocol::error_code::ErrorCode;
@@ -50,10 +50,10 @@ pub(crate) struct FakeGroup {
     generation: i32,
     protocol: StrBytes,
     /// Ids that were given out (KIP-394).
-    given: BTreeSet<String>,
+    issued_ids: BTreeSet<String>,
     members: BTreeMap<String, FakeMember>,
     /// Its members by KIP-848.
-    pub(super) modern: Members,
+    pub(super) consumer_members: FakeConsumerGroup,
     joining_since: u64,
     /// Offset, leader epoch and metadata of each partition.
     pub(crate) committed: BTreeMap<(String, i32), (i64, i32, String)>,
@@ -66,9 +66,9 @@ impl FakeGroup {
             phase: Phase::Joining,
             generation: 0,
             protocol: StrBytes::default(),
-            given: BTreeSet::new(),
+            issued_ids: BTreeSet::new(),
             members: BTreeMap::new(),
-            modern: Members::default(),
+            consumer_members: FakeConsumerGroup::default(),
             joining_since: 0,
             committed: BTreeMap::new(),
         }
@@ -76,7 +76,7 @@ impl FakeGroup {
 
     /// The members, by id.
     pub(crate) fn members(&self) -> Vec<String> {
-        self.members.keys().cloned().chain(self.modern.ids()).collect()
+        self.members.keys().cloned().chain(self.consumer_members.ids()).collect()
     }
 
     /// What each member has, by id.
@@ -85,14 +85,14 @@ impl FakeGroup {
     }
 
     /// The generation, once all its members are in it.
-    pub(crate) fn settled(&self) -> Option<i32> {
+    pub(crate) fn stable_generation(&self) -> Option<i32> {
         (self.phase == Phase::Stable).then_some(self.generation)
     }
 
     /// Ends a member's session.
     pub(crate) fn evict(&mut self, member_id: &str) {
-        self.given.remove(member_id);
-        self.modern.remove(member_id);
+        self.issued_ids.remove(member_id);
+        self.consumer_members.remove(member_id);
         if self.members.remove(member_id).is_some() {
             self.rebalance();
         }
@@ -107,7 +107,7 @@ impl FakeGroup {
     }
 
     fn check(&self, member_id: &str, generation: i32) -> ErrorCode {
-        if let Some(code) = self.modern.check(member_id, generation) {
+        if let Some(code) = self.consumer_members.check(member_id, generation) {
             code
         } else if !self.members.contains_key(member_id) {
             ErrorCode::UnknownMemberId
@@ -119,9 +119,9 @@ impl FakeGroup {
     }
 
     /// Begins the next generation, when everybody is there or has been waited for.
-    fn complete(&mut self) {
-        let is_over = time::now().as_millis() >= self.joining_since + REBALANCE_MS;
-        if self.phase != Phase::Joining || !(is_over || self.members.values().all(|member| member.has_joined)) {
+    fn try_complete_join(&mut self) {
+        let is_timed_out = time::now().as_millis() >= self.joining_since + REBALANCE_MS;
+        if self.phase != Phase::Joining || !(is_timed_out || self.members.values().all(|member| member.has_joined)) {
             return;
         }
         self.members.retain(|_, member| member.has_joined);
@@ -132,53 +132,53 @@ impl FakeGroup {
 
 impl FakeCluster {
     /// Looks at the group, or changes it.
-    pub(crate) fn group<T>(&self, look: impl FnOnce(&mut FakeGroup) -> T) -> T {
-        look(&mut self.shared.state.lock().group)
+    pub(crate) fn group<T>(&self, access: impl FnOnce(&mut FakeGroup) -> T) -> T {
+        access(&mut self.shared.state.lock().group)
     }
 }
 
 /// The answer to a request about groups; nothing for any other.
-pub(super) async fn answer(
+pub(super) async fn handle(
     cluster: &FakeCluster,
     broker: BrokerId,
     head: &RequestHead,
-    fault: Option<Fault>,
+    fault: Option<RequestFault>,
 ) -> Option<BytesMut> {
-    let refusal = match fault {
-        Some(Fault::Refuse(code) | Fault::DoAndRefuse(code)) => Some(code),
+    let rejection = match fault {
+        Some(RequestFault::Reject(code) | RequestFault::ApplyAndReject(code)) => Some(code),
         _ if head.api_key != api::FIND_COORDINATOR && cluster.group(|group| group.coordinator) != broker => {
             Some(ErrorCode::NotCoordinator)
         }
         _ => None,
     };
-    let code = |done: ErrorCode| refusal.unwrap_or(done).code();
-    use super::answers::{body, encode};
+    let code = |done: ErrorCode| rejection.unwrap_or(done).code();
+    use super::handlers::{body, encode};
     Some(match head.api_key {
-        api::FIND_COORDINATOR => encode(head, &find(cluster, &body(head), refusal)),
-        api::JOIN_GROUP => match refusal {
-            Some(refused) => encode(head, &JoinGroupResponse::default().with_error_code(refused.code())),
+        api::FIND_COORDINATOR => encode(head, &find(cluster, &body(head), rejection)),
+        api::JOIN_GROUP => match rejection {
+            Some(rejected) => encode(head, &JoinGroupResponse::default().with_error_code(rejected.code())),
             None => encode(head, &join(cluster, &body(head)).await),
         },
-        api::SYNC_GROUP => match refusal {
-            Some(refused) => encode(head, &SyncGroupResponse::default().with_error_code(refused.code())),
+        api::SYNC_GROUP => match rejection {
+            Some(rejected) => encode(head, &SyncGroupResponse::default().with_error_code(rejected.code())),
             None => encode(head, &sync(cluster, &body(head)).await),
         },
         api::HEARTBEAT => {
             let request: HeartbeatRequest = body(head);
-            let told = cluster.group(|group| match group.check(&request.member_id, request.generation_id) {
+            let status = cluster.group(|group| match group.check(&request.member_id, request.generation_id) {
                 ErrorCode::None if group.phase == Phase::Joining => ErrorCode::RebalanceInProgress,
                 other => other,
             });
-            encode(head, &HeartbeatResponse::default().with_error_code(code(told)))
+            encode(head, &HeartbeatResponse::default().with_error_code(code(status)))
         }
         api::LEAVE_GROUP => {
             let request: LeaveGroupRequest = body(head);
             cluster.group(|group| request.members.iter().for_each(|member| group.evict(&member.member_id)));
             encode(head, &LeaveGroupResponse::default().with_error_code(code(ErrorCode::None)))
         }
-        api::CONSUMER_GROUP_HEARTBEAT => encode(head, &consumer_group::heartbeat(cluster, &body(head), refusal)),
-        api::OFFSET_COMMIT => encode(head, &commit(cluster, &body(head), refusal)),
-        api::OFFSET_FETCH => encode(head, &committed(cluster, &body(head), refusal)),
+        api::CONSUMER_GROUP_HEARTBEAT => encode(head, &consumer_group::heartbeat(cluster, &body(head), rejection)),
+        api::OFFSET_COMMIT => encode(head, &commit(cluster, &body(head), rejection)),
+        api::OFFSET_FETCH => encode(head, &committed(cluster, &body(head), rejection)),
         _ => return None,
     })
 }
@@ -186,32 +186,32 @@ pub(super) async fn answer(
 fn find(
     cluster: &FakeCluster,
     request: &FindCoordinatorRequest,
-    refusal: Option<ErrorCode>,
+    rejection: Option<ErrorCode>,
 ) -> FindCoordinatorResponse {
     let broker = cluster.group(|group| group.coordinator);
     let coordinator = |key: &StrBytes| {
         Coordinator::default()
             .with_key(key.clone())
             .with_node_id(broker.into())
-            .with_error_code(refusal.map_or(0, ErrorCode::code))
+            .with_error_code(rejection.map_or(0, ErrorCode::code))
     };
     FindCoordinatorResponse::default().with_coordinators(request.coordinator_keys.iter().map(coordinator).collect())
 }
 
 async fn join(cluster: &FakeCluster, request: &JoinGroupRequest) -> JoinGroupResponse {
-    let refused = |code: ErrorCode, id: &str| {
+    let rejected = |code: ErrorCode, id: &str| {
         JoinGroupResponse::default().with_error_code(code.code()).with_member_id(StrBytes::from_string(id.to_owned()))
     };
     let id = request.member_id.to_string();
     let mut joined_in = 0;
     let early = cluster.group(|group| {
         if id.is_empty() {
-            let given = format!("member-{}", group.given.len() + 1);
-            group.given.insert(given.clone());
-            return Some(refused(ErrorCode::MemberIdRequired, &given));
+            let issued = format!("member-{}", group.issued_ids.len() + 1);
+            group.issued_ids.insert(issued.clone());
+            return Some(rejected(ErrorCode::MemberIdRequired, &issued));
         }
-        if !group.given.contains(&id) {
-            return Some(refused(ErrorCode::UnknownMemberId, &id));
+        if !group.issued_ids.contains(&id) {
+            return Some(rejected(ErrorCode::UnknownMemberId, &id));
         }
         group.rebalance();
         group.protocol = request.protocols[0].name.clone();
@@ -229,16 +229,16 @@ async fn join(cluster: &FakeCluster, request: &JoinGroupRequest) -> JoinGroupRes
         return early;
     }
     loop {
-        let answer = cluster.group(|group| {
-            group.complete();
+        let response = cluster.group(|group| {
+            group.try_complete_join();
             match group.members.get(&id) {
-                None => Some(refused(ErrorCode::UnknownMemberId, &id)),
+                None => Some(rejected(ErrorCode::UnknownMemberId, &id)),
                 // Whoever joined is told of the generation that came of it, though the next one is in the making.
                 Some(_) => (group.generation > joined_in).then(|| generation(group, &id)),
             }
         });
-        if let Some(answer) = answer {
-            return answer;
+        if let Some(response) = response {
+            return response;
         }
         time::sleep(Duration::from_millis(5)).await;
     }
@@ -262,13 +262,13 @@ fn generation(group: &FakeGroup, id: &str) -> JoinGroupResponse {
 }
 
 async fn sync(cluster: &FakeCluster, request: &SyncGroupRequest) -> SyncGroupResponse {
-    let refused = |code: ErrorCode| SyncGroupResponse::default().with_error_code(code.code());
+    let rejected = |code: ErrorCode| SyncGroupResponse::default().with_error_code(code.code());
     let id = request.member_id.to_string();
     loop {
-        let answer = cluster.group(|group| {
+        let response = cluster.group(|group| {
             let code = group.check(&id, request.generation_id);
             if !code.is_none() {
-                return Some(refused(code));
+                return Some(rejected(code));
             }
             if group.phase == Phase::Syncing && !request.assignments.is_empty() {
                 for assigned in &request.assignments {
@@ -279,36 +279,36 @@ async fn sync(cluster: &FakeCluster, request: &SyncGroupRequest) -> SyncGroupRes
                 group.phase = Phase::Stable;
             }
             match group.phase {
-                Phase::Joining => Some(refused(ErrorCode::RebalanceInProgress)),
+                Phase::Joining => Some(rejected(ErrorCode::RebalanceInProgress)),
                 Phase::Syncing => None,
                 Phase::Stable => {
                     Some(SyncGroupResponse::default().with_assignment(group.members[&id].assignment.clone()))
                 }
             }
         });
-        if let Some(answer) = answer {
-            return answer;
+        if let Some(response) = response {
+            return response;
         }
         time::sleep(Duration::from_millis(5)).await;
     }
 }
 
-fn commit(cluster: &FakeCluster, request: &OffsetCommitRequest, refusal: Option<ErrorCode>) -> OffsetCommitResponse {
+fn commit(cluster: &FakeCluster, request: &OffsetCommitRequest, rejection: Option<ErrorCode>) -> OffsetCommitResponse {
     cluster.group(|group| {
         let is_member = !request.member_id.is_empty();
-        let told = match is_member {
+        let outcome = match is_member {
             true => group.check(&request.member_id, request.generation_id_or_member_epoch),
             // Nobody in particular may commit while nobody is there.
             false if !group.members.is_empty() => ErrorCode::UnknownMemberId,
             false => ErrorCode::None,
         };
-        let code = refusal.unwrap_or(told);
+        let code = rejection.unwrap_or(outcome);
         let topics = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| {
                 if code.is_none() {
                     let metadata = partition.committed_metadata.as_ref().map(ToString::to_string).unwrap_or_default();
-                    let told = (partition.committed_offset, partition.committed_leader_epoch, metadata);
-                    group.committed.insert((topic.name.to_string(), partition.partition_index), told);
+                    let outcome = (partition.committed_offset, partition.committed_leader_epoch, metadata);
+                    group.committed.insert((topic.name.to_string(), partition.partition_index), outcome);
                 }
                 OffsetCommitResponsePartition::default()
                     .with_partition_index(partition.partition_index)
@@ -320,11 +320,12 @@ fn commit(cluster: &FakeCluster, request: &OffsetCommitRequest, refusal: Option<
     })
 }
 
-fn committed(cluster: &FakeCluster, request: &OffsetFetchRequest, refusal: Option<ErrorCode>) -> OffsetFetchResponse {
-    let groups = request.groups.iter().map(|asked| {
-        let checked = asked.member_id.as_ref().map(|id| cluster.group(|group| group.check(id, asked.member_epoch)));
-        let code = refusal.or(checked).unwrap_or(ErrorCode::None);
-        let topics = match &asked.topics {
+fn committed(cluster: &FakeCluster, request: &OffsetFetchRequest, rejection: Option<ErrorCode>) -> OffsetFetchResponse {
+    let groups = request.groups.iter().map(|requested| {
+        let checked =
+            requested.member_id.as_ref().map(|id| cluster.group(|group| group.check(id, requested.member_epoch)));
+        let code = rejection.or(checked).unwrap_or(ErrorCode::None);
+        let topics = match &requested.topics {
             Some(topics) => {
                 topics.iter().map(|topic| (topic.name.to_string(), topic.partition_indexes.clone())).collect()
             }
@@ -335,18 +336,18 @@ fn committed(cluster: &FakeCluster, request: &OffsetFetchRequest, refusal: Optio
             }),
         };
         let topics = topics.into_iter().map(|(topic, indexes)| {
-            let partitions = indexes.iter().map(|index| told(cluster, &topic, *index)).collect();
+            let partitions = indexes.iter().map(|index| committed_offset(cluster, &topic, *index)).collect();
             OffsetFetchResponseTopics::default().with_name(topic_name(&topic)).with_partitions(partitions)
         });
         OffsetFetchResponseGroup::default()
-            .with_group_id(GroupId(asked.group_id.0.clone()))
+            .with_group_id(GroupId(requested.group_id.0.clone()))
             .with_topics(topics.collect())
             .with_error_code(code.code())
     });
     OffsetFetchResponse::default().with_groups(groups.collect())
 }
 
-fn told(cluster: &FakeCluster, topic: &str, index: i32) -> OffsetFetchResponsePartitions {
+fn committed_offset(cluster: &FakeCluster, topic: &str, index: i32) -> OffsetFetchResponsePartitions {
     let known = cluster.group(|group| group.committed.get(&(topic.to_owned(), index)).cloned());
     let (offset, leader_epoch, metadata) = known.unwrap_or((-1, -1, String::new()));
     OffsetFetchResponsePartitions::default()

@@ -1,6 +1,6 @@
 //! What an administrator asks of the one group of a test's cluster. The group is there once somebody is in it, or has committed.
 
-use super::{FakeCluster, Fault};
+use super::{FakeCluster, RequestFault};
 use bytes::BytesMut;
 use protocol::api;
 use protocol::error_code::ErrorCode;
@@ -20,30 +20,30 @@ use protocol::messages::{
 pub(crate) const GROUP: &str = "billing";
 
 /// The answer to an administrator's request about groups; nothing for any other.
-pub(super) fn answer(
+pub(super) fn handle(
     cluster: &FakeCluster,
     broker: BrokerId,
     head: &RequestHead,
-    fault: Option<Fault>,
+    fault: Option<RequestFault>,
 ) -> Option<BytesMut> {
-    let refusal = match fault {
-        Some(Fault::Refuse(code) | Fault::DoAndRefuse(code)) => Some(code),
+    let rejection = match fault {
+        Some(RequestFault::Reject(code) | RequestFault::ApplyAndReject(code)) => Some(code),
         _ => None,
     };
-    let is_here = cluster.group(|group| group.coordinator) == broker;
-    let elsewhere = refusal.or((!is_here).then_some(ErrorCode::NotCoordinator));
-    use super::answers::{body, encode};
+    let is_coordinator = cluster.group(|group| group.coordinator) == broker;
+    let error = rejection.or((!is_coordinator).then_some(ErrorCode::NotCoordinator));
+    use super::handlers::{body, encode};
     Some(match head.api_key {
         api::LIST_GROUPS => {
             let request: ListGroupsRequest = body(head);
-            let listed = is_here.then(|| list(cluster, &request)).flatten();
+            let listed = is_coordinator.then(|| list(cluster, &request)).flatten();
             let response = ListGroupsResponse::default().with_groups(listed.into_iter().collect());
-            encode(head, &response.with_error_code(refusal.map_or(0, ErrorCode::code)))
+            encode(head, &response.with_error_code(rejection.map_or(0, ErrorCode::code)))
         }
-        api::DESCRIBE_GROUPS => encode(head, &describe(cluster, body(head), elsewhere)),
-        api::CONSUMER_GROUP_DESCRIBE => encode(head, &describe_consumer(body(head), elsewhere)),
-        api::DELETE_GROUPS => encode(head, &delete(cluster, body(head), elsewhere)),
-        api::OFFSET_DELETE => encode(head, &forget(cluster, body(head), elsewhere)),
+        api::DESCRIBE_GROUPS => encode(head, &describe(cluster, body(head), error)),
+        api::CONSUMER_GROUP_DESCRIBE => encode(head, &describe_consumer(body(head), error)),
+        api::DELETE_GROUPS => encode(head, &delete(cluster, body(head), error)),
+        api::OFFSET_DELETE => encode(head, &delete_offsets(cluster, body(head), error)),
         _ => return None,
     })
 }
@@ -53,15 +53,15 @@ fn state(cluster: &FakeCluster) -> Option<&'static str> {
     cluster.group(|group| match (group.members().is_empty(), group.committed.is_empty()) {
         (true, true) => None,
         (true, false) => Some("Empty"),
-        (false, _) if group.settled().is_some() => Some("Stable"),
+        (false, _) if group.stable_generation().is_some() => Some("Stable"),
         (false, _) => Some("PreparingRebalance"),
     })
 }
 
 fn list(cluster: &FakeCluster, request: &ListGroupsRequest) -> Option<ListedGroup> {
     let state = state(cluster)?;
-    let lets_through = |filter: &[StrBytes], name: &str| filter.is_empty() || filter.iter().any(|one| **one == *name);
-    let is_wanted = lets_through(&request.states_filter, state) && lets_through(&request.types_filter, "Classic");
+    let accepts = |filter: &[StrBytes], name: &str| filter.is_empty() || filter.iter().any(|one| **one == *name);
+    let is_wanted = accepts(&request.states_filter, state) && accepts(&request.types_filter, "Classic");
     is_wanted.then(|| {
         ListedGroup::default()
             .with_group_id(GroupId(StrBytes::from_static_str(GROUP)))
@@ -74,11 +74,11 @@ fn list(cluster: &FakeCluster, request: &ListGroupsRequest) -> Option<ListedGrou
 fn describe(
     cluster: &FakeCluster,
     request: DescribeGroupsRequest,
-    refusal: Option<ErrorCode>,
+    rejection: Option<ErrorCode>,
 ) -> DescribeGroupsResponse {
     let groups = request.groups.into_iter().map(|group| {
         let described = DescribedGroup::default().with_group_id(group);
-        match (refusal, state(cluster)) {
+        match (rejection, state(cluster)) {
             (Some(code), _) => described.with_error_code(code.code()),
             (None, None) => described.with_error_code(ErrorCode::GroupIdNotFound.code()),
             (None, Some(state)) => {
@@ -103,17 +103,17 @@ fn describe(
 /// The group is a classic one.
 fn describe_consumer(
     request: ConsumerGroupDescribeRequest,
-    refusal: Option<ErrorCode>,
+    rejection: Option<ErrorCode>,
 ) -> ConsumerGroupDescribeResponse {
-    let code = refusal.unwrap_or(ErrorCode::GroupIdNotFound).code();
+    let code = rejection.unwrap_or(ErrorCode::GroupIdNotFound).code();
     let described =
         |group| consumer_group_describe_response::DescribedGroup::default().with_group_id(group).with_error_code(code);
     ConsumerGroupDescribeResponse::default().with_groups(request.group_ids.into_iter().map(described).collect())
 }
 
-fn delete(cluster: &FakeCluster, request: DeleteGroupsRequest, refusal: Option<ErrorCode>) -> DeleteGroupsResponse {
+fn delete(cluster: &FakeCluster, request: DeleteGroupsRequest, rejection: Option<ErrorCode>) -> DeleteGroupsResponse {
     let results = request.groups_names.into_iter().map(|group| {
-        let code = refusal.unwrap_or_else(|| match state(cluster) {
+        let code = rejection.unwrap_or_else(|| match state(cluster) {
             None => ErrorCode::GroupIdNotFound,
             Some("Empty") => {
                 cluster.group(|group| group.committed.clear());
@@ -126,14 +126,18 @@ fn delete(cluster: &FakeCluster, request: DeleteGroupsRequest, refusal: Option<E
     DeleteGroupsResponse::default().with_results(results.collect())
 }
 
-fn forget(cluster: &FakeCluster, request: OffsetDeleteRequest, refusal: Option<ErrorCode>) -> OffsetDeleteResponse {
-    if let Some(code) = refusal.or_else(|| state(cluster).is_none().then_some(ErrorCode::GroupIdNotFound)) {
+fn delete_offsets(
+    cluster: &FakeCluster,
+    request: OffsetDeleteRequest,
+    rejection: Option<ErrorCode>,
+) -> OffsetDeleteResponse {
+    if let Some(code) = rejection.or_else(|| state(cluster).is_none().then_some(ErrorCode::GroupIdNotFound)) {
         return OffsetDeleteResponse::default().with_error_code(code.code());
     }
     let topics = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|one| {
-            let place = (topic.name.to_string(), one.partition_index);
-            let code = match cluster.group(|group| group.committed.remove(&place)) {
+            let key = (topic.name.to_string(), one.partition_index);
+            let code = match cluster.group(|group| group.committed.remove(&key)) {
                 Some(_) => ErrorCode::None,
                 None => ErrorCode::UnknownTopicOrPartition,
             };

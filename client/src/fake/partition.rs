@@ -7,10 +7,10 @@ use protocol::record_batch::{BatchHeader, batches, patch, records};
 use std::collections::BTreeMap;
 
 /// How many batches of a producer are remembered.
-const REMEMBERED: usize = 5;
+const BATCHES_TO_RETAIN: usize = 5;
 
 /// A batch that is remembered: first and last sequence, base offset.
-type Remembered = (i32, i32, Offset);
+type BatchMetadata = (i32, i32, Offset);
 
 /// A partition.
 #[derive(Clone, Debug)]
@@ -22,7 +22,7 @@ pub(crate) struct FakePartition {
     end: Offset,
     /// Where each leader epoch begins.
     epochs: BTreeMap<LeaderEpoch, Offset>,
-    producers: BTreeMap<ProducerId, (i16, Vec<Remembered>)>,
+    producers: BTreeMap<ProducerId, (i16, Vec<BatchMetadata>)>,
 }
 
 impl FakePartition {
@@ -53,7 +53,7 @@ impl FakePartition {
             if let Some(original) = self.check_sequence(&header)? {
                 return Ok(original);
             }
-            self.remember(&header, base);
+            self.retain_batch(&header, base);
         }
         let mut bytes = BytesMut::from(&batch[..]);
         patch(&mut bytes, base, self.leader_epoch);
@@ -82,14 +82,14 @@ impl FakePartition {
         if first == expected { Ok(None) } else { Err(ErrorCode::OutOfOrderSequenceNumber) }
     }
 
-    fn remember(&mut self, header: &BatchHeader, base: Offset) {
+    fn retain_batch(&mut self, header: &BatchHeader, base: Offset) {
         let (epoch, known) = self.producers.entry(header.producer_id).or_default();
         if *epoch != header.producer_epoch.0 {
             *epoch = header.producer_epoch.0;
             known.clear();
         }
         known.push((header.base_sequence.0, header.last_sequence().0, base));
-        if known.len() > REMEMBERED {
+        if known.len() > BATCHES_TO_RETAIN {
             known.remove(0);
         }
     }
@@ -106,14 +106,14 @@ impl FakePartition {
 
     /// Raises the log start, as retention does. Only whole batches go.
     pub(crate) fn delete_to(&mut self, start: Offset) {
-        let gone = batches(&self.log).map_while(Result::ok).take_while(|(header, _)| header.next_offset() <= start);
-        let bytes: usize = gone.map(|(header, _)| header.size()).sum();
+        let deleted = batches(&self.log).map_while(Result::ok).take_while(|(header, _)| header.next_offset() <= start);
+        let bytes: usize = deleted.map(|(header, _)| header.size()).sum();
         self.log.drain(..bytes);
         self.start = start;
     }
 
     /// Damages the last byte of the log.
-    pub(crate) fn damage(&mut self) {
+    pub(crate) fn corrupt(&mut self) {
         *self.log.last_mut().expect("there is a batch") ^= 1;
     }
 
@@ -154,12 +154,12 @@ impl FakePartition {
     }
 
     /// What is answered for a request in `asked` at `broker`, if it is refused.
-    pub(crate) fn refusal(&self, broker: BrokerId, asked: LeaderEpoch) -> Option<ErrorCode> {
+    pub(crate) fn leader_error(&self, broker: BrokerId, request_epoch: LeaderEpoch) -> Option<ErrorCode> {
         if self.leader != Some(broker) {
             Some(ErrorCode::NotLeaderOrFollower)
-        } else if asked == LeaderEpoch::UNKNOWN || asked == self.leader_epoch {
+        } else if request_epoch == LeaderEpoch::UNKNOWN || request_epoch == self.leader_epoch {
             None
-        } else if asked < self.leader_epoch {
+        } else if request_epoch < self.leader_epoch {
             Some(ErrorCode::FencedLeaderEpoch)
         } else {
             Some(ErrorCode::UnknownLeaderEpoch)

@@ -4,12 +4,12 @@
 //! stands for a record's sender. Driven by `batches` and `producer`.
 
 use super::outcome::ProduceErrorKind;
-use super::sequence::Stamp;
+use super::sequence::SequenceStamp;
 use crate::PartitionName;
 use bytes::{Bytes, BytesMut};
 use protocol::compression::Compression;
 use protocol::ids::{LeaderEpoch, MonotonicMillis, TopicId, WallMillis};
-use protocol::record_batch::{BatchBuilder, BatchHeader, Header, crc32c};
+use protocol::record_batch::{BatchBuilder, BatchHeader, RecordHeader, crc32c};
 use std::collections::BTreeSet;
 
 /// Where the bytes that the checksum covers begin.
@@ -25,7 +25,7 @@ pub struct RecordParts<'a> {
     /// Its value; nothing deletes the key on a compacted topic.
     pub value: Option<&'a [u8]>,
     /// Its headers.
-    pub headers: &'a [Header],
+    pub headers: &'a [RecordHeader],
 }
 
 impl RecordParts<'_> {
@@ -40,7 +40,7 @@ enum Content {
     Open(BatchBuilder),
     Encoded {
         bytes: Bytes,
-        stamp: Stamp,
+        stamp: SequenceStamp,
     },
     /// Between the two, within one call.
     Taken,
@@ -48,7 +48,7 @@ enum Content {
 
 /// A batch, and all that is known of its way so far.
 #[derive(Debug)]
-pub struct Batch<T> {
+pub struct ProducerBatch<T> {
     /// Rises in the order of creation, over all partitions of a producer.
     pub(super) id: u64,
     pub(super) partition: PartitionName,
@@ -62,7 +62,7 @@ pub struct Batch<T> {
     /// Takes no further record.
     pub(super) sealed: bool,
     /// The sequences that it was sent under, and must be sent under again.
-    pub(super) stamp: Option<Stamp>,
+    pub(super) stamp: Option<SequenceStamp>,
     /// How often it has been sent.
     pub(super) attempts: u32,
     /// The topic id that the last attempt addressed; zero when it addressed the topic by name.
@@ -74,12 +74,12 @@ pub struct Batch<T> {
     /// Not to be sent again before, unless to a newer leader.
     pub(super) retry_at: MonotonicMillis,
     /// The leader epoch that it was sent to last.
-    pub(super) sent_to: LeaderEpoch,
+    pub(super) leader_epoch: LeaderEpoch,
     /// The id that its topic had when it was sent last; zero before, and where the cluster has no ids.
     pub(super) topic_id: TopicId,
 }
 
-impl<T> Batch<T> {
+impl<T> ProducerBatch<T> {
     pub(super) fn new(id: u64, partition: PartitionName, compression: Compression, now: MonotonicMillis) -> Self {
         let builder = BatchBuilder::new(compression);
         Self {
@@ -97,17 +97,17 @@ impl<T> Batch<T> {
             unresolved: BTreeSet::new(),
             sent_behind: false,
             retry_at: now,
-            sent_to: LeaderEpoch::UNKNOWN,
+            leader_epoch: LeaderEpoch::UNKNOWN,
             topic_id: TopicId::ZERO,
         }
     }
 
-    pub(super) fn push(&mut self, record: RecordParts<'_>, sender: T) {
+    pub(super) fn push(&mut self, record: RecordParts<'_>, waiter: T) {
         assert!(!self.sealed, "a sealed batch takes no record");
         let Content::Open(builder) = &mut self.content else { unreachable!("a batch is encoded only once sealed") };
         builder.push(record.timestamp, record.key, record.value, record.headers);
         self.bytes = builder.size_estimate();
-        self.records.push(sender);
+        self.records.push(waiter);
         self.record_count += 1;
     }
 
@@ -117,7 +117,7 @@ impl<T> Batch<T> {
     }
 
     /// Notes the id of the topic that it is sent to.
-    pub fn sent_to_topic(&mut self, topic_id: TopicId) {
+    pub fn set_topic_id(&mut self, topic_id: TopicId) {
         self.topic_id = topic_id;
     }
 
@@ -137,8 +137,8 @@ impl<T> Batch<T> {
     }
 
     /// What is known of its records if it is given up now.
-    pub(super) fn fate(&self) -> ProduceErrorKind {
-        if self.may_be_appended() { ProduceErrorKind::Unknown } else { ProduceErrorKind::Refused }
+    pub(super) fn error_kind(&self) -> ProduceErrorKind {
+        if self.may_be_appended() { ProduceErrorKind::Unknown } else { ProduceErrorKind::Rejected }
     }
 
     /// Those who wait for its records, to be told early; the batch goes on without them.
@@ -147,13 +147,13 @@ impl<T> Batch<T> {
     }
 
     /// When it is given up.
-    pub fn expires(&self, delivery_timeout_ms: u64) -> MonotonicMillis {
+    pub fn expires_at(&self, delivery_timeout_ms: u64) -> MonotonicMillis {
         self.created.plus(delivery_timeout_ms)
     }
 
     /// Its bytes as they are sent: compressed, stamped, summed. The same bytes each time, while the stamp stays.
     pub fn encode(&mut self) -> Bytes {
-        let stamp = self.stamp.unwrap_or(Stamp::NONE);
+        let stamp = self.stamp.unwrap_or(SequenceStamp::NONE);
         let bytes = match std::mem::replace(&mut self.content, Content::Taken) {
             Content::Open(builder) => {
                 builder.finish(stamp.identity.producer_id, stamp.identity.producer_epoch, stamp.base_sequence)
@@ -168,7 +168,7 @@ impl<T> Batch<T> {
 }
 
 /// The same batch under another stamp.
-fn restamp(bytes: &Bytes, stamp: Stamp) -> Bytes {
+fn restamp(bytes: &Bytes, stamp: SequenceStamp) -> Bytes {
     let mut bytes = BytesMut::from(&bytes[..]);
     let mut header = BatchHeader::parse(&bytes).expect("this side encoded it");
     header.producer_id = stamp.identity.producer_id;
@@ -183,19 +183,19 @@ fn restamp(bytes: &Bytes, stamp: Stamp) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::producer::sequence::ProducerIdentity;
+    use crate::producer::sequence::ProducerIdAndEpoch;
     use protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence};
     use protocol::record_batch::records;
 
-    fn stamp(producer_epoch: i16, base_sequence: i32) -> Stamp {
-        let identity = ProducerIdentity { producer_id: ProducerId(7), producer_epoch: ProducerEpoch(producer_epoch) };
-        Stamp { identity, base_sequence: Sequence(base_sequence), ordinal: 0 }
+    fn stamp(producer_epoch: i16, base_sequence: i32) -> SequenceStamp {
+        let identity = ProducerIdAndEpoch { producer_id: ProducerId(7), producer_epoch: ProducerEpoch(producer_epoch) };
+        SequenceStamp { identity, base_sequence: Sequence(base_sequence), ordinal: 0 }
     }
 
     #[test]
-    fn a_batch_is_the_same_bytes_until_its_stamp_changes() {
+    fn batch_encodes_to_same_bytes_until_stamp_changes() {
         let partition = PartitionName::new("orders", PartitionIndex(0));
-        let mut batch = Batch::new(1, partition, Compression::Gzip, MonotonicMillis(0));
+        let mut batch = ProducerBatch::new(1, partition, Compression::Gzip, MonotonicMillis(0));
         let record = RecordParts { timestamp: WallMillis(5), key: None, value: Some(b"paid"), headers: &[] };
         batch.push(record, ());
         batch.push(record, ());

@@ -25,14 +25,14 @@ pub struct RecordMetadata {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProduceErrorKind {
     /// It is in no log and will never be: it was not sent, or the leader refused it before appending.
-    Refused,
+    Rejected,
     /// It may be in the log, now or later: an attempt was sent, and no answer told of its fate.
     Unknown,
 }
 
 /// Why a record was not acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{}: {cause}", match kind { ProduceErrorKind::Refused => "refused", ProduceErrorKind::Unknown => "fate unknown" })]
+#[error("{}: {cause}", match kind { ProduceErrorKind::Rejected => "refused", ProduceErrorKind::Unknown => "fate unknown" })]
 pub struct ProduceError {
     /// What is known of the record.
     pub kind: ProduceErrorKind,
@@ -42,19 +42,19 @@ pub struct ProduceError {
 
 impl ProduceError {
     /// A record that was never sent.
-    pub fn refused(cause: ClientError) -> Self {
-        Self { kind: ProduceErrorKind::Refused, cause }
+    pub fn rejected(cause: ClientError) -> Self {
+        Self { kind: ProduceErrorKind::Rejected, cause }
     }
 
     /// Whether the record is certainly in no log.
-    pub fn is_refused(&self) -> bool {
-        self.kind == ProduceErrorKind::Refused
+    pub fn is_rejected(&self) -> bool {
+        self.kind == ProduceErrorKind::Rejected
     }
 }
 
 /// How one attempt to send a batch ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Attempt {
+pub enum AttemptResult {
     /// The leader has it.
     Appended {
         /// The offset of its first record, if the leader said.
@@ -63,40 +63,40 @@ pub enum Attempt {
         log_append_time: Option<WallMillis>,
     },
     /// It is not known to be appended.
-    Failed(Failure),
+    Failed(AttemptFailure),
 }
 
 /// Why an attempt failed, and what follows from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
+pub struct AttemptFailure {
     /// Whether this attempt may have appended the batch all the same.
     pub may_be_appended: bool,
     /// What to do with the batch.
-    pub next: Next,
+    pub action: RetryAction,
     /// The error itself.
     pub cause: ClientError,
 }
 
 /// What to do with a batch after a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Next {
+pub enum RetryAction {
     /// Send the same bytes again, until the delivery timeout.
     Retry,
     /// Tell the caller.
-    GiveUp,
+    Fail,
     /// The leader misses batches that come before this one: it cannot accept it under this producer epoch.
-    Gap,
+    SequenceGap,
     /// The leader holds a later producer epoch: nothing more can be sent under this producer id.
     Fenced,
 }
 
 /// Judges an error that the connection gave.
-pub fn judge_error(cause: ClientError) -> Attempt {
+pub fn classify_error(cause: ClientError) -> AttemptResult {
     if let Some(code) = cause.code() {
-        return judge_code(code, cause);
+        return classify_code(code, cause);
     }
-    let next = if cause.is_retriable() { Next::Retry } else { Next::GiveUp };
-    Attempt::Failed(Failure { may_be_appended: !cause.is_unsent(), next, cause })
+    let action = if cause.is_retriable() { RetryAction::Retry } else { RetryAction::Fail };
+    AttemptResult::Failed(AttemptFailure { may_be_appended: !cause.is_unsent(), action, cause })
 }
 
 /// Judges an error that the leader answered with for one partition.
@@ -104,16 +104,17 @@ pub fn judge_error(cause: ClientError) -> Attempt {
 /// Certain not to be appended is what Kafka's broker says before it touches the log (`ReplicaManager.appendRecords`,
 /// `Partition.appendRecordsToLeader`, `ProducerAppendInfo`). `NOT_LEADER_OR_FOLLOWER` is not among it: a leader that steps down
 /// while a batch waits for its replicas answers the same.
-pub fn judge_code(code: ErrorCode, cause: ClientError) -> Attempt {
-    let refused = |next| Attempt::Failed(Failure { may_be_appended: false, next, cause: cause.clone() });
+pub fn classify_code(code: ErrorCode, cause: ClientError) -> AttemptResult {
+    let rejected =
+        |action| AttemptResult::Failed(AttemptFailure { may_be_appended: false, action, cause: cause.clone() });
     match code {
-        ErrorCode::DuplicateSequenceNumber => Attempt::Appended { base_offset: None, log_append_time: None },
-        ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId => refused(Next::Gap),
+        ErrorCode::DuplicateSequenceNumber => AttemptResult::Appended { base_offset: None, log_append_time: None },
+        ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId => rejected(RetryAction::SequenceGap),
         ErrorCode::InvalidProducerEpoch | ErrorCode::ProducerFenced | ErrorCode::InvalidProducerIdMapping => {
-            refused(Next::Fenced)
+            rejected(RetryAction::Fenced)
         }
         ErrorCode::NotEnoughReplicas | ErrorCode::CorruptMessage | ErrorCode::LeaderNotAvailable => {
-            refused(Next::Retry)
+            rejected(RetryAction::Retry)
         }
         ErrorCode::MessageTooLarge
         | ErrorCode::RecordListTooLarge
@@ -129,11 +130,11 @@ pub fn judge_code(code: ErrorCode, cause: ClientError) -> Attempt {
         | ErrorCode::TransactionalIdAuthorizationFailed
         | ErrorCode::UnsupportedForMessageFormat
         | ErrorCode::UnsupportedCompressionType
-        | ErrorCode::UnsupportedVersion => refused(Next::GiveUp),
+        | ErrorCode::UnsupportedVersion => rejected(RetryAction::Fail),
         // From the wire: whatever else there is may have come after the append.
         _ => {
-            let next = if code.is_retriable() { Next::Retry } else { Next::GiveUp };
-            Attempt::Failed(Failure { may_be_appended: true, next, cause })
+            let action = if code.is_retriable() { RetryAction::Retry } else { RetryAction::Fail };
+            AttemptResult::Failed(AttemptFailure { may_be_appended: true, action, cause })
         }
     }
 }
@@ -142,41 +143,47 @@ pub fn judge_code(code: ErrorCode, cause: ClientError) -> Attempt {
 mod tests {
     use super::*;
 
-    fn judged(code: ErrorCode) -> (bool, Next) {
-        match judge_code(code, ClientError::Broker { code, message: None }) {
-            Attempt::Failed(failure) => (failure.may_be_appended, failure.next),
-            Attempt::Appended { .. } => panic!("{code} counts as appended"),
+    fn classified(code: ErrorCode) -> (bool, RetryAction) {
+        match classify_code(code, ClientError::Broker { code, message: None }) {
+            AttemptResult::Failed(failure) => (failure.may_be_appended, failure.action),
+            AttemptResult::Appended { .. } => panic!("{code} counts as appended"),
         }
     }
 
     #[test]
-    fn only_what_precedes_the_append_is_refused_for_certain() {
-        assert_eq!(judged(ErrorCode::NotEnoughReplicas), (false, Next::Retry));
-        assert_eq!(judged(ErrorCode::NotEnoughReplicasAfterAppend), (true, Next::Retry));
-        assert_eq!(judged(ErrorCode::NotLeaderOrFollower), (true, Next::Retry));
-        assert_eq!(judged(ErrorCode::RequestTimedOut), (true, Next::Retry));
-        assert_eq!(judged(ErrorCode::MessageTooLarge), (false, Next::GiveUp));
-        assert_eq!(judged(ErrorCode::UnknownServerError), (true, Next::GiveUp));
-        assert_eq!(judged(ErrorCode::OutOfOrderSequenceNumber), (false, Next::Gap));
-        assert_eq!(judged(ErrorCode::InvalidProducerEpoch), (false, Next::Fenced));
+    fn error_code_rules_out_append_only_when_raised_before_it() {
+        assert_eq!(classified(ErrorCode::NotEnoughReplicas), (false, RetryAction::Retry));
+        assert_eq!(classified(ErrorCode::NotEnoughReplicasAfterAppend), (true, RetryAction::Retry));
+        assert_eq!(classified(ErrorCode::NotLeaderOrFollower), (true, RetryAction::Retry));
+        assert_eq!(classified(ErrorCode::RequestTimedOut), (true, RetryAction::Retry));
+        assert_eq!(classified(ErrorCode::MessageTooLarge), (false, RetryAction::Fail));
+        assert_eq!(classified(ErrorCode::UnknownServerError), (true, RetryAction::Fail));
+        assert_eq!(classified(ErrorCode::OutOfOrderSequenceNumber), (false, RetryAction::SequenceGap));
+        assert_eq!(classified(ErrorCode::InvalidProducerEpoch), (false, RetryAction::Fenced));
     }
 
     #[test]
-    fn a_duplicate_has_been_appended_before() {
+    fn duplicate_sequence_number_counts_as_appended() {
         let cause = ClientError::Broker { code: ErrorCode::DuplicateSequenceNumber, message: None };
         assert!(matches!(
-            judge_code(ErrorCode::DuplicateSequenceNumber, cause),
-            Attempt::Appended { base_offset: None, .. }
+            classify_code(ErrorCode::DuplicateSequenceNumber, cause),
+            AttemptResult::Appended { base_offset: None, .. }
         ));
     }
 
     #[test]
-    fn a_request_that_never_left_cannot_have_been_appended() {
+    fn closed_connection_rules_out_append_only_when_request_was_unsent() {
         let closed = |sent| {
             let cause = crate::CloseCause::Peer;
-            judge_error(ClientError::Closed { address: "b1:9092".to_owned(), cause, sent })
+            classify_error(ClientError::Closed { address: "b1:9092".to_owned(), cause, sent })
         };
-        assert!(matches!(closed(false), Attempt::Failed(Failure { may_be_appended: false, next: Next::Retry, .. })));
-        assert!(matches!(closed(true), Attempt::Failed(Failure { may_be_appended: true, next: Next::Retry, .. })));
+        assert!(matches!(
+            closed(false),
+            AttemptResult::Failed(AttemptFailure { may_be_appended: false, action: RetryAction::Retry, .. })
+        ));
+        assert!(matches!(
+            closed(true),
+            AttemptResult::Failed(AttemptFailure { may_be_appended: true, action: RetryAction::Retry, .. })
+        ));
     }
 }

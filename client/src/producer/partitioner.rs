@@ -8,12 +8,12 @@ use protocol::record_batch::partition_for_key;
 
 /// The partition that keyless records of one topic stick to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Sticky {
+pub struct StickyPartitioner {
     current: Option<PartitionIndex>,
     bytes: usize,
 }
 
-impl Sticky {
+impl StickyPartitioner {
     /// The partition for a record of `bytes` without a key.
     ///
     /// A new one is drawn from what `led` tells, the partitions that have a leader, by `random`; from all `partitions` if none has.
@@ -23,7 +23,7 @@ impl Sticky {
     pub fn choose(
         &mut self,
         partitions: i32,
-        led: impl FnOnce() -> Vec<PartitionIndex>,
+        available: impl FnOnce() -> Vec<PartitionIndex>,
         bytes: usize,
         batch_bytes: usize,
         random: u64,
@@ -34,10 +34,10 @@ impl Sticky {
         let current =
             self.current.filter(|current| current.0 < partitions && self.bytes < batch_bytes).unwrap_or_else(|| {
                 self.bytes = 0;
-                let led = led();
-                match led.len() {
+                let available = available();
+                match available.len() {
                     0 => PartitionIndex(draw(partitions as u64) as i32),
-                    led_count => led[draw(led_count as u64) as usize],
+                    available_count => available[draw(available_count as u64) as usize],
                 }
             });
         self.current = Some(current);
@@ -55,26 +55,26 @@ pub fn for_key(key: &[u8], partitions: i32) -> PartitionIndex {
 mod tests {
     use super::*;
 
-    fn led() -> Vec<PartitionIndex> {
+    fn available() -> Vec<PartitionIndex> {
         vec![PartitionIndex(1), PartitionIndex(3)]
     }
 
     #[test]
-    fn keyless_records_stick_until_a_batch_is_full() {
-        let mut sticky = Sticky::default();
-        let chosen = [0, 0, 1, 1, 1, 0, 0].map(|random| sticky.choose(4, led, 50, 100, random).0);
+    fn keyless_records_stick_to_partition_until_batch_is_full() {
+        let mut sticky = StickyPartitioner::default();
+        let chosen = [0, 0, 1, 1, 1, 0, 0].map(|random| sticky.choose(4, available, 50, 100, random).0);
         assert_eq!(chosen, [1, 1, 3, 3, 3, 3, 1]);
     }
 
     #[test]
-    fn sticky_partition_changes_when_the_topic_no_longer_has_it() {
-        let mut sticky = Sticky::default();
-        assert_eq!(sticky.choose(4, led, 1, 100, 1), PartitionIndex(3));
+    fn sticky_partition_changes_when_topic_no_longer_has_it() {
+        let mut sticky = StickyPartitioner::default();
+        assert_eq!(sticky.choose(4, available, 1, 100, 1), PartitionIndex(3));
         assert_eq!(sticky.choose(1, Vec::new, 1, 100, 1), PartitionIndex(0));
     }
 
     #[test]
-    fn a_topic_without_leaders_still_has_partitions() {
-        assert_eq!(Sticky::default().choose(4, Vec::new, 1, 100, 6), PartitionIndex(2));
+    fn partitioner_uses_all_partitions_when_none_has_leader() {
+        assert_eq!(StickyPartitioner::default().choose(4, Vec::new, 1, 100, 6), PartitionIndex(2));
     }
 }

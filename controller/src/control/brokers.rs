@@ -7,12 +7,12 @@
 //! not known where they lie, is fenced until it registers again.
 
 use super::directories;
-use super::draft::Draft;
+use super::draft::MetadataDraft;
 use super::partitions::{
-    Leaving, elect_missing_leaders, forget_out_of_reach, forget_replaced_directories, is_lost, leads_anything,
-    recover_from_restore, remove_broker, remove_damaged, remove_offline_replicas,
+    RemovalKind, elect_missing_leaders, has_leaderships, is_metadata_lost, recover_from_restore, remove_broker,
+    remove_corrupt, remove_offline_from_elr, remove_offline_replicas, unassign_replaced_dirs,
 };
-use super::sessions::Sessions;
+use super::sessions::BrokerSessions;
 use metadata::image::{BrokerImage, Image, METADATA_VERSION};
 use metadata::record::{Endpoint, FeatureRange, Record, SecurityProtocol};
 use protocol::error_code::ErrorCode;
@@ -50,18 +50,18 @@ pub(super) fn check_epoch(
 /// incarnation lives and is not leaving; INVALID_REGISTRATION (119) for directories or listeners that cannot be;
 /// UNSUPPORTED_VERSION (35) for one that cannot run at a finalized level. The same incarnation keeps its epoch.
 pub(super) fn register(
-    draft: &mut Draft<'_>,
+    draft: &mut MetadataDraft<'_>,
     cluster_id: &str,
     live: impl Fn(BrokerId, BrokerEpoch) -> bool,
     request: &BrokerRegistrationRequest,
 ) -> BrokerRegistrationResponse {
-    let answer = BrokerRegistrationResponse::default();
+    let response = BrokerRegistrationResponse::default();
     match check_registration(draft.image(), cluster_id, live, request) {
         Ok(registration) => {
-            let broker_epoch = admit(draft, request, registration);
-            answer.with_broker_epoch(broker_epoch.0)
+            let broker_epoch = write_registration(draft, request, registration);
+            response.with_broker_epoch(broker_epoch.0)
         }
-        Err(code) => answer.with_error_code(code as i16).with_broker_epoch(BrokerEpoch::UNKNOWN.0),
+        Err(code) => response.with_error_code(code as i16).with_broker_epoch(BrokerEpoch::UNKNOWN.0),
     }
 }
 
@@ -103,11 +103,11 @@ fn check_registration(
 /// Whether the controllers have started with empty disks since the broker last ran. They know none of its topics, and it would set
 /// all its logs aside.
 fn followed_another_quorum(image: &Image, request: &BrokerRegistrationRequest) -> bool {
-    let Some(checkpoint) = MetadataCheckpoint::of(request) else { return false };
+    let Some(checkpoint) = MetadataCheckpoint::from_request(request) else { return false };
     let has_directory = |broker: &BrokerImage| broker.directories.iter().any(|id| request.log_dirs.contains(&id.0));
     let is_other = match checkpoint.quorum_id.zip(image.history().quorum_id()) {
         Some((followed, own)) => followed != own,
-        None => is_lost(image, &checkpoint) && (image.topics().next().is_none() || began_with_term_ids(image)),
+        None => is_metadata_lost(image, &checkpoint) && (image.topics().next().is_none() || began_with_term_ids(image)),
     };
     is_other && !image.broker(request.broker_id.into()).is_some_and(has_directory)
 }
@@ -169,7 +169,11 @@ fn features(image: &Image, request: &BrokerRegistrationRequest) -> Result<BTreeM
 /// Writes a registration that was found good. A new incarnation leaves the ISRs of the old one in the same batch, and
 /// the ELRs too unless it proves that the old one stopped cleanly: by naming its epoch, which stands in the
 /// clean-shutdown file (KIP-966).
-fn admit(draft: &mut Draft<'_>, request: &BrokerRegistrationRequest, registration: Registration) -> BrokerEpoch {
+fn write_registration(
+    draft: &mut MetadataDraft<'_>,
+    request: &BrokerRegistrationRequest,
+    registration: Registration,
+) -> BrokerEpoch {
     let broker_id = BrokerId::from(request.broker_id);
     let incarnation_id = IncarnationId(request.incarnation_id);
     let Registration { listeners, directories, features } = registration;
@@ -187,7 +191,8 @@ fn admit(draft: &mut Draft<'_>, request: &BrokerRegistrationRequest, registratio
         controlled_shutdown: same.is_some_and(|before| before.controlled_shutdown),
         features: features.clone(),
     };
-    let lost = MetadataCheckpoint::of(request).filter(|checkpoint| is_lost(draft.image(), checkpoint));
+    let lost =
+        MetadataCheckpoint::from_request(request).filter(|checkpoint| is_metadata_lost(draft.image(), checkpoint));
     if let Some(checkpoint) = &lost {
         recover_from_restore(draft, broker_id, checkpoint);
     }
@@ -201,36 +206,36 @@ fn admit(draft: &mut Draft<'_>, request: &BrokerRegistrationRequest, registratio
         }
         return before.epoch;
     }
-    let proof =
-        CleanShutdownProof::of(request).filter(|proof| before.is_some_and(|before| before.epoch == proof.broker_epoch));
+    let proof = CleanShutdownProof::from_request(request)
+        .filter(|proof| before.is_some_and(|before| before.epoch == proof.broker_epoch));
     let proven = proof.is_some();
     // Z07 of the bug zoo is the rule before KIP-966: whoever starts again is trusted with what it had.
     let trusted = proven || runtime::mutant!("Z07");
     if trusted && !proven && draft.image().partitions().any(|(_, state)| state.elr.contains(&broker_id)) {
         runtime::mutant_diverged!("Z07");
     }
-    remove_broker(draft, broker_id, if trusted { Leaving::Clean } else { Leaving::Unclean });
-    remove_damaged(draft, broker_id, &proof.map(|proof| proof.damaged).unwrap_or_default());
+    remove_broker(draft, broker_id, if trusted { RemovalKind::Clean } else { RemovalKind::Unclean });
+    remove_corrupt(draft, broker_id, &proof.map(|proof| proof.corrupt_logs).unwrap_or_default());
     let broker_epoch = BrokerEpoch(draft.next_offset().0);
     draft.push(record);
-    directories::pin_unplaced(draft, broker_id, &directories_before);
+    directories::mark_unassigned_offline(draft, broker_id, &directories_before);
     if lost.is_some() {
-        forget_replaced_directories(draft, broker_id);
+        unassign_replaced_dirs(draft, broker_id);
     }
-    forget_out_of_reach(draft, broker_id);
+    remove_offline_from_elr(draft, broker_id);
     broker_epoch
 }
 
 /// How the controller sees a broker (`BrokerControlState`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ControlState {
+enum BrokerControlState {
     Fenced,
     Unfenced,
     ControlledShutdown,
     ShutdownNow,
 }
 
-impl ControlState {
+impl BrokerControlState {
     fn of(broker: &BrokerImage) -> Self {
         match (broker.fenced, broker.controlled_shutdown) {
             (true, _) => Self::Fenced,
@@ -243,8 +248,8 @@ impl ControlState {
 /// Answers a heartbeat, and does what it asks for as far as it may be done. STALE_BROKER_EPOCH (77) for another life
 /// than the registered one.
 pub(super) fn heartbeat(
-    draft: &mut Draft<'_>,
-    sessions: &Sessions,
+    draft: &mut MetadataDraft<'_>,
+    sessions: &BrokerSessions,
     request: &BrokerHeartbeatRequest,
 ) -> BrokerHeartbeatResponse {
     let broker_id = BrokerId::from(request.broker_id);
@@ -253,49 +258,56 @@ pub(super) fn heartbeat(
         Err(code) => return BrokerHeartbeatResponse::default().with_error_code(code as i16).with_is_fenced(true),
     };
     let is_caught_up = request.current_metadata_offset >= broker.epoch.0;
-    let current = ControlState::of(broker);
+    let current = BrokerControlState::of(broker);
     let next = next_state(draft.image(), sessions, broker_id, broker, request);
-    let left = directories::remaining(broker, &request.offline_log_dirs);
-    if left.len() < broker.directories.len() && !is_broken(draft.image(), broker_id, broker, request) {
-        relieve(draft, broker_id, left);
+    let remaining = directories::remaining(broker, &request.offline_log_dirs);
+    if remaining.len() < broker.directories.len() && !has_fatal_dir_failure(draft.image(), broker_id, broker, request) {
+        handle_offline_dirs(draft, broker_id, remaining);
     }
     runtime::sometimes!(
-        (current, next) == (ControlState::Unfenced, ControlState::ControlledShutdown),
+        (current, next) == (BrokerControlState::Unfenced, BrokerControlState::ControlledShutdown),
         "controller: a broker that leads wants to stop"
     );
     runtime::sometimes!(
-        (current, next) == (ControlState::ControlledShutdown, ControlState::ShutdownNow),
+        (current, next) == (BrokerControlState::ControlledShutdown, BrokerControlState::ShutdownNow),
         "controller: a broker may stop, for others lead now"
     );
     match (current, next) {
-        (ControlState::Fenced, ControlState::Unfenced) => unfence(draft, broker_id),
-        (_, ControlState::Fenced | ControlState::ShutdownNow) => fence(draft, broker_id),
-        (ControlState::Unfenced, ControlState::ControlledShutdown) => begin_controlled_shutdown(draft, broker_id),
+        (BrokerControlState::Fenced, BrokerControlState::Unfenced) => unfence(draft, broker_id),
+        (_, BrokerControlState::Fenced | BrokerControlState::ShutdownNow) => fence(draft, broker_id),
+        (BrokerControlState::Unfenced, BrokerControlState::ControlledShutdown) => {
+            begin_controlled_shutdown(draft, broker_id)
+        }
         (
-            ControlState::Unfenced | ControlState::ControlledShutdown | ControlState::ShutdownNow,
-            ControlState::Unfenced,
+            BrokerControlState::Unfenced | BrokerControlState::ControlledShutdown | BrokerControlState::ShutdownNow,
+            BrokerControlState::Unfenced,
         )
         | (
-            ControlState::Fenced | ControlState::ControlledShutdown | ControlState::ShutdownNow,
-            ControlState::ControlledShutdown,
+            BrokerControlState::Fenced | BrokerControlState::ControlledShutdown | BrokerControlState::ShutdownNow,
+            BrokerControlState::ControlledShutdown,
         ) => {}
     }
     BrokerHeartbeatResponse::default()
         .with_is_caught_up(is_caught_up)
-        .with_is_fenced(matches!(next, ControlState::Fenced | ControlState::ShutdownNow))
-        .with_should_shut_down(next == ControlState::ShutdownNow)
+        .with_is_fenced(matches!(next, BrokerControlState::Fenced | BrokerControlState::ShutdownNow))
+        .with_should_shut_down(next == BrokerControlState::ShutdownNow)
 }
 
 /// Whether a broker can do nothing useful any more for log directories that failed.
-fn is_broken(image: &Image, broker_id: BrokerId, broker: &BrokerImage, request: &BrokerHeartbeatRequest) -> bool {
+fn has_fatal_dir_failure(
+    image: &Image,
+    broker_id: BrokerId,
+    broker: &BrokerImage,
+    request: &BrokerHeartbeatRequest,
+) -> bool {
     let failed = &request.offline_log_dirs;
-    let left = directories::remaining(broker, failed).len();
-    let is_news = left < broker.directories.len();
-    !failed.is_empty() && (left == 0 || (is_news && directories::keeps_unplaced(image, broker_id)))
+    let remaining = directories::remaining(broker, failed).len();
+    let is_new_failure = remaining < broker.directories.len();
+    !failed.is_empty() && (remaining == 0 || (is_new_failure && directories::has_unassigned_replicas(image, broker_id)))
 }
 
 /// Takes note that only these directories of a broker work: it leads nothing in the others, and is not in sync there.
-fn relieve(draft: &mut Draft<'_>, broker_id: BrokerId, directories: Vec<DirectoryId>) {
+fn handle_offline_dirs(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, directories: Vec<DirectoryId>) {
     let broker = draft.image().broker(broker_id).expect("its heartbeat was checked").clone();
     draft.push(Record::RegisterBroker {
         broker_id,
@@ -313,64 +325,68 @@ fn relieve(draft: &mut Draft<'_>, broker_id: BrokerId, directories: Vec<Director
 /// What becomes of a broker that sent this heartbeat (`BrokerHeartbeatManager.calculateNextBrokerState`).
 fn next_state(
     image: &Image,
-    sessions: &Sessions,
+    sessions: &BrokerSessions,
     broker_id: BrokerId,
     broker: &BrokerImage,
     request: &BrokerHeartbeatRequest,
-) -> ControlState {
-    let broken = is_broken(image, broker_id, broker, request);
-    let leads = || leads_anything(image, broker_id);
-    match ControlState::of(broker) {
-        ControlState::Fenced => {
+) -> BrokerControlState {
+    let fatal_failure = has_fatal_dir_failure(image, broker_id, broker, request);
+    let leads = || has_leaderships(image, broker_id);
+    match BrokerControlState::of(broker) {
+        BrokerControlState::Fenced => {
             let caught_up = request.current_metadata_offset >= broker.epoch.0;
             if request.want_shut_down {
-                ControlState::ShutdownNow
-            } else if !request.want_fence && caught_up && !broken {
-                ControlState::Unfenced
+                BrokerControlState::ShutdownNow
+            } else if !request.want_fence && caught_up && !fatal_failure {
+                BrokerControlState::Unfenced
             } else {
-                ControlState::Fenced
+                BrokerControlState::Fenced
             }
         }
-        ControlState::Unfenced => {
-            let fence = request.want_fence || broken;
+        BrokerControlState::Unfenced => {
+            let fence = request.want_fence || fatal_failure;
             if request.want_shut_down && (fence || !leads()) {
-                ControlState::ShutdownNow
+                BrokerControlState::ShutdownNow
             } else if request.want_shut_down {
-                ControlState::ControlledShutdown
+                BrokerControlState::ControlledShutdown
             } else if fence {
-                ControlState::Fenced
+                BrokerControlState::Fenced
             } else {
-                ControlState::Unfenced
+                BrokerControlState::Unfenced
             }
         }
-        ControlState::ControlledShutdown => {
+        BrokerControlState::ControlledShutdown => {
             // Whoever leads in its place must know that it does before this one goes.
-            let known = broker.controlled_shutdown_offset.is_none_or(|offset| sessions.all_passed(image, offset));
-            if known && !leads() { ControlState::ShutdownNow } else { ControlState::ControlledShutdown }
+            let propagated = broker.controlled_shutdown_offset.is_none_or(|offset| sessions.all_applied(image, offset));
+            if propagated && !leads() {
+                BrokerControlState::ShutdownNow
+            } else {
+                BrokerControlState::ControlledShutdown
+            }
         }
-        ControlState::ShutdownNow => unreachable!("no image says so"),
+        BrokerControlState::ShutdownNow => unreachable!("no image says so"),
     }
 }
 
 /// Fences a broker whose session ended, unless it has registered again since.
-pub(super) fn fence_registration(draft: &mut Draft<'_>, broker_id: BrokerId, broker_epoch: BrokerEpoch) {
+pub(super) fn fence_registration(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, broker_epoch: BrokerEpoch) {
     if draft.image().broker(broker_id).is_some_and(|broker| broker.epoch == broker_epoch) {
         fence(draft, broker_id);
     }
 }
 
 /// Fences a broker: it leaves every ISR, then it is fenced. Nothing if it is fenced already.
-pub(super) fn fence(draft: &mut Draft<'_>, broker_id: BrokerId) {
+pub(super) fn fence(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
     let Some(broker_epoch) = draft.image().broker(broker_id).filter(|broker| !broker.fenced).map(|broker| broker.epoch)
     else {
         return;
     };
-    remove_broker(draft, broker_id, Leaving::Clean);
+    remove_broker(draft, broker_id, RemovalKind::Clean);
     draft.push(Record::FenceBroker { broker_id, broker_epoch });
 }
 
 /// Unfences a broker, then lets it lead where nobody does.
-fn unfence(draft: &mut Draft<'_>, broker_id: BrokerId) {
+fn unfence(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
     let broker_epoch = draft.image().broker(broker_id).expect("its heartbeat was checked").epoch;
     draft.push(Record::UnfenceBroker { broker_id, broker_epoch });
     elect_missing_leaders(draft);
@@ -378,17 +394,17 @@ fn unfence(draft: &mut Draft<'_>, broker_id: BrokerId) {
 
 /// Begins a controlled shutdown: the broker leaves every ISR and leads nothing, then it is marked. The mark comes last,
 /// so that its offset is the one that others must have passed.
-fn begin_controlled_shutdown(draft: &mut Draft<'_>, broker_id: BrokerId) {
+fn begin_controlled_shutdown(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
     let broker_epoch = draft.image().broker(broker_id).expect("its heartbeat was checked").epoch;
-    remove_broker(draft, broker_id, Leaving::Clean);
+    remove_broker(draft, broker_id, RemovalKind::Clean);
     draft.push(Record::BrokerControlledShutdown { broker_id, broker_epoch });
 }
 
 /// Removes a registration. BROKER_ID_NOT_REGISTERED (102) if there is none; INVALID_REQUEST (42) while the broker runs, which
 /// Kafka accepts: the broker would lose its place in every ISR and ELR, and register again.
 pub(super) fn unregister(
-    draft: &mut Draft<'_>,
-    sessions: &Sessions,
+    draft: &mut MetadataDraft<'_>,
+    sessions: &BrokerSessions,
     broker_id: BrokerId,
     now: MonotonicMillis,
 ) -> ErrorCode {
@@ -399,10 +415,10 @@ pub(super) fn unregister(
         }
         runtime::mutant_diverged!("S51");
     }
-    remove_broker(draft, broker_id, Leaving::Unclean);
+    remove_broker(draft, broker_id, RemovalKind::Unclean);
     draft.push(Record::UnregisterBroker { broker_id, broker_epoch: broker.epoch });
     // Another may come by its id.
-    directories::pin_unplaced(draft, broker_id, &broker.directories);
+    directories::mark_unassigned_offline(draft, broker_id, &broker.directories);
     ErrorCode::None
 }
 

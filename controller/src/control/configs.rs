@@ -1,6 +1,6 @@
 //! Pure. The settings that a topic is created with: judged, recorded, and told back with all the others.
 
-use super::draft::Draft;
+use super::draft::MetadataDraft;
 use metadata::config::{Properties, describe, limits, topic};
 use metadata::record::{ConfigResource, Record};
 use protocol::error_code::ErrorCode;
@@ -10,14 +10,14 @@ use protocol::messages::create_topics_response::CreatableTopicConfigs;
 use std::collections::BTreeMap;
 
 /// A refusal: the code, and what is said to people.
-pub(super) type Refusal = (ErrorCode, String);
+pub(super) type ApiError = (ErrorCode, String);
 
 /// The settings of a new topic, or INVALID_CONFIG (40): a key without a value, an unknown key, a value that the key does
 /// not take (`ReplicationControlManager.computeConfigChanges`, `ControllerConfigurationValidator`).
 pub(super) fn read(
     properties: &Properties,
     given: &[CreatableTopicConfig],
-) -> Result<BTreeMap<String, String>, Refusal> {
+) -> Result<BTreeMap<String, String>, ApiError> {
     let without_value: Vec<&str> =
         given.iter().filter(|config| config.value.is_none()).map(|config| config.name.as_str()).collect();
     if !without_value.is_empty() {
@@ -25,29 +25,29 @@ pub(super) fn read(
         return Err((ErrorCode::InvalidConfig, format!("Null value not supported for topic configs: {names}")));
     }
     let pair = |config: &CreatableTopicConfig| Some((config.name.to_string(), config.value.as_ref()?.to_string()));
-    let settings: BTreeMap<String, String> = given.iter().filter_map(pair).collect();
-    topic::validate(&settings)
-        .and_then(|()| limits::check_topic_change(properties, &BTreeMap::new(), &settings))
+    let configs: BTreeMap<String, String> = given.iter().filter_map(pair).collect();
+    topic::validate(&configs)
+        .and_then(|()| limits::check_topic_change(properties, &BTreeMap::new(), &configs))
         .map_err(|error| (ErrorCode::InvalidConfig, error.to_string()))?;
-    Ok(settings)
+    Ok(configs)
 }
 
 /// Records the settings of a topic.
-pub(super) fn record(draft: &mut Draft<'_>, topic: &str, settings: BTreeMap<String, String>) {
-    for (name, value) in settings {
+pub(super) fn record(draft: &mut MetadataDraft<'_>, topic: &str, configs: BTreeMap<String, String>) {
+    for (name, value) in configs {
         draft.push(Record::Config { resource: ConfigResource::Topic(topic.to_owned()), name, value: Some(value) });
     }
 }
 
 /// Every setting of a topic as CreateTopics v5 tells it.
-pub(super) fn described(draft: &Draft<'_>, topic: &str) -> Vec<CreatableTopicConfigs> {
-    let config = |setting: describe::Described| {
+pub(super) fn described(draft: &MetadataDraft<'_>, topic: &str) -> Vec<CreatableTopicConfigs> {
+    let config = |entry: describe::DescribedConfig| {
         CreatableTopicConfigs::default()
-            .with_name(StrBytes::from_static_str(setting.name))
-            .with_value(setting.value.map(StrBytes::from_string))
-            .with_read_only(setting.read_only)
-            .with_config_source(setting.source.code())
-            .with_is_sensitive(setting.sensitive)
+            .with_name(StrBytes::from_static_str(entry.name))
+            .with_value(entry.value.map(StrBytes::from_string))
+            .with_read_only(entry.read_only)
+            .with_config_source(entry.source.code())
+            .with_is_sensitive(entry.sensitive)
     };
     describe::topic(draft.image(), draft.properties(), topic).into_iter().map(config).collect()
 }
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn new_topic_is_refused_when_segments_are_below_one_mebibyte() {
+    fn new_topic_is_rejected_when_segment_size_is_below_one_mebibyte() {
         let code = |name: &'static str| {
             let config = CreatableTopicConfig::default()
                 .with_name(StrBytes::from_static_str(name))

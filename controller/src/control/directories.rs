@@ -8,7 +8,7 @@
 //! broker has begun it anew elsewhere, it is not eligible either. In Kafka it is, if the broker returns before its session has
 //! ended.
 
-use super::draft::Draft;
+use super::draft::MetadataDraft;
 use super::partitions;
 use metadata::image::{BrokerImage, Image, PartitionImage};
 use metadata::record::Record;
@@ -22,14 +22,14 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 
 /// How many replicas each directory keeps.
-pub(super) struct Loads(BTreeMap<DirectoryId, usize>);
+pub(super) struct DirectoryLoads(BTreeMap<DirectoryId, usize>);
 
-impl Loads {
+impl DirectoryLoads {
     /// Counts them.
-    pub fn of(image: &Image) -> Self {
+    pub fn from_image(image: &Image) -> Self {
         let mut loads = BTreeMap::new();
         let each = image.partitions().flat_map(|(_, state)| &state.directories);
-        for directory in each.filter(|directory| directory.is_chosen()) {
+        for directory in each.filter(|directory| directory.is_assigned()) {
             *loads.entry(*directory).or_default() += 1;
         }
         Self(loads)
@@ -47,20 +47,20 @@ impl Loads {
 fn choose(loads: &mut BTreeMap<DirectoryId, usize>, image: &Image, broker_id: BrokerId) -> DirectoryId {
     let directories = image.broker(broker_id).map_or(&[][..], |broker| &broker.directories);
     let load = |directory: &&DirectoryId| loads.get(*directory).copied().unwrap_or(0);
-    let Some(emptiest) = directories.iter().min_by_key(load).copied() else { return DirectoryId::ZERO };
-    *loads.entry(emptiest).or_default() += 1;
-    emptiest
+    let Some(least_loaded) = directories.iter().min_by_key(load).copied() else { return DirectoryId::ZERO };
+    *loads.entry(least_loaded).or_default() += 1;
+    least_loaded
 }
 
 /// A broker has started without some of the directories that it had. Where it never said in which of them a replica is, it may have
 /// been in one of those: what the broker keeps of it counts only once it has said so.
-pub(super) fn pin_unplaced(draft: &mut Draft<'_>, broker_id: BrokerId, before: &[DirectoryId]) {
+pub(super) fn mark_unassigned_offline(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, before: &[DirectoryId]) {
     let image = draft.image().clone();
     let has = |directory: &DirectoryId| image.broker(broker_id).is_some_and(|now| now.directories.contains(directory));
     let Some(missing) = before.iter().copied().find(|directory| !has(directory)) else { return };
-    for (of, state) in image.partitions() {
+    for (tp, state) in image.partitions() {
         if state.replicas.contains(&broker_id) && state.directory_of(broker_id) == DirectoryId::ZERO {
-            let TopicPartition { topic_id, partition } = of;
+            let TopicPartition { topic_id, partition } = tp;
             draft.push(Record::ReplicaDirectory { topic_id, partition, broker_id, directory: missing });
         }
     }
@@ -70,38 +70,41 @@ pub(super) fn pin_unplaced(draft: &mut Draft<'_>, broker_id: BrokerId, before: &
 /// broker has not registered, or that has failed, is refused with `LOG_DIR_NOT_FOUND`: the broker tells of its failure by
 /// itself. With [`DirectoryId::LOST`] a broker says that what it has of a partition is damaged:
 /// see [`partitions::lose_replica`].
-pub(super) fn assign(draft: &mut Draft<'_>, request: AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse {
+pub(super) fn assign(
+    draft: &mut MetadataDraft<'_>,
+    request: AssignReplicasToDirsRequest,
+) -> AssignReplicasToDirsResponse {
     let broker_id = BrokerId::from(request.broker_id);
     let registered = draft.image().broker(broker_id).map(|broker| broker.epoch);
     if registered != Some(BrokerEpoch(request.broker_epoch)) {
         return AssignReplicasToDirsResponse::default().with_error_code(ErrorCode::StaleBrokerEpoch.code());
     }
-    let mut answered = Vec::with_capacity(request.directories.len());
-    for asked in request.directories {
-        let directory = DirectoryId(asked.id);
-        let topics = asked.topics.into_iter().map(|topic| {
+    let mut results = Vec::with_capacity(request.directories.len());
+    for requested in request.directories {
+        let directory = DirectoryId(requested.id);
+        let topics = requested.topics.into_iter().map(|topic| {
             let each = topic.partitions.into_iter().map(|partition| {
                 let partition = PartitionIndex(partition.partition_index);
-                let of = TopicPartition { topic_id: TopicId(topic.topic_id), partition };
-                let code = assign_one(draft, broker_id, of, directory).err().unwrap_or(ErrorCode::None);
+                let tp = TopicPartition { topic_id: TopicId(topic.topic_id), partition };
+                let code = assign_one(draft, broker_id, tp, directory).err().unwrap_or(ErrorCode::None);
                 PartitionData::default().with_partition_index(partition.0).with_error_code(code.code())
             });
             let partitions = each.collect();
             TopicData::default().with_topic_id(topic.topic_id).with_partitions(partitions)
         });
         let topics = topics.collect();
-        answered.push(DirectoryData::default().with_id(asked.id).with_topics(topics));
+        results.push(DirectoryData::default().with_id(requested.id).with_topics(topics));
     }
-    AssignReplicasToDirsResponse::default().with_directories(answered)
+    AssignReplicasToDirsResponse::default().with_directories(results)
 }
 
 fn assign_one(
-    draft: &mut Draft<'_>,
+    draft: &mut MetadataDraft<'_>,
     broker_id: BrokerId,
-    of: TopicPartition,
+    tp: TopicPartition,
     directory: DirectoryId,
 ) -> Result<(), ErrorCode> {
-    let TopicPartition { topic_id, partition } = of;
+    let TopicPartition { topic_id, partition } = tp;
     let image = draft.image();
     let topic = image.topic(topic_id).ok_or(ErrorCode::UnknownTopicId)?;
     let state = topic.partition(partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
@@ -111,7 +114,7 @@ fn assign_one(
     if directory == DirectoryId::LOST {
         return match state.directory_of(broker_id) {
             DirectoryId::LOST => Ok(()),
-            _ => partitions::lose_replica(draft, of, broker_id),
+            _ => partitions::mark_replica_lost(draft, tp, broker_id),
         };
     }
     if !image.broker(broker_id).is_some_and(|broker| broker.directories.contains(&directory)) {
@@ -121,11 +124,11 @@ fn assign_one(
     if before == directory {
         return Ok(());
     }
-    let is_new = before.is_chosen() && !image.is_online(state, broker_id) && !runtime::mutant!("S37");
+    let is_new = before.is_assigned() && !image.is_online(state, broker_id) && !runtime::mutant!("S37");
     draft.push(Record::ReplicaDirectory { topic_id, partition, broker_id, directory });
     if is_new {
         runtime::reachable!("controller: a replica begins anew in another log directory");
-        partitions::begin_anew(draft, of, broker_id);
+        partitions::reset_replica(draft, tp, broker_id);
     }
     Ok(())
 }
@@ -136,7 +139,7 @@ pub(super) fn remaining(broker: &BrokerImage, failed: &[Uuid]) -> Vec<DirectoryI
 }
 
 /// Whether a broker keeps a replica for which no directory was chosen: it may lie in any.
-pub(super) fn keeps_unplaced(image: &Image, broker_id: BrokerId) -> bool {
-    let unplaced = |state: &PartitionImage| state.directory_of(broker_id) == DirectoryId::ZERO;
-    image.partitions().any(|(_, state)| state.replicas.contains(&broker_id) && unplaced(state))
+pub(super) fn has_unassigned_replicas(image: &Image, broker_id: BrokerId) -> bool {
+    let unassigned = |state: &PartitionImage| state.directory_of(broker_id) == DirectoryId::ZERO;
+    image.partitions().any(|(_, state)| state.replicas.contains(&broker_id) && unassigned(state))
 }

@@ -10,13 +10,13 @@ use metadata::record::Record;
 use protocol::ids::MetadataOffset;
 
 /// See the module.
-pub(super) struct Draft<'a> {
+pub(super) struct MetadataDraft<'a> {
     delta: Delta,
     records: Vec<Record>,
     properties: &'a Properties,
 }
 
-impl<'a> Draft<'a> {
+impl<'a> MetadataDraft<'a> {
     /// Nothing decided yet.
     pub fn new(image: &Image, properties: &'a Properties) -> Self {
         Self { delta: Delta::new(image), records: Vec::new(), properties }
@@ -71,8 +71,8 @@ impl<'a> Draft<'a> {
     }
 
     /// Forgets the records if it was only asked whether it would work.
-    pub fn discard_if(&mut self, only_asked: bool) {
-        if only_asked {
+    pub fn discard_if(&mut self, validate_only: bool) {
+        if validate_only {
             self.discard();
         }
     }

@@ -1,7 +1,7 @@
 //! Pure. The levels of features that the cluster agrees on (`FeatureControlManager.updateFeatures`, KIP-584, KIP-778).
 
-use super::configs::Refusal;
-use super::draft::Draft;
+use super::configs::ApiError;
+use super::draft::MetadataDraft;
 use metadata::image::{METADATA_VERSION, supported_metadata_versions};
 use metadata::record::{FeatureRange, Record};
 use protocol::error_code::ErrorCode;
@@ -23,7 +23,7 @@ const ONE_RESULT_SINCE: i16 = 2;
 type ControllerVersions = BTreeMap<BrokerId, Option<FeatureRange>>;
 
 /// Records the active controller's term once, as soon as the metadata version has such records.
-pub(super) fn record_term(draft: &mut Draft<'_>, term_id: Option<TermId>) {
+pub(super) fn record_term(draft: &mut MetadataDraft<'_>, term_id: Option<TermId>) {
     let new = term_id.filter(|_| draft.image().history().position().term_id != term_id);
     if let Some(record) = new.map(|term_id| Record::LeaderChange { term_id }).filter(|record| draft.allows(record)) {
         draft.push(record);
@@ -35,7 +35,7 @@ pub(super) fn record_term(draft: &mut Draft<'_>, term_id: Option<TermId>) {
 /// The refusal is INVALID_UPDATE_VERSION (95): a level that a node does not run at, a downgrade that was not said to be one, or
 /// a downgrade of `metadata.version`, whose log older nodes could not read.
 pub(super) fn update(
-    draft: &mut Draft<'_>,
+    draft: &mut MetadataDraft<'_>,
     request: &UpdateFeaturesRequest,
     version: i16,
     controllers: &ControllerVersions,
@@ -67,55 +67,55 @@ pub(super) fn update(
 }
 
 fn update_one(
-    draft: &mut Draft<'_>,
+    draft: &mut MetadataDraft<'_>,
     update: &FeatureUpdateKey,
     controllers: &ControllerVersions,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let (name, level) = (update.feature.as_str(), update.max_version_level);
-    let refuse = |why: &str| {
+    let reject = |why: &str| {
         let why = format!("Invalid update version {level} for feature {name}. {why}");
         Err((ErrorCode::InvalidUpdateVersion, why))
     };
     let upgrade_type = if update.allow_downgrade { SAFE_DOWNGRADE } else { update.upgrade_type };
     if !(UPGRADE..=UNSAFE_DOWNGRADE).contains(&upgrade_type) {
-        return refuse("The controller does not support the given upgrade type.");
+        return reject("The controller does not support the given upgrade type.");
     }
     if level < 0 {
-        return refuse("A feature version cannot be less than 0.");
+        return reject("A feature version cannot be less than 0.");
     }
     let own = supported_metadata_versions(draft.properties());
     if name == METADATA_VERSION && !own.contains(level) {
-        return refuse(&format!("The controller only supports versions {own}"));
+        return reject(&format!("The controller only supports versions {own}"));
     }
     if name != METADATA_VERSION && level != 0 {
-        return refuse("The controller does not support this feature.");
+        return reject("The controller does not support this feature.");
     }
     for (id, broker) in draft.image().brokers() {
         let range = broker.features.get(name).map_or((0, 0), |range| (range.min, range.max));
         match range {
             (min, max) if (min..=max).contains(&level) => {}
-            (_, 0) => return refuse(&format!("Broker {id} does not support this feature.")),
-            (min, max) => return refuse(&format!("Broker {id} only supports versions {min}-{max}")),
+            (_, 0) => return reject(&format!("Broker {id} does not support this feature.")),
+            (min, max) => return reject(&format!("Broker {id} only supports versions {min}-{max}")),
         }
     }
     let current = draft.image().features.level(name).unwrap_or(0);
     if level < current && upgrade_type == UPGRADE {
-        return refuse(
+        return reject(
             "Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade.",
         );
     }
     if level > current && upgrade_type != UPGRADE {
-        return refuse("Can't downgrade to a newer version.");
+        return reject("Can't downgrade to a newer version.");
     }
     if level < current && name == METADATA_VERSION {
-        return refuse("Refusing to perform the requested downgrade because it might delete metadata information.");
+        return reject("Refusing to perform the requested downgrade because it might delete metadata information.");
     }
     if level != current {
         for (id, range) in controllers {
             match range {
                 Some(range) if range.contains(level) => {}
-                Some(range) => return refuse(&format!("Controller {id} only supports versions {range}")),
-                None => return refuse(&format!("Controller {id} does not respond, and may not support this version.")),
+                Some(range) => return reject(&format!("Controller {id} only supports versions {range}")),
+                None => return reject(&format!("Controller {id} does not respond, and may not support this version.")),
             }
         }
         draft.push(Record::FeatureLevel { name: name.to_owned(), level });
@@ -126,17 +126,17 @@ fn update_one(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::control::stories::Story;
+    use crate::control::fixture::Fixture;
     use crate::control::{ControlRequest, ControlResponse};
     use metadata::image::METADATA_VERSION_RANGE;
     use protocol::messages::StrBytes;
 
-    fn told(story: &mut Story, version: i16, updates: &[(&str, i16, i8)]) -> (ErrorCode, String, usize) {
-        update_with(story, version, updates, ControllerVersions::new())
+    fn update_features(fixture: &mut Fixture, version: i16, updates: &[(&str, i16, i8)]) -> (ErrorCode, String, usize) {
+        update_with(fixture, version, updates, ControllerVersions::new())
     }
 
     fn update_with(
-        fixture: &mut Story,
+        fixture: &mut Fixture,
         version: i16,
         updates: &[(&str, i16, i8)],
         controllers: ControllerVersions,
@@ -156,18 +156,18 @@ mod tests {
     }
 
     #[test]
-    fn the_level_that_is_finalized_may_be_asked_for_again() {
-        let mut story = Story::with_brokers(&[], 2);
+    fn update_features_writes_nothing_when_level_is_unchanged() {
+        let mut fixture = Fixture::with_brokers(&[], 2);
         let same = [(METADATA_VERSION, METADATA_VERSION_RANGE.max, UPGRADE)];
-        assert_eq!(told(&mut story, 2, &same), (ErrorCode::None, String::new(), 0));
-        assert_eq!(told(&mut story, 1, &same), (ErrorCode::None, String::new(), 1));
-        assert!(story.records.is_empty());
+        assert_eq!(update_features(&mut fixture, 2, &same), (ErrorCode::None, String::new(), 0));
+        assert_eq!(update_features(&mut fixture, 1, &same), (ErrorCode::None, String::new(), 1));
+        assert!(fixture.records.is_empty());
     }
 
     #[test]
     fn upgraded_controller_writes_new_records_only_after_every_node_supports_their_level() {
-        let mut fixture = Story::with_brokers(&[("gregor.metadata.version.max", "27")], 1);
-        fixture.reconfigured(&[]);
+        let mut fixture = Fixture::with_brokers(&[("gregor.metadata.version.max", "27")], 1);
+        fixture.fail_over(&[]);
         fixture.control.begin_term(TermId(7));
         fixture.decide(ControlRequest::Bootstrap);
         assert_eq!((fixture.image.features.metadata_version(), fixture.records.len()), (27, 0));
@@ -182,8 +182,8 @@ mod tests {
     }
 
     #[test]
-    fn a_level_that_nobody_runs_at_is_refused_with_all_others() {
-        let mut story = Story::with_brokers(&[], 1);
+    fn update_features_fails_for_all_features_when_one_update_is_invalid() {
+        let mut fixture = Fixture::with_brokers(&[], 1);
         let same = (METADATA_VERSION, METADATA_VERSION_RANGE.max, UPGRADE);
         let cases = [
             (METADATA_VERSION, METADATA_VERSION_RANGE.max + 1, UPGRADE),
@@ -195,7 +195,7 @@ mod tests {
         let all: Vec<String> = cases
             .into_iter()
             .map(|case| {
-                let (code, why, results) = told(&mut story, 1, &[same, case]);
+                let (code, why, results) = update_features(&mut fixture, 1, &[same, case]);
                 assert_eq!((code, results), (ErrorCode::InvalidUpdateVersion, 0));
                 why.rsplit(": ").next().expect("a text").to_owned()
             })
@@ -207,6 +207,6 @@ mod tests {
         Invalid update version 30 for feature metadata.version. The controller does not support the given upgrade type.
         Invalid update version 1 for feature group.version. The controller does not support this feature.
         ");
-        assert!(story.records.is_empty());
+        assert!(fixture.records.is_empty());
     }
 }

@@ -12,13 +12,13 @@ mod recovery;
 mod restore;
 
 pub(super) use elections::elect;
-pub(super) use lost::{begin_anew, forget_out_of_reach, lose_replica};
+pub(super) use lost::{mark_replica_lost, remove_offline_from_elr, reset_replica};
 pub(super) use reassignment::{list as list_reassignments, reassign};
 pub(super) use recovery::recover;
-pub(super) use restore::{forget_replaced_directories, is_lost, is_recovering_from_restore, recover_from_restore};
+pub(super) use restore::{is_metadata_lost, is_recovering_from_restore, recover_from_restore, unassign_replaced_dirs};
 
 use super::brokers::check_epoch;
-use super::draft::Draft;
+use super::draft::MetadataDraft;
 use metadata::config::ElectionConfig;
 use metadata::image::{Image, PartitionImage};
 use metadata::record::{ConfigResource, LeaderRecoveryState, Record};
@@ -47,7 +47,7 @@ enum Election {
 }
 
 /// A change of one partition, before its consequences are known.
-struct Change<'a> {
+struct ChangeBuilder<'a> {
     state: &'a PartitionImage,
     config: ElectionConfig,
     election: Election,
@@ -64,9 +64,9 @@ struct Change<'a> {
     leader_recovery_state: LeaderRecoveryState,
 }
 
-impl<'a> Change<'a> {
+impl<'a> ChangeBuilder<'a> {
     /// No change; elections aside.
-    fn of(state: &'a PartitionImage, config: ElectionConfig, acceptable: &'a dyn Fn(BrokerId) -> bool) -> Self {
+    fn new(state: &'a PartitionImage, config: ElectionConfig, acceptable: &'a dyn Fn(BrokerId) -> bool) -> Self {
         Self {
             state,
             config,
@@ -83,12 +83,12 @@ impl<'a> Change<'a> {
 
     /// The partition as it is to be: ELR, leader and last known leader follow from the rest
     /// (`PartitionChangeBuilder.build`). Epochs are left as they were.
-    fn outcome(mut self) -> PartitionImage {
+    fn build(mut self) -> PartitionImage {
         self.complete_reassignment();
         let mut elr = self.eligible();
         let elected = self.elect(&elr);
         let leader = match elected {
-            Elected::Clean(leader) => {
+            ElectionResult::Clean(leader) => {
                 if self.isr.is_empty() {
                     runtime::reachable!("controller: nobody is in sync, and an eligible replica leads");
                     elr.retain(|replica| *replica != leader);
@@ -96,14 +96,14 @@ impl<'a> Change<'a> {
                 }
                 Some(leader)
             }
-            Elected::Unclean(leader) => {
+            ElectionResult::Unclean(leader) => {
                 runtime::reachable!("controller: a leader is elected that may lack records");
                 elr.clear();
                 self.isr = vec![leader];
                 self.leader_recovery_state = LeaderRecoveryState::Recovering;
                 Some(leader)
             }
-            Elected::Nobody => None,
+            ElectionResult::NoLeader => None,
         };
         // The leader that was elected may be all that was waited for.
         self.complete_reassignment();
@@ -151,11 +151,12 @@ impl<'a> Change<'a> {
         let in_sync = |replica: &BrokerId| self.isr.contains(replica);
         let complete = !target.is_empty() && target.iter().all(in_sync);
         // Z21 of the bug zoo is the rule before KAFKA-15665: it was enough that whoever came was in sync.
-        let hasty = runtime::mutant!("Z21") && target.iter().any(in_sync) && self.adding_replicas.iter().all(in_sync);
-        if hasty && !complete {
+        let premature =
+            runtime::mutant!("Z21") && target.iter().any(in_sync) && self.adding_replicas.iter().all(in_sync);
+        if premature && !complete {
             runtime::mutant_diverged!("Z21");
         }
-        if !(complete || hasty) {
+        if !(complete || premature) {
             return;
         }
         runtime::reachable!("controller: a reassignment is complete");
@@ -180,7 +181,7 @@ impl<'a> Change<'a> {
         self.replicas.iter().copied().filter(eligible).collect()
     }
 
-    fn elect(&self, elr: &[BrokerId]) -> Elected {
+    fn elect(&self, elr: &[BrokerId]) -> ElectionResult {
         let leader = self.state.leader;
         let replicas = &self.replicas;
         let valid = |replica: BrokerId| {
@@ -191,42 +192,42 @@ impl<'a> Change<'a> {
         let first_choices = [preferred, leader];
         let mut choices = first_choices.into_iter().flatten().chain(replicas.iter().copied());
         if let Some(leader) = choices.find(|replica| valid(*replica)) {
-            return Elected::Clean(leader);
+            return ElectionResult::Clean(leader);
         }
         // Where there was never another replica, there is nobody to wait for.
         if let ([], [], [only]) = (&*self.isr, elr, &*self.state.replicas)
             && replicas.contains(only)
             && (self.acceptable)(*only)
         {
-            return Elected::Unclean(*only);
+            return ElectionResult::Unclean(*only);
         }
         // One that is being added may have nothing yet.
         let may_lead = replicas.iter().copied().filter(|replica| (self.acceptable)(*replica));
-        let anybody = may_lead.min_by_key(|replica| self.adding_replicas.contains(replica));
-        match (self.election, anybody) {
-            (Election::Unclean, Some(leader)) => Elected::Unclean(leader),
+        let fallback = may_lead.min_by_key(|replica| self.adding_replicas.contains(replica));
+        match (self.election, fallback) {
+            (Election::Unclean, Some(leader)) => ElectionResult::Unclean(leader),
             (Election::Recovery(leader), _) if replicas.contains(&leader) && (self.acceptable)(leader) => {
-                Elected::Unclean(leader)
+                ElectionResult::Unclean(leader)
             }
-            _ => Elected::Nobody,
+            _ => ElectionResult::NoLeader,
         }
     }
 }
 
 /// What an election came to.
-enum Elected {
+enum ElectionResult {
     /// The leader holds all that is committed.
     Clean(BrokerId),
     /// The leader may lack committed records: a declared loss.
     Unclean(BrokerId),
     /// There is no leader.
-    Nobody,
+    NoLeader,
 }
 
 /// The record that turns one state of a partition into another, if they differ. Naming the leader is what raises the
 /// leader epoch, so it is named only when it changes, or when somebody is a replica no more: nobody may count on what was
 /// known of that one (`PartitionChangeBuilder.triggerLeaderEpochBumpForReplicaReassignmentIfNeeded`).
-fn difference(of: TopicPartition, old: &PartitionImage, new: &PartitionImage) -> Option<Record> {
+fn change_record(tp: TopicPartition, old: &PartitionImage, new: &PartitionImage) -> Option<Record> {
     fn changed<T: PartialEq + Clone>(old: &T, new: &T) -> Option<T> {
         (old != new).then(|| new.clone())
     }
@@ -247,7 +248,7 @@ fn difference(of: TopicPartition, old: &PartitionImage, new: &PartitionImage) ->
         || replicas.is_some()
         || adding_replicas.is_some()
         || removing_replicas.is_some();
-    let TopicPartition { topic_id, partition } = of;
+    let TopicPartition { topic_id, partition } = tp;
     any.then_some(Record::PartitionChange {
         topic_id,
         partition,
@@ -264,7 +265,7 @@ fn difference(of: TopicPartition, old: &PartitionImage, new: &PartitionImage) ->
 
 /// Whether a record elects a leader uncleanly, given the partition before it: from outside ISR and ELR. What is
 /// committed may be lost then, and is declared lost by this very record.
-pub fn unclean_election(before: &PartitionImage, record: &Record) -> bool {
+pub fn is_unclean_election(before: &PartitionImage, record: &Record) -> bool {
     match record {
         Record::PartitionChange { leader: Some(Some(leader)), leader_recovery_state, .. } => {
             let state = leader_recovery_state.unwrap_or(before.leader_recovery_state);
@@ -276,17 +277,17 @@ pub fn unclean_election(before: &PartitionImage, record: &Record) -> bool {
 }
 
 /// The change that a topic's settings allow, before anything is changed.
-fn change_of<'a>(
+fn new_change<'a>(
     config: ElectionConfig,
     state: &'a PartitionImage,
     acceptable: &'a dyn Fn(BrokerId) -> bool,
-) -> Change<'a> {
-    Change::of(state, config, acceptable)
+) -> ChangeBuilder<'a> {
+    ChangeBuilder::new(state, config, acceptable)
 }
 
 /// Why a broker leaves the in-sync replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Leaving {
+pub(super) enum RemovalKind {
     /// It is fenced, or shuts down: what it had, it has.
     Clean,
     /// It stopped without saying that its logs were flushed, or is gone for good: it is not eligible either.
@@ -295,33 +296,33 @@ pub(super) enum Leaving {
 
 /// Takes a broker out of every ISR (and out of every ELR, if it leaves uncleanly), and gives what it led to others
 /// (`ReplicationControlManager.generateLeaderAndIsrUpdates`).
-pub(super) fn remove_broker(draft: &mut Draft<'_>, broker_id: BrokerId, leaving: Leaving) {
-    let concerned = |state: &PartitionImage| {
-        state.isr.contains(&broker_id) || (leaving == Leaving::Unclean && state.elr.contains(&broker_id))
+pub(super) fn remove_broker(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, kind: RemovalKind) {
+    let affected = |state: &PartitionImage| {
+        state.isr.contains(&broker_id) || (kind == RemovalKind::Unclean && state.elr.contains(&broker_id))
     };
-    change_each(draft, concerned, |image, state, config| {
-        let acceptable = |replica| replica != broker_id && is_acceptable(image, state, replica);
-        let mut change = change_of(config, state, &acceptable);
+    change_each(draft, affected, |image, state, config| {
+        let acceptable = |replica| replica != broker_id && is_electable(image, state, replica);
+        let mut change = new_change(config, state, &acceptable);
         change.isr.retain(|replica| *replica != broker_id);
-        change.unclean = (leaving == Leaving::Unclean).then_some(broker_id);
-        change.outcome()
+        change.unclean = (kind == RemovalKind::Unclean).then_some(broker_id);
+        change.build()
     });
 }
 
 /// As [`remove_broker`] of a broker that leaves uncleanly, for some partitions: it has lost records of them while it was stopped.
-pub(super) fn remove_damaged(draft: &mut Draft<'_>, broker_id: BrokerId, damaged: &[(String, PartitionIndex)]) {
+pub(super) fn remove_corrupt(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, corrupt: &[(String, PartitionIndex)]) {
     let image = draft.image().clone();
-    for (topic, partition) in damaged {
+    for (topic, partition) in corrupt {
         let Some(topic) = image.topic_by_name(topic) else { continue };
         let Some(state) = topic.partition(*partition).filter(|state| state.replicas.contains(&broker_id)) else {
             continue;
         };
-        let acceptable = |replica| replica != broker_id && is_acceptable(&image, state, replica);
-        let mut change = change_of(draft.election_config(&topic.name), state, &acceptable);
+        let acceptable = |replica| replica != broker_id && is_electable(&image, state, replica);
+        let mut change = new_change(draft.election_config(&topic.name), state, &acceptable);
         change.isr.retain(|replica| *replica != broker_id);
         change.unclean = Some(broker_id);
-        let of = TopicPartition { topic_id: topic.id, partition: *partition };
-        if let Some(record) = difference(of, state, &change.outcome()) {
+        let tp = TopicPartition { topic_id: topic.id, partition: *partition };
+        if let Some(record) = change_record(tp, state, &change.build()) {
             draft.push(record);
         }
     }
@@ -329,22 +330,22 @@ pub(super) fn remove_damaged(draft: &mut Draft<'_>, broker_id: BrokerId, damaged
 
 /// Takes a broker out of the ISRs of what it keeps in directories that failed, and gives what it led there to others
 /// (`ReplicationControlManager.handleDirectoriesOffline`). What is there it still has: it stays eligible.
-pub(super) fn remove_offline_replicas(draft: &mut Draft<'_>, broker_id: BrokerId) {
-    let concerned = |state: &PartitionImage| state.isr.contains(&broker_id);
-    change_each(draft, concerned, |image, state, config| {
+pub(super) fn remove_offline_replicas(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
+    let affected = |state: &PartitionImage| state.isr.contains(&broker_id);
+    change_each(draft, affected, |image, state, config| {
         if image.is_online(state, broker_id) {
             return state.clone();
         }
-        let acceptable = |replica| is_acceptable(image, state, replica);
-        let mut change = change_of(config, state, &acceptable);
+        let acceptable = |replica| is_electable(image, state, replica);
+        let mut change = new_change(config, state, &acceptable);
         change.isr.retain(|replica| *replica != broker_id);
-        change.outcome()
+        change.build()
     });
 }
 
 /// Whether a replica may lead: its broker is active, and its log directory works
 /// (`ReplicationControlManager.isAcceptableLeader`).
-fn is_acceptable(image: &Image, state: &PartitionImage, replica: BrokerId) -> bool {
+fn is_electable(image: &Image, state: &PartitionImage, replica: BrokerId) -> bool {
     let is_online = image.is_online(state, replica);
     if !is_online && runtime::mutant!("S38") {
         runtime::mutant_diverged!("S38");
@@ -355,29 +356,29 @@ fn is_acceptable(image: &Image, state: &PartitionImage, replica: BrokerId) -> bo
 
 /// Elects leaders where there are none, after somebody became able to lead
 /// (`ReplicationControlManager.handleBrokerUnfenced`).
-pub(super) fn elect_missing_leaders(draft: &mut Draft<'_>) {
+pub(super) fn elect_missing_leaders(draft: &mut MetadataDraft<'_>) {
     change_each(
         draft,
         |state| state.leader.is_none(),
-        |image, state, config| change_of(config, state, &|replica| is_acceptable(image, state, replica)).outcome(),
+        |image, state, config| new_change(config, state, &|replica| is_electable(image, state, replica)).build(),
     );
 }
 
 /// Gives partitions back to preferred leaders that are in sync again, a bounded number at once
 /// (`ReplicationControlManager.maybeBalancePartitionLeaders`).
-pub(super) fn balance_leaders(draft: &mut Draft<'_>) {
+pub(super) fn balance_leaders(draft: &mut MetadataDraft<'_>) {
     let mut elections = 0;
     let imbalanced = |state: &PartitionImage| {
         let preferred = state.preferred_leader().filter(|preferred| state.isr.contains(preferred));
         preferred.is_some() && preferred != state.leader
     };
     change_each(draft, imbalanced, |image, state, config| {
-        let acceptable = |replica| is_acceptable(image, state, replica);
-        let mut change = change_of(config, state, &acceptable);
+        let acceptable = |replica| is_electable(image, state, replica);
+        let mut change = new_change(config, state, &acceptable);
         if elections < ELECTIONS_PER_BALANCE {
             change.election = Election::Preferred;
         }
-        let outcome = change.outcome();
+        let outcome = change.build();
         elections += usize::from(outcome.leader != state.leader);
         outcome
     });
@@ -385,55 +386,55 @@ pub(super) fn balance_leaders(draft: &mut Draft<'_>) {
 
 /// Forgets who is eligible where enough are in sync: `min.insync.replicas` may have been lowered since, and the high
 /// watermark moves without them from then on.
-pub(super) fn settle_eligible(draft: &mut Draft<'_>) {
+pub(super) fn update_elrs(draft: &mut MetadataDraft<'_>) {
     change_each(
         draft,
         |state| !state.elr.is_empty(),
-        |image, state, config| change_of(config, state, &|replica| is_acceptable(image, state, replica)).outcome(),
+        |image, state, config| new_change(config, state, &|replica| is_electable(image, state, replica)).build(),
     );
 }
 
 /// As [`settle_eligible`], for settings that are about to be recorded: nobody is eligible where enough are in sync, after
 /// each single record.
-pub(super) fn settle_eligible_before(draft: &mut Draft<'_>, resource: &ConfigResource, settings: &[Record]) {
-    let mut coming = Draft::new(draft.image(), draft.properties());
-    for setting in settings {
-        coming.push(setting.clone());
+pub(super) fn update_elrs_before(draft: &mut MetadataDraft<'_>, resource: &ConfigResource, configs: &[Record]) {
+    let mut pending = MetadataDraft::new(draft.image(), draft.properties());
+    for record in configs {
+        pending.push(record.clone());
     }
-    let config_of = |draft: &Draft<'_>, topic: &str| ElectionConfig {
-        min_insync_replicas: coming.election_config(topic).min_insync_replicas,
+    let config_of = |draft: &MetadataDraft<'_>, topic: &str| ElectionConfig {
+        min_insync_replicas: pending.election_config(topic).min_insync_replicas,
         ..draft.election_config(topic)
     };
-    change_each_under(
+    change_each_with(
         draft,
         resource,
         config_of,
         |state| !state.elr.is_empty(),
-        |image, state, config| change_of(config, state, &|replica| is_acceptable(image, state, replica)).outcome(),
+        |image, state, config| new_change(config, state, &|replica| is_electable(image, state, replica)).build(),
     );
 }
 
 /// Changes every partition that `concerned` picks to what `outcome` makes of it.
 fn change_each(
-    draft: &mut Draft<'_>,
-    concerned: impl Fn(&PartitionImage) -> bool,
+    draft: &mut MetadataDraft<'_>,
+    affected: impl Fn(&PartitionImage) -> bool,
     outcome: impl FnMut(&Image, &PartitionImage, ElectionConfig) -> PartitionImage,
 ) {
-    change_each_under(
+    change_each_with(
         draft,
         &ConfigResource::Broker(None),
         |draft, topic| draft.election_config(topic),
-        concerned,
+        affected,
         outcome,
     );
 }
 
 /// As [`change_each`], for the topics that a resource's settings concern, and under these settings of each.
-fn change_each_under(
-    draft: &mut Draft<'_>,
+fn change_each_with(
+    draft: &mut MetadataDraft<'_>,
     resource: &ConfigResource,
-    config_of: impl Fn(&Draft<'_>, &str) -> ElectionConfig,
-    concerned: impl Fn(&PartitionImage) -> bool,
+    config_of: impl Fn(&MetadataDraft<'_>, &str) -> ElectionConfig,
+    affected: impl Fn(&PartitionImage) -> bool,
     mut outcome: impl FnMut(&Image, &PartitionImage, ElectionConfig) -> PartitionImage,
 ) {
     let image = draft.image().clone();
@@ -444,10 +445,10 @@ fn change_each_under(
     };
     for topic in topics {
         let mut config = None;
-        for (partition, state) in topic.partitions().filter(|(_, state)| concerned(state)) {
+        for (partition, state) in topic.partitions().filter(|(_, state)| affected(state)) {
             let config = *config.get_or_insert_with(|| config_of(draft, &topic.name));
-            let of = TopicPartition { topic_id: topic.id, partition };
-            if let Some(record) = difference(of, state, &outcome(&image, state, config)) {
+            let tp = TopicPartition { topic_id: topic.id, partition };
+            if let Some(record) = change_record(tp, state, &outcome(&image, state, config)) {
                 draft.push(record);
             }
         }
@@ -455,35 +456,35 @@ fn change_each_under(
 }
 
 /// Whether a broker leads anything.
-pub(super) fn leads_anything(image: &Image, broker_id: BrokerId) -> bool {
+pub(super) fn has_leaderships(image: &Image, broker_id: BrokerId) -> bool {
     image.partitions().any(|(_, state)| state.leader == Some(broker_id))
 }
 
 /// Changes in-sync replicas as their leaders ask (`ReplicationControlManager.alterPartition`, KIP-497).
-pub(super) fn alter(draft: &mut Draft<'_>, request: &AlterPartitionRequest) -> AlterPartitionResponse {
+pub(super) fn alter(draft: &mut MetadataDraft<'_>, request: &AlterPartitionRequest) -> AlterPartitionResponse {
     let sender = BrokerId::from(request.broker_id);
     if let Err(code) = check_epoch(draft.image(), sender, BrokerEpoch(request.broker_epoch)) {
         return AlterPartitionResponse::default().with_error_code(code as i16);
     }
     let mut topics = Vec::with_capacity(request.topics.len());
-    for asked in &request.topics {
-        let topic_id = TopicId(asked.topic_id);
+    for topic in &request.topics {
+        let topic_id = TopicId(topic.topic_id);
         let alter = |partition| alter_one(draft, sender, topic_id, partition);
-        let partitions = asked.partitions.iter().map(alter).collect();
-        topics.push(response::TopicData::default().with_topic_id(asked.topic_id).with_partitions(partitions));
+        let partitions = topic.partitions.iter().map(alter).collect();
+        topics.push(response::TopicData::default().with_topic_id(topic.topic_id).with_partitions(partitions));
     }
     AlterPartitionResponse::default().with_topics(topics)
 }
 
 fn alter_one(
-    draft: &mut Draft<'_>,
+    draft: &mut MetadataDraft<'_>,
     sender: BrokerId,
     topic_id: TopicId,
-    asked: &PartitionData,
+    proposal: &PartitionData,
 ) -> response::PartitionData {
-    let answer = response::PartitionData::default().with_partition_index(asked.partition_index);
-    let of = TopicPartition { topic_id, partition: PartitionIndex(asked.partition_index) };
-    let (isr, leader_recovery_state) = match validate(draft.image(), sender, of, asked) {
+    let result = response::PartitionData::default().with_partition_index(proposal.partition_index);
+    let tp = TopicPartition { topic_id, partition: PartitionIndex(proposal.partition_index) };
+    let (isr, leader_recovery_state) = match validate(draft.image(), sender, tp, proposal) {
         Ok(valid) => valid,
         Err(code) => {
             runtime::sometimes!(
@@ -498,24 +499,24 @@ fn alter_one(
                 code == ErrorCode::IneligibleReplica,
                 "controller: who must not be in sync is asked for"
             );
-            return answer.with_error_code(code as i16);
+            return result.with_error_code(code as i16);
         }
     };
     let image = draft.image().clone();
-    let (topic, state) = image.topic(topic_id).zip(image.partition(of)).expect("validated just now");
-    let acceptable = |replica| is_acceptable(&image, state, replica);
-    let mut change = change_of(draft.election_config(&topic.name), state, &acceptable);
+    let (topic, state) = image.topic(topic_id).zip(image.partition(tp)).expect("validated just now");
+    let acceptable = |replica| is_electable(&image, state, replica);
+    let mut change = new_change(draft.election_config(&topic.name), state, &acceptable);
     change.isr = isr;
     change.leader_recovery_state = leader_recovery_state;
-    if let Some(record) = difference(of, state, &change.outcome()) {
+    if let Some(record) = change_record(tp, state, &change.build()) {
         draft.push(record);
     }
-    let state = draft.image().partition(of).expect("a change removes no partition");
+    let state = draft.image().partition(tp).expect("a change removes no partition");
     if state.leader != Some(sender) {
         runtime::reachable!("controller: a leader's own proposal deposes it");
-        return answer.with_error_code(ErrorCode::NewLeaderElected as i16);
+        return result.with_error_code(ErrorCode::NewLeaderElected as i16);
     }
-    answer
+    result
         .with_leader_id(WireBrokerId(sender.0))
         .with_leader_epoch(state.leader_epoch.0)
         .with_isr(state.isr.iter().map(|replica| WireBrokerId(replica.0)).collect())
@@ -527,14 +528,15 @@ fn alter_one(
 fn validate(
     image: &Image,
     sender: BrokerId,
-    of: TopicPartition,
-    asked: &PartitionData,
+    tp: TopicPartition,
+    proposal: &PartitionData,
 ) -> Result<(Vec<BrokerId>, LeaderRecoveryState), ErrorCode> {
-    if of.topic_id == TopicId::ZERO || image.topic(of.topic_id).is_none() {
+    if tp.topic_id == TopicId::ZERO || image.topic(tp.topic_id).is_none() {
         return Err(ErrorCode::UnknownTopicId);
     }
-    let state = image.partition(of).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let (leader_epoch, partition_epoch) = (LeaderEpoch(asked.leader_epoch), PartitionEpoch(asked.partition_epoch));
+    let state = image.partition(tp).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let (leader_epoch, partition_epoch) =
+        (LeaderEpoch(proposal.leader_epoch), PartitionEpoch(proposal.partition_epoch));
     // A leader that knows more than this controller has heard of a newer one.
     if leader_epoch > state.leader_epoch || partition_epoch > state.partition_epoch {
         return Err(ErrorCode::NotController);
@@ -548,15 +550,15 @@ fn validate(
     if partition_epoch < state.partition_epoch {
         return Err(ErrorCode::InvalidUpdateVersion);
     }
-    let proposed = proposed_isr(asked);
+    let proposed = proposed_isr(proposal);
     let isr: Vec<BrokerId> = proposed.iter().map(|member| BrokerId::from(member.broker_id)).collect();
     let duplicate = isr.iter().enumerate().any(|(at, member)| isr[..at].contains(member));
-    let outsider = isr.iter().any(|member| !state.replicas.contains(member));
+    let non_replica = isr.iter().any(|member| !state.replicas.contains(member));
     // An empty ISR lacks the leader, too.
-    if duplicate || outsider || !isr.contains(&sender) {
+    if duplicate || non_replica || !isr.contains(&sender) {
         return Err(ErrorCode::InvalidRequest);
     }
-    let recovery = LeaderRecoveryState::from_code(asked.leader_recovery_state).ok_or(ErrorCode::InvalidRequest)?;
+    let recovery = LeaderRecoveryState::from_code(proposal.leader_recovery_state).ok_or(ErrorCode::InvalidRequest)?;
     if recovery == LeaderRecoveryState::Recovering
         && (isr.len() > 1 || state.leader_recovery_state == LeaderRecoveryState::Recovered)
     {
@@ -569,12 +571,12 @@ fn validate(
 }
 
 /// The proposed in-sync replicas: with broker epochs from version 3 on, without them before.
-fn proposed_isr(asked: &PartitionData) -> Vec<BrokerState> {
+fn proposed_isr(proposal: &PartitionData) -> Vec<BrokerState> {
     let without_epoch = |id: &WireBrokerId| BrokerState::default().with_broker_id(*id).with_broker_epoch(-1);
-    if asked.new_isr_with_epochs.is_empty() {
-        asked.new_isr.iter().map(without_epoch).collect()
+    if proposal.new_isr_with_epochs.is_empty() {
+        proposal.new_isr.iter().map(without_epoch).collect()
     } else {
-        asked.new_isr_with_epochs.clone()
+        proposal.new_isr_with_epochs.clone()
     }
 }
 
@@ -583,16 +585,16 @@ fn proposed_isr(asked: &PartitionData) -> Vec<BrokerState> {
 fn is_eligible(image: &Image, state: &PartitionImage, member: &BrokerState) -> bool {
     let broker_id = BrokerId::from(member.broker_id);
     image.broker(broker_id).is_some_and(|broker| {
-        let same_life = member.broker_epoch == BrokerEpoch::UNKNOWN.0 || member.broker_epoch == broker.epoch.0;
-        if broker.is_active() && !same_life && runtime::mutant!("Z08") {
+        let same_epoch = member.broker_epoch == BrokerEpoch::UNKNOWN.0 || member.broker_epoch == broker.epoch.0;
+        if broker.is_active() && !same_epoch && runtime::mutant!("Z08") {
             runtime::mutant_diverged!("Z08");
             return true;
         }
-        if !broker.is_active() && same_life && runtime::mutant!("Z09") {
+        if !broker.is_active() && same_epoch && runtime::mutant!("Z09") {
             runtime::mutant_diverged!("Z09");
             return true;
         }
-        broker.is_active() && same_life && image.is_online(state, broker_id)
+        broker.is_active() && same_epoch && image.is_online(state, broker_id)
     })
 }
 

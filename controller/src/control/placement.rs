@@ -65,14 +65,14 @@ pub(super) fn place(
     if replicas > brokers.len() {
         return Err(PlacementError::TooFewBrokers { wanted: replication_factor, registered: brokers.len() });
     }
-    let mut racks = Racks::new(brokers, seed);
+    let mut racks = RackList::new(brokers, seed);
     Ok((0..partitions).map(|_| racks.place(replicas)).collect())
 }
 
 /// Numbers that look random and follow from a seed (SplitMix64).
-struct Scatter(u64);
+struct SplitMix64(u64);
 
-impl Scatter {
+impl SplitMix64 {
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -93,16 +93,16 @@ impl Scatter {
 }
 
 /// Brokers in the order in which they are handed out; each round starts one further on.
-struct Circle {
+struct BrokerList {
     brokers: Vec<BrokerId>,
     start: usize,
     taken: usize,
     round: u64,
 }
 
-impl Circle {
-    fn new(brokers: Vec<BrokerId>, scatter: &mut Scatter) -> Self {
-        let start = if brokers.is_empty() { 0 } else { scatter.below(brokers.len()) };
+impl BrokerList {
+    fn new(brokers: Vec<BrokerId>, rng: &mut SplitMix64) -> Self {
+        let start = if brokers.is_empty() { 0 } else { rng.below(brokers.len()) };
         Self { brokers, start, taken: 0, round: 0 }
     }
 
@@ -125,13 +125,13 @@ impl Circle {
 
 /// The brokers of one rack.
 struct Rack {
-    unfenced: Circle,
-    fenced: Circle,
+    unfenced: BrokerList,
+    fenced: BrokerList,
 }
 
-struct Racks {
+struct RackList {
     racks: Vec<Rack>,
-    scatter: Scatter,
+    rng: SplitMix64,
     unfenced: usize,
     /// The rack that the next partition starts with.
     start: usize,
@@ -139,22 +139,22 @@ struct Racks {
     round: u64,
 }
 
-impl Racks {
+impl RackList {
     fn new(brokers: &[UsableBroker], seed: u64) -> Self {
-        let mut scatter = Scatter(seed);
+        let mut rng = SplitMix64(seed);
         let mut by_rack: BTreeMap<Option<&str>, (Vec<BrokerId>, Vec<BrokerId>)> = BTreeMap::new();
         for broker in brokers {
             let (unfenced, fenced) = by_rack.entry(broker.rack.as_deref()).or_default();
             if broker.fenced { fenced.push(broker.id) } else { unfenced.push(broker.id) }
         }
         let rack = |(unfenced, fenced)| Rack {
-            unfenced: Circle::new(unfenced, &mut scatter),
-            fenced: Circle::new(fenced, &mut scatter),
+            unfenced: BrokerList::new(unfenced, &mut rng),
+            fenced: BrokerList::new(fenced, &mut rng),
         };
         let racks: Vec<Rack> = by_rack.into_values().map(rack).collect();
-        let start = scatter.below(racks.len());
+        let start = rng.below(racks.len());
         let unfenced = brokers.iter().filter(|broker| !broker.fenced).count();
-        Self { racks, scatter, unfenced, start, round: 0 }
+        Self { racks, rng, unfenced, start, round: 0 }
     }
 
     /// The replicas of the next partition.
@@ -174,11 +174,11 @@ impl Racks {
         let (leader_rack, leader) = leader.expect("a round begins with every unfenced broker left, and there is one");
         let mut placed = vec![leader];
         // The leader's rack has given one replica: it is passed over once when its turn comes.
-        let mut passed = false;
+        let mut skipped = false;
         let mut rack = first;
         while placed.len() < replicas {
-            if rack == leader_rack && !passed {
-                passed = true;
+            if rack == leader_rack && !skipped {
+                skipped = true;
             } else {
                 let Rack { unfenced, fenced } = &mut self.racks[rack];
                 placed.extend(unfenced.next(round).or_else(|| fenced.next(round)));
@@ -189,10 +189,10 @@ impl Racks {
     }
 
     fn shuffle(&mut self) {
-        self.scatter.shuffle(&mut self.racks);
+        self.rng.shuffle(&mut self.racks);
         for rack in &mut self.racks {
-            self.scatter.shuffle(&mut rack.unfenced.brokers);
-            self.scatter.shuffle(&mut rack.fenced.brokers);
+            self.rng.shuffle(&mut rack.unfenced.brokers);
+            self.rng.shuffle(&mut rack.fenced.brokers);
         }
         self.start = 0;
     }

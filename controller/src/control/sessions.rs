@@ -15,7 +15,7 @@ use protocol::messages::BrokerHeartbeatRequest;
 use std::collections::BTreeMap;
 
 /// How long after a refused connect the second one is tried.
-pub const PROBE_AGAIN_MS: u64 = 100;
+pub const PROBE_INTERVAL_MS: u64 = 100;
 /// How long a broker that is looking for the active controller takes to find a new one.
 pub const FAILOVER_MS: u64 = 300;
 /// How long a running broker takes at most to find the active controller after its connection broke.
@@ -44,7 +44,7 @@ pub enum SessionEffect {
 
 /// What a probe found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProbeAnswer {
+pub enum ProbeResult {
     /// A broker process answered.
     Alive {
         /// Which start of it.
@@ -69,7 +69,7 @@ enum Suspicion {
     /// A probe is on its way, after so many refusals.
     Probing { refusals: u32 },
     /// It refused so many times, and is asked again at this time.
-    Waiting { refusals: u32, again_at: MonotonicMillis },
+    Waiting { refusals: u32, retry_at: MonotonicMillis },
 }
 
 /// One broker's session: of one registration.
@@ -79,7 +79,7 @@ struct Session {
     incarnation_id: IncarnationId,
     fenced: bool,
     /// The last heartbeat, or when the session began.
-    contact: MonotonicMillis,
+    last_contact: MonotonicMillis,
     /// The last record that the broker said it has applied.
     metadata_offset: Option<MetadataOffset>,
     /// The last heartbeat that this controller received.
@@ -93,17 +93,17 @@ struct Session {
 
 /// See the module.
 #[derive(Debug)]
-pub struct Sessions {
+pub struct BrokerSessions {
     timeout_ms: u64,
     by_broker: BTreeMap<BrokerId, Session>,
     /// The next offset of the image that the sessions were last compared with.
-    seen: MetadataOffset,
+    image_offset: MetadataOffset,
 }
 
-impl Sessions {
+impl BrokerSessions {
     /// No session yet; the timeout is `broker.session.timeout.ms`.
     pub fn new(timeout_ms: u64) -> Self {
-        Self { timeout_ms, by_broker: BTreeMap::new(), seen: MetadataOffset(0) }
+        Self { timeout_ms, by_broker: BTreeMap::new(), image_offset: MetadataOffset(0) }
     }
 
     /// Starts the session of every registered broker anew, and asks for a probe of each.
@@ -116,7 +116,7 @@ impl Sessions {
 
     /// Compares the sessions with the registrations: a new registration begins one, a removed or replaced one ends its.
     pub fn applied(&mut self, image: &Image, now: MonotonicMillis) {
-        self.seen = image.offset();
+        self.image_offset = image.offset();
         self.by_broker.retain(|broker_id, session| {
             image.broker(*broker_id).is_some_and(|broker| broker.epoch == session.broker_epoch)
         });
@@ -125,7 +125,7 @@ impl Sessions {
                 broker_epoch: broker.epoch,
                 incarnation_id: broker.incarnation_id,
                 fenced: broker.fenced,
-                contact: now,
+                last_contact: now,
                 metadata_offset: None,
                 heartbeat_at: None,
                 suspected_at: now,
@@ -144,7 +144,7 @@ impl Sessions {
         }
         if let Some(session) = self.by_broker.get_mut(&broker_id).filter(|session| session.broker_epoch == broker_epoch)
         {
-            session.contact = session.contact.max(now);
+            session.last_contact = session.last_contact.max(now);
             session.heartbeat_at = Some(now);
             session.metadata_offset =
                 session.metadata_offset.max(Some(MetadataOffset(request.current_metadata_offset)));
@@ -154,7 +154,7 @@ impl Sessions {
     }
 
     /// A broker was told that it may stop: its next start need not wait for this one's session to end.
-    pub fn let_go(&mut self, broker_id: BrokerId) {
+    pub fn end_session(&mut self, broker_id: BrokerId) {
         if let Some(session) = self.by_broker.get_mut(&broker_id) {
             session.dead = true;
             session.suspicion = Suspicion::None;
@@ -176,7 +176,7 @@ impl Sessions {
         &mut self,
         broker_id: BrokerId,
         broker_epoch: BrokerEpoch,
-        answer: ProbeAnswer,
+        result: ProbeResult,
         now: MonotonicMillis,
     ) -> Option<SessionEffect> {
         let session = self.by_broker.get_mut(&broker_id).filter(|session| session.broker_epoch == broker_epoch)?;
@@ -186,23 +186,23 @@ impl Sessions {
         if refusals == 0 {
             session.suspected_at = now;
         }
-        let (proven, refusals) = match answer {
-            ProbeAnswer::Alive { incarnation_id } if incarnation_id == session.incarnation_id => return None,
-            ProbeAnswer::Alive { .. } => (true, refusals),
-            ProbeAnswer::Refused if session.heartbeat_at.is_some() => (refusals > 0, refusals + 1),
-            ProbeAnswer::Refused => (now.since(session.suspected_at) >= FAILOVER_MS, refusals + 1),
+        let (proven, refusals) = match result {
+            ProbeResult::Alive { incarnation_id } if incarnation_id == session.incarnation_id => return None,
+            ProbeResult::Alive { .. } => (true, refusals),
+            ProbeResult::Refused if session.heartbeat_at.is_some() => (refusals > 0, refusals + 1),
+            ProbeResult::Refused => (now.since(session.suspected_at) >= FAILOVER_MS, refusals + 1),
             // Without a broken connection either, the broker may still wait for the previous controller.
-            ProbeAnswer::NeverReached { refused_while_alive: true } if session.heartbeat_at.is_none() => {
+            ProbeResult::NeverReached { refused_while_alive: true } if session.heartbeat_at.is_none() => {
                 (false, refusals)
             }
-            ProbeAnswer::NeverReached { .. } => (now.since(session.suspected_at) >= RECONNECT_MS, refusals + 1),
+            ProbeResult::NeverReached { .. } => (now.since(session.suspected_at) >= RECONNECT_MS, refusals + 1),
             // A process that is just ending still takes connections, and breaks them off.
-            ProbeAnswer::Unreachable => (false, refusals),
+            ProbeResult::Unreachable => (false, refusals),
         };
-        if !proven && now < session.contact.plus(self.timeout_ms) {
-            session.suspicion = Suspicion::Waiting { refusals, again_at: now.plus(PROBE_AGAIN_MS) };
+        if !proven && now < session.last_contact.plus(self.timeout_ms) {
+            session.suspicion = Suspicion::Waiting { refusals, retry_at: now.plus(PROBE_INTERVAL_MS) };
         }
-        proven.then(|| session.die(broker_id, true, now))
+        proven.then(|| session.presume_dead(broker_id, true, now))
     }
 
     /// The clock moved: what is due now. A broker that stays unfenced though it was taken for dead is named again after
@@ -211,10 +211,10 @@ impl Sessions {
         let mut effects = Vec::new();
         for (broker_id, session) in &mut self.by_broker {
             let (broker_id, broker_epoch) = (*broker_id, session.broker_epoch);
-            if !session.fenced && now >= session.contact.plus(self.timeout_ms) {
-                effects.push(session.die(broker_id, false, now));
-            } else if let Suspicion::Waiting { refusals, again_at } = session.suspicion
-                && now >= again_at
+            if !session.fenced && now >= session.last_contact.plus(self.timeout_ms) {
+                effects.push(session.presume_dead(broker_id, false, now));
+            } else if let Suspicion::Waiting { refusals, retry_at } = session.suspicion
+                && now >= retry_at
             {
                 session.suspicion = Suspicion::Probing { refusals };
                 effects.push(SessionEffect::Probe { broker_id, broker_epoch });
@@ -225,20 +225,22 @@ impl Sessions {
 
     /// When [`Sessions::tick`] has something to do next.
     pub fn next_deadline(&self) -> Option<MonotonicMillis> {
-        let expiry = |session: &Session| (!session.fenced).then(|| session.contact.plus(self.timeout_ms));
-        let again = |session: &Session| match session.suspicion {
-            Suspicion::Waiting { again_at, .. } => Some(again_at),
+        let expiry = |session: &Session| (!session.fenced).then(|| session.last_contact.plus(self.timeout_ms));
+        let retry = |session: &Session| match session.suspicion {
+            Suspicion::Waiting { retry_at, .. } => Some(retry_at),
             Suspicion::None | Suspicion::Probing { .. } => None,
         };
-        self.by_broker.values().flat_map(|session| [expiry(session), again(session)]).flatten().min()
+        self.by_broker.values().flat_map(|session| [expiry(session), retry(session)]).flatten().min()
     }
 
     /// Whether this registration of a broker still has a session: it was heard from within the timeout, and there is no
     /// evidence against it. A registration that is not applied yet lives.
     pub fn is_live(&self, broker_id: BrokerId, broker_epoch: BrokerEpoch, now: MonotonicMillis) -> bool {
         match self.by_broker.get(&broker_id).filter(|session| session.broker_epoch == broker_epoch) {
-            Some(session) => !session.dead && session.refusals() < 2 && now < session.contact.plus(self.timeout_ms),
-            None => broker_epoch.0 >= self.seen.0,
+            Some(session) => {
+                !session.dead && session.refusals() < 2 && now < session.last_contact.plus(self.timeout_ms)
+            }
+            None => broker_epoch.0 >= self.image_offset.0,
         }
     }
 
@@ -250,11 +252,11 @@ impl Sessions {
 
     /// Whether every active broker has said that it applied the record at `offset`
     /// (`BrokerHeartbeatManager.lowestActiveOffset`).
-    pub fn all_passed(&self, image: &Image, offset: MetadataOffset) -> bool {
-        let passed = |broker_id: BrokerId| {
+    pub fn all_applied(&self, image: &Image, offset: MetadataOffset) -> bool {
+        let has_applied = |broker_id: BrokerId| {
             self.by_broker.get(&broker_id).is_some_and(|session| session.metadata_offset >= Some(offset))
         };
-        image.brokers().filter(|(_, broker)| broker.is_active()).all(|(broker_id, _)| passed(broker_id))
+        image.brokers().filter(|(_, broker)| broker.is_active()).all(|(broker_id, _)| has_applied(broker_id))
     }
 }
 
@@ -268,9 +270,9 @@ impl Session {
     }
 
     /// Takes the broker for dead, and lets another timeout run from here.
-    fn die(&mut self, broker_id: BrokerId, refused: bool, now: MonotonicMillis) -> SessionEffect {
+    fn presume_dead(&mut self, broker_id: BrokerId, refused: bool, now: MonotonicMillis) -> SessionEffect {
         self.dead = true;
-        self.contact = now;
+        self.last_contact = now;
         self.suspicion = Suspicion::None;
         SessionEffect::Fence { broker_id, broker_epoch: self.broker_epoch, refused }
     }

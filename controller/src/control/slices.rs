@@ -10,8 +10,8 @@ use protocol::topic_name;
 use std::collections::BTreeMap;
 
 /// A slice is full with so many topics or resources, or with so many bytes.
-const ELEMENTS_ENOUGH: usize = 500;
-const BYTES_ENOUGH: usize = 256 << 10;
+const SLICE_ELEMENTS: usize = 500;
+const SLICE_BYTES: usize = 256 << 10;
 
 impl ControlRequest {
     /// The requests to decide in place of this one, in order; at least one.
@@ -21,7 +21,8 @@ impl ControlRequest {
                 if !topics::is_too_large(properties, &request) =>
             {
                 let topics = std::mem::take(&mut request.topics).into_iter().zip(topic_ids);
-                let slices = slice(topics, |(topic, _)| (topic_name::in_metrics(&topic.name), size(topic, 2)));
+                let slices =
+                    slice(topics, |(topic, _)| (topic_name::unify_collision_chars(&topic.name), size(topic, 2)));
                 let mut next_seed = placement_seed;
                 let create = |slice: Vec<_>| {
                     let placement_seed = next_seed;
@@ -66,7 +67,7 @@ impl ControlResponse {
 
 /// About how many bytes of records an element of a request makes: as many as it has in this version of its API.
 fn size(element: &impl Encodable, version: i16) -> usize {
-    element.compute_size(version).unwrap_or(BYTES_ENOUGH)
+    element.compute_size(version).unwrap_or(SLICE_BYTES)
 }
 
 /// Distributes elements by their names and sizes.
@@ -75,7 +76,7 @@ fn slice<T>(elements: impl Iterator<Item = T>, describe: impl Fn(&T) -> (String,
     for element in elements {
         let (name, size) = describe(&element);
         let at = *slice_of.entry(name).or_insert_with(|| {
-            if bytes >= BYTES_ENOUGH || slices[slices.len() - 1].len() >= ELEMENTS_ENOUGH {
+            if bytes >= SLICE_BYTES || slices[slices.len() - 1].len() >= SLICE_ELEMENTS {
                 slices.push(Vec::new());
                 bytes = 0;
             }
@@ -113,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn slices_keep_the_checks_of_the_whole_request() {
+    fn slicing_preserves_duplicate_and_size_checks() {
         let names = || (0..1_200).map(|number| format!("topic.{number}"));
         assert_eq!(sizes(names(), 1), [500, 500, 200]);
         assert_eq!(sizes(names().chain(["topic.1".into(), "topic_2".into()]), 1), [502, 500, 200]);

@@ -7,9 +7,9 @@ mod expansion;
 
 pub(super) use expansion::expand;
 
-use super::configs::{self, Refusal};
-use super::directories::Loads;
-use super::draft::Draft;
+use super::configs::{self, ApiError};
+use super::directories::DirectoryLoads;
+use super::draft::MetadataDraft;
 use super::placement;
 use metadata::config::Properties;
 use metadata::image::Image;
@@ -41,27 +41,27 @@ const DELETION_DISABLED_SINCE: i16 = 3;
 /// TOPIC_ALREADY_EXISTS (36), INVALID_CONFIG (40), INVALID_PARTITIONS (37), INVALID_REPLICATION_FACTOR (38),
 /// INVALID_REPLICA_ASSIGNMENT (39), POLICY_VIOLATION (44) for a request of more than ten thousand partitions.
 pub(super) fn create(
-    draft: &mut Draft<'_>,
+    draft: &mut MetadataDraft<'_>,
     request: &CreateTopicsRequest,
     topic_ids: &[TopicId],
     placement_seed: u64,
 ) -> CreateTopicsResponse {
     assert!(topic_ids.len() >= request.topics.len(), "{} ids for {} topics", topic_ids.len(), request.topics.len());
-    let twice = names_given_twice(request.topics.iter().map(|topic| topic.name.as_str()));
+    let duplicates = duplicate_names(request.topics.iter().map(|topic| topic.name.as_str()));
     let is_too_large = is_too_large(draft.properties(), request);
     let mut results = Vec::with_capacity(request.topics.len());
     let mut reported = BTreeSet::new();
-    let mut index = TopicIndex { loads: Loads::of(draft.image()), names: None };
+    let mut index = TopicIndex { loads: DirectoryLoads::from_image(draft.image()), names: None };
     for (at, (topic, topic_id)) in request.topics.iter().zip(topic_ids).enumerate() {
         let name = topic.name.as_str();
-        let created = if twice.contains(name) {
+        let created = if duplicates.contains(name) {
             if !reported.insert(name) {
                 continue;
             }
             Err((ErrorCode::InvalidRequest, "Duplicate topic name.".to_owned()))
         } else if is_too_large {
-            let why = "Excessively large number of partitions per request.";
-            Err((ErrorCode::PolicyViolation, why.to_owned()))
+            let reason = "Excessively large number of partitions per request.";
+            Err((ErrorCode::PolicyViolation, reason.to_owned()))
         } else {
             create_one(draft, &mut index, topic, *topic_id, placement_seed.wrapping_add(at as u64))
         };
@@ -76,19 +76,19 @@ pub(super) fn create(
 }
 
 /// The names that stand in a list more than once.
-fn names_given_twice<'a>(names: impl Iterator<Item = &'a str>) -> BTreeSet<&'a str> {
-    let mut once = BTreeSet::new();
-    names.filter(|name| !once.insert(*name)).collect()
+fn duplicate_names<'a>(names: impl Iterator<Item = &'a str>) -> BTreeSet<&'a str> {
+    let mut seen = BTreeSet::new();
+    names.filter(|name| !seen.insert(*name)).collect()
 }
 
 /// Whether a request asks for more partitions than one may create.
 pub(super) fn is_too_large(properties: &Properties, request: &CreateTopicsRequest) -> bool {
-    let asked = request.topics.iter().map(|topic| partitions_asked(properties, topic));
-    asked.fold(0, usize::saturating_add) > PARTITIONS_PER_REQUEST
+    let requested = request.topics.iter().map(|topic| requested_partitions(properties, topic));
+    requested.fold(0, usize::saturating_add) > PARTITIONS_PER_REQUEST
 }
 
 /// How many partitions a topic of a request would have.
-fn partitions_asked(properties: &Properties, topic: &CreatableTopic) -> usize {
+fn requested_partitions(properties: &Properties, topic: &CreatableTopic) -> usize {
     match topic.num_partitions {
         _ if !topic.assignments.is_empty() => topic.assignments.len(),
         DEFAULT_COUNT => usize::try_from(properties.int("num.partitions")).unwrap_or(0),
@@ -98,7 +98,7 @@ fn partitions_asked(properties: &Properties, topic: &CreatableTopic) -> usize {
 
 /// What a new topic is compared with. Built once a request, because building it visits every topic.
 struct TopicIndex {
-    loads: Loads,
+    loads: DirectoryLoads,
     /// Every topic by its name with underscores in place of dots; made for the first name that has either.
     names: Option<BTreeMap<String, String>>,
 }
@@ -109,39 +109,44 @@ impl TopicIndex {
         if !name.contains(['.', '_']) {
             return None;
         }
-        let all = || image.topics_by_name().map(|topic| (topic_name::in_metrics(&topic.name), topic.name.to_string()));
-        self.names.get_or_insert_with(|| all().collect()).get(&topic_name::in_metrics(name)).map(String::as_str)
+        let all = || {
+            image.topics_by_name().map(|topic| (topic_name::unify_collision_chars(&topic.name), topic.name.to_string()))
+        };
+        self.names
+            .get_or_insert_with(|| all().collect())
+            .get(&topic_name::unify_collision_chars(name))
+            .map(String::as_str)
     }
 
     fn add(&mut self, name: &str) {
         if let Some(names) = &mut self.names {
-            names.insert(topic_name::in_metrics(name), name.to_owned());
+            names.insert(topic_name::unify_collision_chars(name), name.to_owned());
         }
     }
 }
 
 fn create_one(
-    draft: &mut Draft<'_>,
+    draft: &mut MetadataDraft<'_>,
     index: &mut TopicIndex,
     topic: &CreatableTopic,
     topic_id: TopicId,
     placement_seed: u64,
-) -> Result<CreatableTopicResult, Refusal> {
+) -> Result<CreatableTopicResult, ApiError> {
     let name = topic.name.as_str();
     check_name(draft.image(), index, name)?;
-    let settings = configs::read(draft.properties(), &topic.configs)?;
+    let topic_configs = configs::read(draft.properties(), &topic.configs)?;
     let assignments = if topic.assignments.is_empty() {
         place(draft, topic, placement_seed)?
     } else {
         read_assignments(draft.image(), topic)?
     };
-    let isrs = assignments.iter().map(|replicas| active(draft.image(), replicas)).collect::<Vec<_>>();
+    let isrs = assignments.iter().map(|replicas| active_replicas(draft.image(), replicas)).collect::<Vec<_>>();
     if let Some(partition) = isrs.iter().position(Vec::is_empty) {
-        return Err(nobody_leads(!topic.assignments.is_empty(), partition, &assignments[partition]));
+        return Err(no_active_replica_error(!topic.assignments.is_empty(), partition, &assignments[partition]));
     }
     let replication_factor = assignments.first().map_or(0, Vec::len);
     draft.push(Record::Topic { name: name.to_owned(), topic_id });
-    configs::record(draft, name, settings);
+    configs::record(draft, name, topic_configs);
     index.add(name);
     for (partition, (replicas, isr)) in (0..).map(PartitionIndex).zip(assignments.iter().zip(isrs)) {
         let placed = index.loads.place(draft.image(), new_partition(topic_id, partition, replicas, isr));
@@ -156,50 +161,53 @@ fn create_one(
         .with_configs(Some(configs::described(draft, name))))
 }
 
-fn check_name(image: &Image, index: &mut TopicIndex, name: &str) -> Result<(), Refusal> {
+fn check_name(image: &Image, index: &mut TopicIndex, name: &str) -> Result<(), ApiError> {
     if name == METADATA_TOPIC {
-        let why = format!("Creation of internal topic {METADATA_TOPIC} is prohibited.");
-        return Err((ErrorCode::InvalidRequest, why));
+        let reason = format!("Creation of internal topic {METADATA_TOPIC} is prohibited.");
+        return Err((ErrorCode::InvalidRequest, reason));
     }
     if image.topic_by_name(name).is_some() {
         return Err((ErrorCode::TopicAlreadyExists, format!("Topic '{name}' already exists.")));
     }
     topic_name::validate(name)
-        .map_err(|why| (ErrorCode::InvalidTopicException, format!("Topic name is invalid: {why}")))?;
+        .map_err(|reason| (ErrorCode::InvalidTopicException, format!("Topic name is invalid: {reason}")))?;
     if let Some(other) = index.colliding(image, name) {
-        let why = format!("Topic '{name}' collides with existing topic: {other}");
-        return Err((ErrorCode::InvalidTopicException, why));
+        let reason = format!("Topic '{name}' collides with existing topic: {other}");
+        return Err((ErrorCode::InvalidTopicException, reason));
     }
     Ok(())
 }
 
 /// The replicas of each partition, where the client leaves that to the cluster.
-fn place(draft: &Draft<'_>, topic: &CreatableTopic, seed: u64) -> Result<Vec<Vec<BrokerId>>, Refusal> {
+fn place(draft: &MetadataDraft<'_>, topic: &CreatableTopic, seed: u64) -> Result<Vec<Vec<BrokerId>>, ApiError> {
     let replication_factor = match topic.replication_factor {
         -1 => draft.properties().int("default.replication.factor") as i16,
         given if given < 1 => {
-            let why = "Replication factor must be larger than 0, or -1 to use the default value.";
-            return Err((ErrorCode::InvalidReplicationFactor, why.to_owned()));
+            let reason = "Replication factor must be larger than 0, or -1 to use the default value.";
+            return Err((ErrorCode::InvalidReplicationFactor, reason.to_owned()));
         }
         given => given,
     };
     if topic.num_partitions != DEFAULT_COUNT && topic.num_partitions < 1 {
-        let why = "Number of partitions was set to an invalid non-positive value.";
-        return Err((ErrorCode::InvalidPartitions, why.to_owned()));
+        let reason = "Number of partitions was set to an invalid non-positive value.";
+        return Err((ErrorCode::InvalidPartitions, reason.to_owned()));
     }
     let brokers = placement::usable_brokers(draft.image());
-    placement::place(&brokers, seed, partitions_asked(draft.properties(), topic), replication_factor).map_err(|error| {
-        let why = format!("Unable to replicate the partition {replication_factor} time(s): {error}");
-        (ErrorCode::InvalidReplicationFactor, why)
-    })
+    placement::place(&brokers, seed, requested_partitions(draft.properties(), topic), replication_factor).map_err(
+        |error| {
+            let reason = format!("Unable to replicate the partition {replication_factor} time(s): {error}");
+            (ErrorCode::InvalidReplicationFactor, reason)
+        },
+    )
 }
 
 /// The replicas of each partition as the client wants them, checked
 /// (`ReplicationControlManager.validateManualPartitionAssignment`).
-fn read_assignments(image: &Image, topic: &CreatableTopic) -> Result<Vec<Vec<BrokerId>>, Refusal> {
-    let request =
-        |why: &str| Err((ErrorCode::InvalidRequest, format!("A manual partition assignment was specified, but {why}")));
-    let assignment = |why: String| Err((ErrorCode::InvalidReplicaAssignment, why));
+fn read_assignments(image: &Image, topic: &CreatableTopic) -> Result<Vec<Vec<BrokerId>>, ApiError> {
+    let request = |reason: &str| {
+        Err((ErrorCode::InvalidRequest, format!("A manual partition assignment was specified, but {reason}")))
+    };
+    let assignment = |reason: String| Err((ErrorCode::InvalidReplicaAssignment, reason));
     if topic.replication_factor != -1 {
         return request("replication factor was not set to -1.");
     }
@@ -223,23 +231,24 @@ fn read_assignments(image: &Image, topic: &CreatableTopic) -> Result<Vec<Vec<Bro
 }
 
 /// Whether these brokers may keep one partition, whose siblings have `expected` replicas.
-pub(super) fn check_replicas(image: &Image, replicas: &[BrokerId], expected: usize) -> Result<(), Refusal> {
-    let refuse =
-        |why: String| Err((ErrorCode::InvalidReplicaAssignment, format!("The manual partition assignment {why}")));
+pub(super) fn check_replicas(image: &Image, replicas: &[BrokerId], expected: usize) -> Result<(), ApiError> {
+    let reject = |reason: String| {
+        Err((ErrorCode::InvalidReplicaAssignment, format!("The manual partition assignment {reason}")))
+    };
     if replicas.is_empty() {
-        return refuse("includes an empty replica list.".to_owned());
+        return reject("includes an empty replica list.".to_owned());
     }
     let mut seen = BTreeSet::new();
     for replica in replicas {
         if image.broker(*replica).is_none() {
-            return refuse(format!("includes broker {replica}, but no such broker is registered."));
+            return reject(format!("includes broker {replica}, but no such broker is registered."));
         }
         if !seen.insert(replica) {
-            return refuse(format!("includes the broker {replica} more than once."));
+            return reject(format!("includes the broker {replica} more than once."));
         }
     }
     if replicas.len() != expected {
-        return refuse(format!(
+        return reject(format!(
             "includes a partition with {} replica(s), but this is not consistent with previous partitions, which have \
              {expected} replica(s).",
             replicas.len()
@@ -248,24 +257,24 @@ pub(super) fn check_replicas(image: &Image, replicas: &[BrokerId], expected: usi
     Ok(())
 }
 
-fn active(image: &Image, replicas: &[BrokerId]) -> Vec<BrokerId> {
+fn active_replicas(image: &Image, replicas: &[BrokerId]) -> Vec<BrokerId> {
     replicas.iter().copied().filter(|replica| image.is_active(*replica)).collect()
 }
 
 /// The refusal of a partition none of whose replicas could lead.
-fn nobody_leads(assigned: bool, partition: usize, replicas: &[BrokerId]) -> Refusal {
-    if !assigned {
-        let why = format!(
+fn no_active_replica_error(is_manual: bool, partition: usize, replicas: &[BrokerId]) -> ApiError {
+    if !is_manual {
+        let reason = format!(
             "Unable to replicate the partition {} time(s): All brokers are currently fenced or in controlled shutdown.",
             replicas.len()
         );
-        (ErrorCode::InvalidReplicationFactor, why)
+        (ErrorCode::InvalidReplicationFactor, reason)
     } else {
-        let why = format!(
+        let reason = format!(
             "All brokers specified in the manual partition assignment for partition {partition} are fenced or in \
              controlled shutdown."
         );
-        (ErrorCode::InvalidReplicaAssignment, why)
+        (ErrorCode::InvalidReplicaAssignment, reason)
     }
 }
 
@@ -288,20 +297,24 @@ fn new_partition(topic_id: TopicId, partition: PartitionIndex, replicas: &[Broke
 /// Deletes topics, each named or given by its identity. A topic's refusal is one of TOPIC_DELETION_DISABLED (73, to older
 /// clients INVALID_REQUEST), INVALID_REQUEST (42) for a topic given twice or not at all, UNKNOWN_TOPIC_OR_PARTITION (3),
 /// UNKNOWN_TOPIC_ID (100).
-pub(super) fn delete(draft: &mut Draft<'_>, request: &DeleteTopicsRequest, version: i16) -> DeleteTopicsResponse {
-    let asked = topics_to_delete(request);
+pub(super) fn delete(
+    draft: &mut MetadataDraft<'_>,
+    request: &DeleteTopicsRequest,
+    version: i16,
+) -> DeleteTopicsResponse {
+    let requested = topics_to_delete(request);
     let enabled = draft.properties().boolean("delete.topic.enable");
-    let twice = given_twice(draft.image(), &asked);
-    let mut results = Vec::with_capacity(asked.len());
+    let duplicates = duplicate_topics(draft.image(), &requested);
+    let mut results = Vec::with_capacity(requested.len());
     let mut reported = BTreeSet::new();
-    for topic in asked {
+    for topic in requested {
         let deleted = if !enabled {
             Err(deletion_disabled(version))
-        } else if twice.contains(&topic) {
+        } else if duplicates.contains(&topic) {
             if !reported.insert(topic.clone()) {
                 continue;
             }
-            Err(topic.twice())
+            Err(topic.duplicate_error())
         } else {
             topic.find(draft.image())
         };
@@ -310,14 +323,14 @@ pub(super) fn delete(draft: &mut Draft<'_>, request: &DeleteTopicsRequest, versi
                 draft.push(Record::RemoveTopic { topic_id });
                 DeletableTopicResult::default().with_name(Some(topic_name_of(&name))).with_topic_id(topic_id.0)
             }
-            Err((code, message)) => topic.refused(code, message),
+            Err((code, message)) => topic.error_result(code, message),
         };
         results.push(result);
     }
     DeleteTopicsResponse::default().with_responses(results)
 }
 
-fn deletion_disabled(version: i16) -> Refusal {
+fn deletion_disabled(version: i16) -> ApiError {
     if version < DELETION_DISABLED_SINCE {
         (ErrorCode::InvalidRequest, "Topic deletion is disabled.".to_owned())
     } else {
@@ -327,17 +340,17 @@ fn deletion_disabled(version: i16) -> Refusal {
 
 /// A topic as a client names it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum TopicGiven {
+enum TopicRef {
     ByName(String),
     ById(TopicId),
     Both(String, TopicId),
     Neither,
 }
 
-impl TopicGiven {
-    fn find(&self, image: &Image) -> Result<(String, TopicId), Refusal> {
+impl TopicRef {
+    fn find(&self, image: &Image) -> Result<(String, TopicId), ApiError> {
         let unknown = |code: ErrorCode| (code, code.message().to_owned());
-        let invalid = |why: &str| Err((ErrorCode::InvalidRequest, why.to_owned()));
+        let invalid = |reason: &str| Err((ErrorCode::InvalidRequest, reason.to_owned()));
         let topic = match self {
             Self::ByName(name) => {
                 image.topic_by_name(name).ok_or_else(|| unknown(ErrorCode::UnknownTopicOrPartition))?
@@ -349,15 +362,15 @@ impl TopicGiven {
         Ok((topic.name.to_string(), topic.id))
     }
 
-    fn twice(&self) -> Refusal {
-        let why = match self {
+    fn duplicate_error(&self) -> ApiError {
+        let reason = match self {
             Self::ByName(_) => "Duplicate topic name.",
             Self::ById(_) | Self::Both(..) | Self::Neither => "Duplicate topic id.",
         };
-        (ErrorCode::InvalidRequest, why.to_owned())
+        (ErrorCode::InvalidRequest, reason.to_owned())
     }
 
-    fn refused(&self, code: ErrorCode, message: String) -> DeletableTopicResult {
+    fn error_result(&self, code: ErrorCode, message: String) -> DeletableTopicResult {
         let (name, topic_id) = match self {
             Self::ByName(name) => (Some(name), TopicId::ZERO),
             Self::ById(topic_id) => (None, *topic_id),
@@ -377,36 +390,36 @@ fn topic_name_of(name: &str) -> TopicName {
 }
 
 /// What a request names, in order: by name alone before version 6, by name or identity since.
-fn topics_to_delete(request: &DeleteTopicsRequest) -> Vec<TopicGiven> {
-    let by_name = request.topic_names.iter().map(|name| TopicGiven::ByName(name.to_string()));
+fn topics_to_delete(request: &DeleteTopicsRequest) -> Vec<TopicRef> {
+    let by_name = request.topic_names.iter().map(|name| TopicRef::ByName(name.to_string()));
     let by_either = request.topics.iter().map(|topic| {
         let topic_id = TopicId(topic.topic_id);
         match (&topic.name, topic_id) {
-            (Some(name), TopicId::ZERO) => TopicGiven::ByName(name.to_string()),
-            (Some(name), _) => TopicGiven::Both(name.to_string(), topic_id),
-            (None, TopicId::ZERO) => TopicGiven::Neither,
-            (None, _) => TopicGiven::ById(topic_id),
+            (Some(name), TopicId::ZERO) => TopicRef::ByName(name.to_string()),
+            (Some(name), _) => TopicRef::Both(name.to_string(), topic_id),
+            (None, TopicId::ZERO) => TopicRef::Neither,
+            (None, _) => TopicRef::ById(topic_id),
         }
     });
     by_name.chain(by_either).collect()
 }
 
 /// The topics that a request names more than once: by the same name, the same identity, or one by each.
-fn given_twice(image: &Image, asked: &[TopicGiven]) -> BTreeSet<TopicGiven> {
-    let mut by_id: BTreeMap<TopicId, Vec<&TopicGiven>> = BTreeMap::new();
-    let mut twice = BTreeSet::new();
-    let mut once = BTreeSet::new();
-    for topic in asked {
-        if matches!(topic, TopicGiven::ByName(_) | TopicGiven::ById(_)) {
-            if !once.insert(topic) {
-                twice.insert(topic.clone());
+fn duplicate_topics(image: &Image, requested: &[TopicRef]) -> BTreeSet<TopicRef> {
+    let mut by_id: BTreeMap<TopicId, Vec<&TopicRef>> = BTreeMap::new();
+    let mut duplicates = BTreeSet::new();
+    let mut seen = BTreeSet::new();
+    for topic in requested {
+        if matches!(topic, TopicRef::ByName(_) | TopicRef::ById(_)) {
+            if !seen.insert(topic) {
+                duplicates.insert(topic.clone());
             } else if let Ok((_, topic_id)) = topic.find(image) {
                 by_id.entry(topic_id).or_default().push(topic);
             }
         }
     }
-    twice.extend(by_id.into_values().filter(|topics| topics.len() > 1).flatten().cloned());
-    twice
+    duplicates.extend(by_id.into_values().filter(|topics| topics.len() > 1).flatten().cloned());
+    duplicates
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@
 
 use super::types::LogId;
 use metadata::{
-    image::{History, METADATA_VERSION_RANGE},
+    image::{METADATA_VERSION_RANGE, MetadataHistory},
     record::FeatureRange,
 };
 use protocol::ids::BrokerId;
@@ -27,7 +27,7 @@ impl VoterSet {
 
     /// Whether the quorum can become `next`: the voters that leave are no majority, so they hold no committed entry alone and cannot
     /// go on as a second quorum.
-    pub fn may_become(&self, next: &Self) -> bool {
+    pub fn can_change_to(&self, next: &Self) -> bool {
         self.0.difference(&next.0).count() < self.majority()
     }
 }
@@ -50,9 +50,9 @@ pub struct VoterStatus {
     /// Whether it is [`Participation::Voting`].
     pub is_voting: bool,
     /// Whether it knows that the quorum has had a leader.
-    pub knows_history: bool,
+    pub has_history: bool,
     /// The metadata that it has applied.
-    pub history: History,
+    pub history: MetadataHistory,
     /// The levels of `metadata.version` that it supports.
     pub metadata_versions: FeatureRange,
 }
@@ -97,7 +97,7 @@ impl Participation {
 
 /// What a discovering controller does next.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Admission {
+pub enum AdmissionDecision {
     /// A majority is as empty as this controller, and none that responds knows of a history: the cluster is new.
     Bootstrap,
     /// Whatever it may have promised, it was no more than this.
@@ -107,20 +107,20 @@ pub enum Admission {
 }
 
 /// Decides from this controller's status and the last one of each other voter.
-pub fn admit(own: &VoterStatus, others: &BTreeMap<BrokerId, VoterStatus>) -> Admission {
+pub fn admit(own: &VoterStatus, others: &BTreeMap<BrokerId, VoterStatus>) -> AdmissionDecision {
     let agreeing: Vec<&VoterStatus> = others.values().filter(|other| other.voters == own.voters).collect();
-    let is_new = !own.knows_history && others.values().all(|other| !other.knows_history);
+    let is_new = !own.has_history && others.values().all(|other| !other.has_history);
     if is_new && agreeing.len() + 1 >= own.voters.majority() {
-        return Admission::Bootstrap;
+        return AdmissionDecision::Bootstrap;
     }
     let has_responded = |id: &BrokerId| *id == own.node_id || agreeing.iter().any(|other| other.node_id == *id);
     let missing: BTreeSet<BrokerId> = own.voters.0.iter().copied().filter(|id| !has_responded(id)).collect();
     // So many have one in common with every majority. Where too few remember anything, the best log of all is all that there is.
     let witnesses = own.voters.0.len() - own.voters.majority() + 1;
     if agreeing.iter().filter(|other| other.is_voting).count() < witnesses && !missing.is_empty() {
-        return Admission::WaitFor(VoterSet(missing));
+        return AdmissionDecision::WaitFor(VoterSet(missing));
     }
-    Admission::CatchUp(agreeing.iter().fold(own.progress, |floor, other| RaftProgress {
+    AdmissionDecision::CatchUp(agreeing.iter().fold(own.progress, |floor, other| RaftProgress {
         // A leader of the oldest build never sends an entry twice in one term: a higher term makes it start again.
         term:
             floor.term.max(other.progress.term + u64::from(other.metadata_versions.max == METADATA_VERSION_RANGE.min)),
@@ -143,48 +143,51 @@ mod tests {
             voters: set(voters),
             progress: RaftProgress::default(),
             is_voting: false,
-            knows_history: false,
-            history: History::default(),
+            has_history: false,
+            history: MetadataHistory::default(),
             metadata_versions: METADATA_VERSION_RANGE,
         }
     }
 
     fn voter(id: i32, voters: &[i32], term: u64, index: u64) -> VoterStatus {
         let progress = RaftProgress { term, last: Some(log_id(2, index)) };
-        VoterStatus { progress, is_voting: true, knows_history: true, ..empty(id, voters) }
+        VoterStatus { progress, is_voting: true, has_history: true, ..empty(id, voters) }
     }
 
-    fn admit_first(voters: &[i32], others: &[VoterStatus]) -> Admission {
+    fn admit_first(voters: &[i32], others: &[VoterStatus]) -> AdmissionDecision {
         admit(&empty(1, voters), &others.iter().map(|other| (other.node_id, other.clone())).collect())
     }
 
     const THREE: &[i32] = &[1, 2, 3];
 
     #[test]
-    fn empty_majority_bootstraps_unless_a_voter_has_a_history() {
-        assert_eq!(admit_first(&[1], &[]), Admission::Bootstrap);
-        assert_eq!(admit_first(THREE, &[]), Admission::WaitFor(set(&[2, 3])));
-        assert_eq!(admit_first(THREE, &[empty(2, THREE)]), Admission::Bootstrap);
-        assert_eq!(admit_first(THREE, &[empty(2, THREE), voter(3, &[3], 2, 9)]), Admission::WaitFor(set(&[3])));
+    fn empty_majority_bootstraps_unless_any_voter_has_history() {
+        assert_eq!(admit_first(&[1], &[]), AdmissionDecision::Bootstrap);
+        assert_eq!(admit_first(THREE, &[]), AdmissionDecision::WaitFor(set(&[2, 3])));
+        assert_eq!(admit_first(THREE, &[empty(2, THREE)]), AdmissionDecision::Bootstrap);
+        assert_eq!(admit_first(THREE, &[empty(2, THREE), voter(3, &[3], 2, 9)]), AdmissionDecision::WaitFor(set(&[3])));
         let survivor = voter(3, THREE, 2, 9);
-        assert_eq!(admit_first(THREE, &[empty(2, THREE), survivor.clone()]), Admission::CatchUp(survivor.progress));
+        assert_eq!(
+            admit_first(THREE, &[empty(2, THREE), survivor.clone()]),
+            AdmissionDecision::CatchUp(survivor.progress)
+        );
     }
 
     #[test]
-    fn empty_voter_waits_for_a_member_of_every_majority() {
-        assert_eq!(admit_first(THREE, &[voter(2, THREE, 5, 3)]), Admission::WaitFor(set(&[3])));
-        let floor = Admission::CatchUp(RaftProgress { term: 5, last: Some(log_id(2, 9)) });
+    fn empty_voter_waits_until_responses_intersect_every_majority() {
+        assert_eq!(admit_first(THREE, &[voter(2, THREE, 5, 3)]), AdmissionDecision::WaitFor(set(&[3])));
+        let floor = AdmissionDecision::CatchUp(RaftProgress { term: 5, last: Some(log_id(2, 9)) });
         assert_eq!(admit_first(THREE, &[voter(2, THREE, 5, 3), voter(3, THREE, 2, 9)]), floor);
         let five = &[1, 2, 3, 4, 5];
         let with = |third| admit_first(five, &[voter(2, five, 5, 3), voter(3, five, 2, 9), third]);
-        assert_eq!(with(empty(4, five)), Admission::WaitFor(set(&[5])));
+        assert_eq!(with(empty(4, five)), AdmissionDecision::WaitFor(set(&[5])));
         assert_eq!(with(voter(4, five, 2, 1)), floor);
     }
 
     #[test]
-    fn quorum_loses_less_than_a_majority_in_one_change() {
-        assert!(set(&[1]).may_become(&set(THREE)) && set(&[1, 2]).may_become(&set(&[1])));
-        assert!(set(THREE).may_become(&set(&[1, 2, 4])));
-        assert!(!set(THREE).may_become(&set(&[1])) && !set(THREE).may_become(&set(&[1, 4, 5])));
+    fn voter_set_change_cannot_remove_majority() {
+        assert!(set(&[1]).can_change_to(&set(THREE)) && set(&[1, 2]).can_change_to(&set(&[1])));
+        assert!(set(THREE).can_change_to(&set(&[1, 2, 4])));
+        assert!(!set(THREE).can_change_to(&set(&[1])) && !set(THREE).can_change_to(&set(&[1, 4, 5])));
     }
 }

@@ -14,7 +14,7 @@ const RANK: u8 = 41;
 
 /// A shared view. Clones see the same.
 #[derive(Clone)]
-pub struct Applied(Arc<Shared>);
+pub struct AppliedMetadata(Arc<Shared>);
 
 struct Shared {
     state: Lock<State>,
@@ -23,12 +23,12 @@ struct Shared {
 
 struct State {
     image: Image,
-    recent: Recent,
+    recent: RecentRecords,
 }
 
 /// The newest records, as they were encoded: without gaps, up to the image's offset.
 #[derive(Debug, Default)]
-struct Recent {
+struct RecentRecords {
     first: MetadataOffset,
     records: VecDeque<Bytes>,
     bytes: usize,
@@ -36,7 +36,7 @@ struct Recent {
 
 /// A part of the metadata log, as a follower of it wants it.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Part {
+pub struct MetadataSlice {
     /// The offset after the last committed record that this node has applied.
     pub end: MetadataOffset,
     /// The image, encoded, with the offset after its last record: when the offset asked for is gone from the log.
@@ -47,7 +47,7 @@ pub struct Part {
     pub records: Vec<Bytes>,
 }
 
-impl Recent {
+impl RecentRecords {
     fn push(&mut self, record: Bytes) {
         self.bytes += record.len();
         self.records.push_back(record);
@@ -67,23 +67,23 @@ impl Recent {
         let mut bytes = 0;
         let skip = usize::try_from(from.0 - self.first.0).expect("the caller asks for nothing before the first");
         let fits = |record: &&Bytes| {
-            let begun = bytes > 0;
+            let has_record = bytes > 0;
             bytes += record.len();
-            !begun || bytes <= bytes_max
+            !has_record || bytes <= bytes_max
         };
         self.records.iter().skip(skip).take_while(fits).cloned().collect()
     }
 }
 
-impl Default for Applied {
+impl Default for AppliedMetadata {
     fn default() -> Self {
-        let state = State { image: Image::default(), recent: Recent::default() };
+        let state = State { image: Image::default(), recent: RecentRecords::default() };
         let (end, _) = watch::channel(MetadataOffset(0));
         Self(Arc::new(Shared { state: Lock::new(RANK, state), end }))
     }
 }
 
-impl Applied {
+impl AppliedMetadata {
     /// The image. Cheap.
     pub fn image(&self) -> Image {
         self.0.state.lock().image.clone()
@@ -100,17 +100,17 @@ impl Applied {
     }
 
     /// The records from `from` on, or a snapshot when they are gone. Nothing when there are none yet.
-    pub fn read(&self, from: MetadataOffset, bytes_max: usize) -> Part {
-        let (image, part) = {
+    pub fn read(&self, from: MetadataOffset, bytes_max: usize) -> MetadataSlice {
+        let (image, slice) = {
             let state = self.0.state.lock();
             let end = state.image.offset();
             if from >= state.recent.first || from >= end {
                 let records = if from < end { state.recent.read(from, bytes_max) } else { Vec::new() };
-                return Part { end, snapshot: None, first: from, records };
+                return MetadataSlice { end, snapshot: None, first: from, records };
             }
-            (state.image.clone(), Part { end, snapshot: None, first: end, records: Vec::new() })
+            (state.image.clone(), MetadataSlice { end, snapshot: None, first: end, records: Vec::new() })
         };
-        Part { snapshot: Some((part.end, image.encode())), ..part }
+        MetadataSlice { snapshot: Some((slice.end, image.encode())), ..slice }
     }
 
     /// Changes the image and the records together. Readers see both or neither; who waits is told by
@@ -118,15 +118,15 @@ impl Applied {
     pub(super) fn advance(&self, image: Image, records: impl IntoIterator<Item = Bytes>) {
         let mut state = self.0.state.lock();
         records.into_iter().for_each(|record| state.recent.push(record));
-        let first = state.recent.first.0 + state.recent.records.len() as i64;
-        assert_eq!(first, image.offset().0, "the records lead to the image");
+        let end = state.recent.first.0 + state.recent.records.len() as i64;
+        assert_eq!(end, image.offset().0, "the records lead to the image");
         state.image = image;
     }
 
     /// Puts another image in place of what there is, without the records that led to it.
     pub(super) fn replace(&self, image: Image) {
         let mut state = self.0.state.lock();
-        state.recent = Recent { first: image.offset(), ..Recent::default() };
+        state.recent = RecentRecords { first: image.offset(), ..RecentRecords::default() };
         state.image = image;
     }
 
@@ -136,7 +136,7 @@ impl Applied {
     }
 
     /// Wakes who waits for what [`Self::advance`] or [`Self::replace`] brought.
-    pub(super) fn announce(&self) {
+    pub(super) fn notify_waiters(&self) {
         let end = self.0.state.lock().image.offset();
         self.0.end.send_if_modified(|known| std::mem::replace(known, end) != end);
     }
@@ -147,50 +147,50 @@ mod tests {
     use super::*;
     use metadata::record::Record;
 
-    fn applied(count: i64) -> Applied {
-        let applied = Applied::default();
+    fn applied(count: i64) -> AppliedMetadata {
+        let applied = AppliedMetadata::default();
         for _ in 0..count {
             let mut image = applied.image();
             let offset = image.offset();
             metadata::delta::apply(&mut image, offset, &Record::NoOp);
             applied.advance(image, [Bytes::from_static(b"noop")]);
         }
-        applied.announce();
+        applied.notify_waiters();
         applied
     }
 
     #[test]
-    fn a_follower_reads_on_from_where_it_is() {
-        let part = applied(5).read(MetadataOffset(3), 1_000);
-        assert_eq!((part.first, part.records.len(), part.end), (MetadataOffset(3), 2, MetadataOffset(5)));
-        assert_eq!(part.snapshot, None);
+    fn read_returns_records_from_requested_offset() {
+        let slice = applied(5).read(MetadataOffset(3), 1_000);
+        assert_eq!((slice.first, slice.records.len(), slice.end), (MetadataOffset(3), 2, MetadataOffset(5)));
+        assert_eq!(slice.snapshot, None);
     }
 
     #[test]
-    fn at_least_one_record_fits_any_limit() {
+    fn read_returns_at_least_one_record_regardless_of_limit() {
         assert_eq!(applied(5).read(MetadataOffset(0), 0).records.len(), 1);
         assert_eq!(applied(5).read(MetadataOffset(0), 9).records.len(), 2);
     }
 
     #[test]
-    fn what_is_gone_is_read_as_a_snapshot() {
+    fn read_returns_snapshot_when_offset_was_trimmed() {
         let applied = applied(5);
         applied.trim(MetadataOffset(3), 0);
-        let part = applied.read(MetadataOffset(2), 1_000);
-        let (next, snapshot) = part.snapshot.unwrap();
-        assert_eq!((next, part.first, part.records.len()), (MetadataOffset(5), MetadataOffset(5), 0));
+        let slice = applied.read(MetadataOffset(2), 1_000);
+        let (next, snapshot) = slice.snapshot.unwrap();
+        assert_eq!((next, slice.first, slice.records.len()), (MetadataOffset(5), MetadataOffset(5), 0));
         assert_eq!(Image::decode(&snapshot).unwrap(), applied.image());
         assert_eq!(applied.read(MetadataOffset(3), 1_000).snapshot, None);
     }
 
     #[test]
-    fn one_who_is_ahead_gets_nothing() {
-        let part = applied(2).read(MetadataOffset(7), 1_000);
-        assert_eq!((part.end, part.snapshot, part.records.len()), (MetadataOffset(2), None, 0));
+    fn read_returns_nothing_past_end_offset() {
+        let slice = applied(2).read(MetadataOffset(7), 1_000);
+        assert_eq!((slice.end, slice.snapshot, slice.records.len()), (MetadataOffset(2), None, 0));
     }
 
     #[test]
-    fn nothing_is_dropped_without_a_snapshot() {
+    fn trim_keeps_records_not_covered_by_snapshot() {
         let applied = applied(5);
         applied.trim(MetadataOffset(0), 0);
         assert_eq!(applied.read(MetadataOffset(0), 1_000).records.len(), 5);

@@ -9,12 +9,12 @@ mod contents;
 pub(super) mod frames;
 mod segments;
 
-pub use contents::Identity;
-pub use segments::OpenError;
+pub use contents::LogOwner;
+pub use segments::LogOpenError;
 
 use crate::raft::admission::{RaftProgress, VoterSet};
-use crate::raft::types::{Entry, LogId, Types, Vote};
-use contents::{Contents, Frame};
+use crate::raft::types::{LogEntry, LogId, RaftTypes, Vote};
+use contents::{LogContents, LogFrame};
 use openraft::{
     OptionalSend,
     storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage},
@@ -24,7 +24,7 @@ use runtime::{
     sync::{Lock, oneshot},
     task,
 };
-use segments::{Active, Directory, Sealed};
+use segments::{ActiveSegment, SealedSegment, SegmentDirectory};
 use std::{collections::VecDeque, fmt::Debug, io, ops::RangeBounds, sync::Arc};
 
 /// The rank of the log's lock. Nothing else is locked under it.
@@ -38,28 +38,28 @@ const READ_BYTES_MAX: usize = 1 << 20;
 pub struct LogStore(Arc<Shared>);
 
 struct Shared {
-    directory: Directory,
+    directory: SegmentDirectory,
     segment_bytes: u64,
     state: Lock<State>,
 }
 
 struct State {
-    contents: Contents,
-    active: Active,
-    sealed: VecDeque<Sealed>,
+    contents: LogContents,
+    active: ActiveSegment,
+    sealed: VecDeque<SealedSegment>,
     /// Whom to tell when everything written so far is on the device.
-    waiting: Vec<Waiting>,
+    waiters: Vec<SyncWaiter>,
     /// A task is syncing, and will look at `waiting` again before it ends.
     syncing: bool,
     failed: Option<String>,
 }
 
-enum Waiting {
-    Appended(IOFlushed<Types>),
+enum SyncWaiter {
+    Appended(IOFlushed<RaftTypes>),
     Durable(oneshot::Sender<io::Result<()>>),
 }
 
-impl Waiting {
+impl SyncWaiter {
     fn complete(self, result: &Result<(), String>) {
         let result = result.clone().map_err(io::Error::other);
         match self {
@@ -75,14 +75,14 @@ impl State {
     ///
     /// # Panics
     /// When a frame cannot follow what is there: a gap, or a truncation of what is committed.
-    fn write(&mut self, frames: impl IntoIterator<Item = Frame>) -> io::Result<()> {
+    fn write(&mut self, frames: impl IntoIterator<Item = LogFrame>) -> io::Result<()> {
         if let Some(failed) = &self.failed {
             return Err(io::Error::other(failed.clone()));
         }
         let mut bytes = Vec::new();
         for frame in frames {
             frames::write(&mut bytes, self.active.durable_bytes, &segments::encode(&frame));
-            if let Frame::Entry(entry) = &frame {
+            if let LogFrame::Entry(entry) = &frame {
                 self.active.last_index = self.active.last_index.max(Some(entry.log_id.index));
             }
             let applied = self.contents.apply(frame);
@@ -99,10 +99,10 @@ impl LogStore {
     ///
     /// # Errors
     /// [`OpenError`].
-    pub async fn open(disk: &Disk, path: &str, identity: &Identity, segment_bytes: u64) -> Result<Self, OpenError> {
-        let directory = Directory::create(disk, path).await?;
-        let segments::Opened { contents, active, sealed } = directory.open(identity).await?;
-        let state = State { contents, active, sealed, waiting: Vec::new(), syncing: false, failed: None };
+    pub async fn open(disk: &Disk, path: &str, identity: &LogOwner, segment_bytes: u64) -> Result<Self, LogOpenError> {
+        let directory = SegmentDirectory::create(disk, path).await?;
+        let segments::RecoveredLog { contents, active, sealed } = directory.open(identity).await?;
+        let state = State { contents, active, sealed, waiters: Vec::new(), syncing: false, failed: None };
         Ok(Self(Arc::new(Shared { directory, segment_bytes, state: Lock::new(RANK, state) })))
     }
 
@@ -125,8 +125,8 @@ impl LogStore {
     }
 
     /// Has somebody told when everything written so far is on the device.
-    fn tell_when_durable(&self, state: &mut State, waiting: Waiting) {
-        state.waiting.push(waiting);
+    fn notify_when_durable(&self, state: &mut State, waiter: SyncWaiter) {
+        state.waiters.push(waiter);
         if !state.syncing {
             state.syncing = true;
             task::spawn(self.clone().sync());
@@ -138,12 +138,12 @@ impl LogStore {
         loop {
             let (waiting, ordinal, written_bytes, sync) = {
                 let mut state = self.0.state.lock();
-                if state.waiting.is_empty() {
+                if state.waiters.is_empty() {
                     state.syncing = false;
                     return;
                 }
                 (
-                    std::mem::take(&mut state.waiting),
+                    std::mem::take(&mut state.waiters),
                     state.active.ordinal,
                     state.active.written_bytes,
                     state.active.file.sync(),
@@ -165,12 +165,12 @@ impl LogStore {
     }
 
     /// Writes a frame and waits until it is on the device, with everything before it.
-    async fn write_durably(&self, frame: Option<Frame>) -> io::Result<()> {
+    async fn write_durably(&self, frame: Option<LogFrame>) -> io::Result<()> {
         let durable = {
             let mut state = self.0.state.lock();
             state.write(frame)?;
             let (sender, receiver) = oneshot::channel();
-            self.tell_when_durable(&mut state, Waiting::Durable(sender));
+            self.notify_when_durable(&mut state, SyncWaiter::Durable(sender));
             receiver
         };
         durable.await.map_err(|_| io::Error::other("the log is closed"))?
@@ -191,11 +191,11 @@ impl LogStore {
             return Ok(());
         }
         self.flush().await?;
-        let (ordinal, opening) = {
+        let (ordinal, header) = {
             let state = self.0.state.lock();
-            (state.active.ordinal + 1, state.contents.opening())
+            (state.active.ordinal + 1, state.contents.segment_header())
         };
-        let active = self.0.directory.begin(ordinal, &opening).await?;
+        let active = self.0.directory.create_segment(ordinal, &header).await?;
         self.0.directory.record_newest(ordinal).await?;
         let mut state = self.0.state.lock();
         let sealed = state.active.seal();
@@ -205,23 +205,23 @@ impl LogStore {
     }
 }
 
-impl RaftLogReader<Types> for LogStore {
+impl RaftLogReader<RaftTypes> for LogStore {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,
-    ) -> io::Result<Vec<Entry>> {
+    ) -> io::Result<Vec<LogEntry>> {
         Ok(self.0.state.lock().contents.entries(range).cloned().collect())
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<LogEntry>> {
         let state = self.0.state.lock();
         let one_by_one = runtime::buggify!("controller: a follower gets one entry at a time");
         let bytes_max = if one_by_one { 1 } else { READ_BYTES_MAX };
         let mut bytes = 0;
-        let fits = |entry: &&Entry| {
-            let begun = bytes > 0;
+        let fits = |entry: &&LogEntry| {
+            let has_entry = bytes > 0;
             bytes += 1 + size(entry);
-            !begun || bytes <= bytes_max
+            !has_entry || bytes <= bytes_max
         };
         Ok(state.contents.entries(start..end).take_while(fits).cloned().collect())
     }
@@ -232,17 +232,17 @@ impl RaftLogReader<Types> for LogStore {
 }
 
 /// About how many bytes an entry has.
-fn size(entry: &Entry) -> usize {
+fn size(entry: &LogEntry) -> usize {
     match &entry.payload {
         openraft::EntryPayload::Blank | openraft::EntryPayload::Membership(_) => 0,
         openraft::EntryPayload::Normal(batch) => batch.size(),
     }
 }
 
-impl RaftLogStorage<Types> for LogStore {
+impl RaftLogStorage<RaftTypes> for LogStore {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<RaftTypes>> {
         let state = self.0.state.lock();
         Ok(LogState { last_purged_log_id: state.contents.purged(), last_log_id: state.contents.last() })
     }
@@ -252,39 +252,39 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        self.write_durably(Some(Frame::Vote(*vote))).await
+        self.write_durably(Some(LogFrame::Vote(*vote))).await
     }
 
     /// Not synced: it becomes durable with the next entry. A single node applies again what it had committed when it
     /// restarts, and a power loss that forgets this only makes it wait for its own election.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        self.0.state.lock().write([Frame::Committed(committed)])
+        self.0.state.lock().write([LogFrame::Committed(committed)])
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         Ok(self.0.state.lock().contents.committed())
     }
 
-    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<RaftTypes>) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
+        I: IntoIterator<Item = LogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         {
             let mut state = self.0.state.lock();
-            state.write(entries.into_iter().map(Frame::Entry))?;
-            self.tell_when_durable(&mut state, Waiting::Appended(callback));
+            state.write(entries.into_iter().map(LogFrame::Entry))?;
+            self.notify_when_durable(&mut state, SyncWaiter::Appended(callback));
         }
         self.roll_if_full().await
     }
 
     async fn truncate_after(&mut self, after: Option<LogId>) -> io::Result<()> {
-        self.write_durably(Some(Frame::Truncated(after))).await
+        self.write_durably(Some(LogFrame::Truncated(after))).await
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        self.write_durably(Some(Frame::Purged(upto))).await?;
-        let purged = Sealed::take_purged(&mut self.0.state.lock().sealed, upto.index);
+        self.write_durably(Some(LogFrame::Purged(upto))).await?;
+        let purged = SealedSegment::take_purged(&mut self.0.state.lock().sealed, upto.index);
         self.0.directory.remove(purged).await
     }
 }

@@ -8,8 +8,8 @@
 use super::{
     admission::{RaftProgress, VoterStatus},
     parts::{self, PART_BYTES},
-    types::{Encoded, Snapshot, SnapshotMeta, Types, Vote},
-    voter::{LocalVoter, Mismatch},
+    types::{EncodedBytes, RaftTypes, Snapshot, SnapshotMeta, Vote},
+    voter::{LocalVoter, PeerMismatch},
 };
 use bytes::Bytes;
 use client::{ClientError, Connection, ConnectionOptions};
@@ -26,7 +26,7 @@ use openraft::{
 use protocol::{
     error_code::ErrorCode,
     ids::BrokerId,
-    internal::{RaftKind, RaftRequest, RaftResponse},
+    internal::{RaftMessageType, RaftRequest, RaftResponse},
 };
 use runtime::{
     rand,
@@ -55,11 +55,11 @@ pub struct PeerOptions {
     /// `cluster.id`: a peer of another cluster refuses.
     pub cluster_id: String,
     /// How long a connection may be silent while somebody waits on it, and how long opening one may take.
-    pub patience: Duration,
+    pub peer_timeout: Duration,
 }
 
 /// How long so many bytes may take at this rate. Nothing for a heartbeat or a vote, which must time out here before openraft drops it.
-fn time_for(bytes: usize, rate: f64) -> Duration {
+fn transfer_time(bytes: usize, rate: f64) -> Duration {
     Duration::from_secs_f64(bytes.saturating_sub(1_024) as f64 / rate)
 }
 
@@ -76,17 +76,17 @@ struct Link {
     address: String,
     options: PeerOptions,
     voter: Arc<LocalVoter>,
-    state: Lock<State>,
+    state: Lock<LinkState>,
     changed: Notify,
 }
 
-enum State {
+enum LinkState {
     /// Nobody has asked yet, or the last attempt failed.
     Closed(Option<CallError>),
     Opening,
     Open {
         connection: Connection,
-        heard: Instant,
+        last_response: Instant,
     },
 }
 
@@ -95,7 +95,7 @@ impl Peers {
     pub fn new(options: PeerOptions, addresses: &BTreeMap<BrokerId, String>, voter: &Arc<LocalVoter>) -> Self {
         let link = |(target, address): (&BrokerId, &String)| {
             let (target, address) = (*target, address.clone());
-            let state = Lock::new(RANK, State::Closed(None));
+            let state = Lock::new(RANK, LinkState::Closed(None));
             let (options, voter) = (options.clone(), voter.clone());
             (target, Arc::new(Link { target, address, options, voter, state, changed: Notify::new() }))
         };
@@ -116,7 +116,7 @@ impl Peers {
     }
 }
 
-impl RaftNetworkFactory<Types> for Peers {
+impl RaftNetworkFactory<RaftTypes> for Peers {
     type Network = Peer;
 
     async fn new_client(&mut self, target: BrokerId, _node: &EmptyNode) -> Peer {
@@ -128,7 +128,7 @@ impl Link {
     fn connection_options(&self, frame_bytes_max: usize) -> ConnectionOptions {
         ConnectionOptions {
             client_id: format!("controller-{}", self.options.node_id),
-            connect_timeout: self.options.patience,
+            connect_timeout: self.options.peer_timeout,
             frame_bytes_max,
             ..ConnectionOptions::default()
         }
@@ -138,15 +138,15 @@ impl Link {
     async fn connect(&self) -> Result<(Connection, VoterStatus), CallError> {
         // Answers are small: a vote, or how far a log agrees.
         let connection = Connection::connect(&self.address, self.connection_options(1 << 20)).await?;
-        let within = self.options.patience;
+        let timeout = self.options.peer_timeout;
         let status = if connection.version_of::<RaftRequest>()? >= STATUS_SINCE {
             let own = encode(&self.voter.status())?;
-            postcard::from_bytes(&self.send(&connection, RaftKind::Status, own, within).await?)?
+            postcard::from_bytes(&self.send(&connection, RaftMessageType::Status, own, timeout).await?)?
         } else {
             // A pre-vote changes nothing, and its response has the peer's term and log end.
-            let request = encode(&VoteRequest::<Types>::new(Vote::new(0, self.options.node_id), None))?;
-            let response = self.send(&connection, RaftKind::PreVote, request, within).await?;
-            let response: VoteResponse<Types> = postcard::from_bytes(&response)?;
+            let request = encode(&VoteRequest::<RaftTypes>::new(Vote::new(0, self.options.node_id), None))?;
+            let response = self.send(&connection, RaftMessageType::PreVote, request, timeout).await?;
+            let response: VoteResponse<RaftTypes> = postcard::from_bytes(&response)?;
             let progress = RaftProgress { term: response.vote.leader_id.term, last: response.last_log_id };
             self.voter.status_of_older_peer(self.target, progress)
         };
@@ -161,56 +161,56 @@ impl Link {
 
     /// The connection, opened if need be.
     async fn connection(self: &Arc<Self>) -> Result<Connection, CallError> {
-        let mut asked = false;
+        let mut has_waited = false;
         loop {
             let is_trusted = !self.voter.has_mismatch(self.target);
             let changed = {
                 let mut state = self.state.lock();
                 match &*state {
-                    State::Open { connection, .. } if is_trusted && !connection.is_closed() => {
+                    LinkState::Open { connection, .. } if is_trusted && !connection.is_closed() => {
                         return Ok(connection.clone());
                     }
-                    State::Closed(Some(error)) if asked => return Err(error.clone()),
-                    State::Opening => {}
-                    State::Open { .. } | State::Closed(_) => {
-                        *state = State::Opening;
-                        task::spawn(self.clone().open_and_tell());
+                    LinkState::Closed(Some(error)) if has_waited => return Err(error.clone()),
+                    LinkState::Opening => {}
+                    LinkState::Open { .. } | LinkState::Closed(_) => {
+                        *state = LinkState::Opening;
+                        task::spawn(self.clone().open_and_notify());
                     }
                 }
                 // Made under the lock: a change after it is not missed.
                 self.changed.notified()
             };
-            asked = true;
+            has_waited = true;
             changed.await;
         }
     }
 
-    async fn open_and_tell(self: Arc<Self>) {
+    async fn open_and_notify(self: Arc<Self>) {
         let opened = self.open().await;
         *self.state.lock() = match opened {
-            Ok(connection) => State::Open { connection, heard: time::now() },
-            Err(error) => State::Closed(Some(error)),
+            Ok(connection) => LinkState::Open { connection, last_response: time::now() },
+            Err(error) => LinkState::Closed(Some(error)),
         };
         self.changed.notify_waiters();
     }
 
     /// Notes an answer, or closes the connection when there was none for too long.
-    fn heard(&self, on: &Connection, answered: bool) {
+    fn record_result(&self, on: &Connection, responded: bool) {
         let now = time::now();
         let mut state = self.state.lock();
-        let State::Open { connection, heard } = &mut *state else { return };
+        let LinkState::Open { connection, last_response } = &mut *state else { return };
         if !connection.is_same(on) {
             return;
         }
-        if answered {
-            *heard = now;
-        } else if now - *heard > self.options.patience {
+        if responded {
+            *last_response = now;
+        } else if now - *last_response > self.options.peer_timeout {
             connection.close();
-            *state = State::Closed(None);
+            *state = LinkState::Closed(None);
         }
     }
 
-    fn request(&self, kind: RaftKind, body: Bytes) -> RaftRequest {
+    fn request(&self, kind: RaftMessageType, body: Bytes) -> RaftRequest {
         RaftRequest {
             principal: format!("User:controller-{}", self.options.node_id),
             cluster_id: self.options.cluster_id.clone(),
@@ -221,35 +221,42 @@ impl Link {
     }
 
     /// One request, with `within` for the peer and more time for the bytes.
-    async fn send(&self, on: &Connection, kind: RaftKind, body: Bytes, within: Duration) -> Result<Bytes, CallError> {
-        let within = within + time_for(body.len(), LINK_RATE_MIN);
-        accepted(on.call_with_timeout(&self.request(kind, body), within).await?)
+    async fn send(
+        &self,
+        on: &Connection,
+        kind: RaftMessageType,
+        body: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, CallError> {
+        let timeout = timeout + transfer_time(body.len(), LINK_RATE_MIN);
+        response_body(on.call_with_timeout(&self.request(kind, body), timeout).await?)
     }
 
-    async fn call(self: &Arc<Self>, kind: RaftKind, body: Bytes, within: Duration) -> Result<Bytes, CallError> {
-        if kind == RaftKind::Snapshot || body.len() > SHARED_BYTES_MAX {
-            return self.call_in_parts(kind, body, within).await;
+    async fn call(self: &Arc<Self>, kind: RaftMessageType, body: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
+        if kind == RaftMessageType::Snapshot || body.len() > SHARED_BYTES_MAX {
+            return self.call_in_parts(kind, body, timeout).await;
         }
-        let deadline = time::now() + within;
-        let connection = time::timeout_at(deadline, self.connection()).await.map_err(|_| CallError::Late)??;
+        let deadline = time::now() + timeout;
+        let connection =
+            time::timeout_at(deadline, self.connection()).await.map_err(|_| CallError::ConnectTimeout)??;
         let response = self.send(&connection, kind, body, deadline - time::now()).await;
-        self.heard(&connection, !matches!(response, Err(CallError::Client(_))));
+        self.record_result(&connection, !matches!(response, Err(CallError::Client(_))));
         response
     }
 
     /// As [`Self::call`], on a connection of its own.
-    async fn call_in_parts(&self, kind: RaftKind, body: Bytes, within: Duration) -> Result<Bytes, CallError> {
+    async fn call_in_parts(&self, kind: RaftMessageType, body: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
         let connection = self.open().await?;
-        let stored_within = within + time_for(body.len(), DISK_RATE_MIN);
+        let store_timeout = timeout + transfer_time(body.len(), DISK_RATE_MIN);
         if connection.version_of::<RaftRequest>()? < STATUS_SINCE {
-            return accepted(connection.call_with_timeout(&self.request(kind, body), stored_within).await?);
+            return response_body(connection.call_with_timeout(&self.request(kind, body), store_timeout).await?);
         }
         // At least two, so that the small snapshots of tests and simulated runs take the path of large ones.
         let part_bytes = body.len().div_ceil(2).min(PART_BYTES);
         let mut response = Bytes::new();
         for part in parts::split((self.options.node_id, rand::next()), kind, body, part_bytes) {
-            let within = if part.completes.is_some() { stored_within } else { within };
-            response = self.send(&connection, RaftKind::Part, encode(&part)?, within).await?;
+            let timeout = if part.completes.is_some() { store_timeout } else { timeout };
+            response = self.send(&connection, RaftMessageType::Part, encode(&part)?, timeout).await?;
         }
         Ok(response)
     }
@@ -263,43 +270,43 @@ fn encode(message: &impl Serialize) -> Result<Bytes, CallError> {
 #[derive(Clone, Debug, thiserror::Error)]
 enum CallError {
     #[error(transparent)]
-    Mismatch(#[from] Mismatch),
+    Mismatch(#[from] PeerMismatch),
     #[error("no connection in time")]
-    Late,
+    ConnectTimeout,
     #[error(transparent)]
     Client(#[from] ClientError),
     #[error("the peer refuses: {0}")]
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
     #[error("the message cannot be read: {0}")]
     Codec(#[from] postcard::Error),
     #[error("controller {0} is not in controller.quorum.voters")]
-    Unknown(BrokerId),
+    UnknownPeer(BrokerId),
     #[error("this controller is shutting down")]
     Stopped,
 }
 
-impl From<CallError> for RPCError<Types> {
+impl From<CallError> for RPCError<RaftTypes> {
     fn from(error: CallError) -> Self {
         match error {
             // The peer may be slow, and is worth another attempt at once.
             CallError::Client(ClientError::Timeout { .. } | ClientError::Closed { .. }) => {
                 NetworkError::new(&error).into()
             }
-            CallError::Late
+            CallError::ConnectTimeout
             | CallError::Mismatch(_)
             | CallError::Client(_)
-            | CallError::Refused(_)
+            | CallError::Rejected(_)
             | CallError::Codec(_)
-            | CallError::Unknown(_)
+            | CallError::UnknownPeer(_)
             | CallError::Stopped => Unreachable::new(&error).into(),
         }
     }
 }
 
-fn accepted(response: RaftResponse) -> Result<Bytes, CallError> {
+fn response_body(response: RaftResponse) -> Result<Bytes, CallError> {
     match ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError) {
         ErrorCode::None => Ok(response.body),
-        refused => Err(CallError::Refused(refused)),
+        code => Err(CallError::Rejected(code)),
     }
 }
 
@@ -313,46 +320,49 @@ pub struct Peer {
 impl Peer {
     async fn call<Q: Serialize, A: DeserializeOwned>(
         &self,
-        kind: RaftKind,
+        kind: RaftMessageType,
         request: &Q,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<A, CallError> {
-        let link = self.link.as_ref().ok_or(CallError::Unknown(self.target))?;
-        let answer = link.call(kind, encode(request)?, within).await?;
-        Ok(postcard::from_bytes(&answer)?)
+        let link = self.link.as_ref().ok_or(CallError::UnknownPeer(self.target))?;
+        let response = link.call(kind, encode(request)?, timeout).await?;
+        Ok(postcard::from_bytes(&response)?)
     }
 }
 
-impl RaftNetworkV2<Types> for Peer {
+impl RaftNetworkV2<RaftTypes> for Peer {
     type SnapshotData = Bytes;
 
     async fn append_entries(
         &mut self,
-        request: AppendEntriesRequest<Types>,
+        request: AppendEntriesRequest<RaftTypes>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendEntriesResponse<RaftTypes>, RPCError<RaftTypes>> {
         // Entries are answered after the peer's sync, which may take longer than a heartbeat's interval.
-        let within =
-            if request.entries.is_empty() { option.hard_ttl() } else { option.hard_ttl().max(self.options.patience) };
-        let link = self.link.as_ref().ok_or(CallError::Unknown(self.target))?;
-        let response = link.voter.unless_stopped(self.call(RaftKind::AppendEntries, &request, within)).await;
+        let timeout = if request.entries.is_empty() {
+            option.hard_ttl()
+        } else {
+            option.hard_ttl().max(self.options.peer_timeout)
+        };
+        let link = self.link.as_ref().ok_or(CallError::UnknownPeer(self.target))?;
+        let response = link.voter.unless_stopped(self.call(RaftMessageType::AppendEntries, &request, timeout)).await;
         Ok(response.unwrap_or(Err(CallError::Stopped))?)
     }
 
     async fn vote(
         &mut self,
-        request: VoteRequest<Types>,
+        request: VoteRequest<RaftTypes>,
         option: RPCOption,
-    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        Ok(self.call(RaftKind::Vote, &request, option.hard_ttl()).await?)
+    ) -> Result<VoteResponse<RaftTypes>, RPCError<RaftTypes>> {
+        Ok(self.call(RaftMessageType::Vote, &request, option.hard_ttl()).await?)
     }
 
     async fn pre_vote(
         &mut self,
-        request: VoteRequest<Types>,
+        request: VoteRequest<RaftTypes>,
         option: RPCOption,
-    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        Ok(self.call(RaftKind::PreVote, &request, option.hard_ttl()).await?)
+    ) -> Result<VoteResponse<RaftTypes>, RPCError<RaftTypes>> {
+        Ok(self.call(RaftMessageType::PreVote, &request, option.hard_ttl()).await?)
     }
 
     async fn full_snapshot(
@@ -361,15 +371,15 @@ impl RaftNetworkV2<Types> for Peer {
         snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
-    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let message = SnapshotMessage { vote, meta: snapshot.meta, image: Encoded(snapshot.snapshot) };
+    ) -> Result<SnapshotResponse<RaftTypes>, StreamingError<RaftTypes>> {
+        let message = SnapshotMessage { vote, meta: snapshot.meta, image: EncodedBytes(snapshot.snapshot) };
         let send = async {
             // openraft reads the whole snapshot again after each failure, and applies nothing meanwhile.
-            let link = self.link.as_ref().ok_or(CallError::Unknown(self.target))?;
+            let link = self.link.as_ref().ok_or(CallError::UnknownPeer(self.target))?;
             while link.open().await.is_err() {
-                time::sleep(self.options.patience / 2).await;
+                time::sleep(self.options.peer_timeout / 2).await;
             }
-            self.call(RaftKind::Snapshot, &message, self.options.patience * 4).await
+            self.call(RaftMessageType::Snapshot, &message, self.options.peer_timeout * 4).await
         };
         runtime::select! {
             sent = send => Ok(sent.map_err(RPCError::from)?),
@@ -379,10 +389,10 @@ impl RaftNetworkV2<Types> for Peer {
 
     async fn transfer_leader(
         &mut self,
-        request: TransferLeaderRequest<Types>,
+        request: TransferLeaderRequest<RaftTypes>,
         option: RPCOption,
-    ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        Ok(self.call(RaftKind::TransferLeader, &request, option.hard_ttl()).await?)
+    ) -> Result<TransferLeaderResponse<RaftTypes>, RPCError<RaftTypes>> {
+        Ok(self.call(RaftMessageType::TransferLeader, &request, option.hard_ttl()).await?)
     }
 }
 
@@ -394,5 +404,5 @@ pub struct SnapshotMessage {
     /// What it covers.
     pub meta: SnapshotMeta,
     /// The encoded image.
-    pub image: Encoded,
+    pub image: EncodedBytes,
 }

@@ -1,9 +1,9 @@
 //! Pure. A large message of Raft's as parts, each with a timeout of its own: neither the frame limit nor a slow link bounds an entry
 //! or a snapshot, and a peer that is gone is noticed as soon as with a small one.
 
-use super::types::Encoded;
+use super::types::EncodedBytes;
 use bytes::Bytes;
-use protocol::{error_code::ErrorCode, ids::BrokerId, internal::RaftKind};
+use protocol::{error_code::ErrorCode, ids::BrokerId, internal::RaftMessageType};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -23,20 +23,20 @@ pub struct MessagePart {
     position: usize,
     /// In the last part: the [`RaftKind`] of the message.
     pub completes: Option<i8>,
-    bytes: Encoded,
+    bytes: EncodedBytes,
 }
 
 /// The parts of a message, in order, of `part_bytes` each.
 pub fn split(
     (sender, message_id): (BrokerId, u64),
-    kind: RaftKind,
+    kind: RaftMessageType,
     body: Bytes,
     part_bytes: usize,
 ) -> impl Iterator<Item = MessagePart> {
     (0..body.len()).step_by(part_bytes).map(move |position| {
         let end = body.len().min(position + part_bytes);
         let completes = (end == body.len()).then_some(kind as i8);
-        MessagePart { sender, message_id, position, completes, bytes: Encoded(body.slice(position..end)) }
+        MessagePart { sender, message_id, position, completes, bytes: EncodedBytes(body.slice(position..end)) }
     })
 }
 
@@ -49,7 +49,7 @@ impl Reassembly {
     ///
     /// # Errors
     /// `INVALID_REQUEST` for a part that is not the next one of the sender's newest message.
-    pub fn add(&mut self, part: MessagePart) -> Result<Option<(RaftKind, Bytes)>, ErrorCode> {
+    pub fn add(&mut self, part: MessagePart) -> Result<Option<(RaftMessageType, Bytes)>, ErrorCode> {
         if part.position == 0 {
             self.0.insert(part.sender, (part.message_id, Vec::new()));
         }
@@ -59,7 +59,7 @@ impl Reassembly {
         }
         body.extend_from_slice(&part.bytes.0);
         let Some(kind) = part.completes else { return Ok(None) };
-        Ok(Some((RaftKind::from_wire(kind).ok_or(ErrorCode::InvalidRequest)?, std::mem::take(body).into())))
+        Ok(Some((RaftMessageType::from_wire(kind).ok_or(ErrorCode::InvalidRequest)?, std::mem::take(body).into())))
     }
 }
 
@@ -68,12 +68,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn late_part_of_an_abandoned_message_does_not_enter_the_next_one() {
-        let parts = |id, body: &'static str| split((BrokerId(1), id), RaftKind::Snapshot, body.into(), 2);
+    fn reassembly_rejects_late_part_of_abandoned_message() {
+        let parts = |id, body: &'static str| split((BrokerId(1), id), RaftMessageType::Snapshot, body.into(), 2);
         let (mut old, mut new, mut reassembly) = (parts(1, "abcd"), parts(2, "xyz"), Reassembly::default());
         assert_eq!(reassembly.add(old.next().unwrap()), Ok(None));
         assert_eq!(reassembly.add(new.next().unwrap()), Ok(None));
         assert_eq!(reassembly.add(old.next().unwrap()), Err(ErrorCode::InvalidRequest));
-        assert_eq!(reassembly.add(new.next().unwrap()), Ok(Some((RaftKind::Snapshot, "xyz".into()))));
+        assert_eq!(reassembly.add(new.next().unwrap()), Ok(Some((RaftMessageType::Snapshot, "xyz".into()))));
     }
 }

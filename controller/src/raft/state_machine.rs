@@ -6,9 +6,9 @@
 
 use super::{
     admission::VoterSet,
-    applied::Applied,
-    log_store::frames::{self, End},
-    types::{self, Batch, LogId, Outcome, Snapshot, SnapshotMeta, StoredMembership, Types},
+    applied::AppliedMetadata,
+    log_store::frames::{self, FileTail},
+    types::{self, ApplyResult, LogId, MetadataBatch, RaftTypes, Snapshot, SnapshotMeta, StoredMembership},
 };
 use crate::event::ControllerEvent;
 use bytes::Bytes;
@@ -39,9 +39,9 @@ const RANK: u8 = 42;
 pub struct StateMachine(Arc<Shared>);
 
 struct Shared {
-    applied: Applied,
-    position: Lock<Position>,
-    snapshots: Snapshots,
+    applied: AppliedMetadata,
+    position: Lock<AppliedPosition>,
+    snapshots: SnapshotFile,
     /// How many bytes of records before the last snapshot are kept for who follows the metadata log.
     recent_bytes_max: usize,
     metadata_versions: FeatureRange,
@@ -49,21 +49,21 @@ struct Shared {
 
 /// How far the Raft log was applied.
 #[derive(Clone, Default)]
-struct Position {
+struct AppliedPosition {
     last: Option<LogId>,
     membership: StoredMembership,
     /// Bytes of the records that were applied since the last snapshot began.
     bytes_since_snapshot: usize,
 }
 
-impl Position {
+impl AppliedPosition {
     fn meta(&self) -> SnapshotMeta {
         SnapshotMeta { last_log_id: self.last, last_membership: self.membership.clone() }
     }
 }
 
 /// The file that holds the last snapshot.
-struct Snapshots {
+struct SnapshotFile {
     disk: Disk,
     file: String,
     /// The last entry that the file covers. Held while it is replaced, so that an older one never replaces a newer.
@@ -72,7 +72,7 @@ struct Snapshots {
     voters: Lock<Option<VoterSet>>,
 }
 
-impl Snapshots {
+impl SnapshotFile {
     fn read(&self) -> io::Result<Option<Snapshot>> {
         if !self.disk.exists(&self.file) {
             return Ok(None);
@@ -80,7 +80,7 @@ impl Snapshots {
         let bytes = self.disk.read(&self.file)?;
         let scan = frames::scan(&bytes);
         let [meta, image] = scan.payloads[..] else { return Err(self.unreadable("it is damaged")) };
-        if scan.end != End::Whole {
+        if scan.end != FileTail::Intact {
             return Err(self.unreadable("it is damaged"));
         }
         let mut meta: SnapshotMeta = postcard::from_bytes(meta).map_err(|error| self.unreadable(&error.to_string()))?;
@@ -122,15 +122,15 @@ impl StateMachine {
         metadata_versions: FeatureRange,
     ) -> io::Result<Self> {
         let (disk, file) = (disk.clone(), format!("{directory}/snapshot"));
-        let mut snapshots = Snapshots { disk, file, covered: AsyncMutex::new(None), voters: Lock::new(RANK, None) };
+        let mut snapshots = SnapshotFile { disk, file, covered: AsyncMutex::new(None), voters: Lock::new(RANK, None) };
         if let Some(Snapshot { meta, .. }) = snapshots.read()? {
             snapshots.covered = AsyncMutex::new(meta.last_log_id);
             *snapshots.voters.lock() =
                 Some(VoterSet(meta.last_membership.voter_ids().collect())).filter(|ids| !ids.0.is_empty());
         }
-        let position = Lock::new(RANK, Position::default());
+        let position = Lock::new(RANK, AppliedPosition::default());
         Ok(Self(Arc::new(Shared {
-            applied: Applied::default(),
+            applied: AppliedMetadata::default(),
             position,
             snapshots,
             recent_bytes_max,
@@ -149,7 +149,7 @@ impl StateMachine {
     }
 
     /// Waits until so many bytes of records were applied since the last snapshot began.
-    pub async fn applied_since_snapshot(&self, bytes: usize) {
+    pub async fn wait_for_bytes_since_snapshot(&self, bytes: usize) {
         let mut end = self.0.applied.watch_end();
         while self.0.position.lock().bytes_since_snapshot < bytes && end.changed().await.is_ok() {}
     }
@@ -159,17 +159,17 @@ impl StateMachine {
     }
 
     /// What has been applied.
-    pub fn applied(&self) -> &Applied {
+    pub fn applied(&self) -> &AppliedMetadata {
         &self.0.applied
     }
 
     /// Applies a batch decided in `batch.term` and appended in `term`.
-    fn apply_batch(&self, term: u64, batch: &Batch) -> io::Result<Outcome> {
+    fn apply_batch(&self, term: u64, batch: &MetadataBatch) -> io::Result<ApplyResult> {
         let mut image = self.0.applied.image();
         let first = image.offset();
         if batch.term != term || batch.first != first {
             runtime::reachable!("controller: a stale decision is not applied");
-            return Ok(Outcome::Stale);
+            return Ok(ApplyResult::Stale);
         }
         let mut records = Vec::with_capacity(batch.records.len());
         for encoded in &batch.records {
@@ -184,8 +184,8 @@ impl StateMachine {
         for (offset, record) in records {
             emit(|| ControllerEvent::Applied { offset, record });
         }
-        self.0.applied.announce();
-        Ok(Outcome::Applied(first))
+        self.0.applied.notify_waiters();
+        Ok(ApplyResult::Applied(first))
     }
 
     /// Lets go of records that the snapshot covers.
@@ -194,9 +194,9 @@ impl StateMachine {
     }
 }
 
-impl RaftStateMachine<Types> for StateMachine {
+impl RaftStateMachine<RaftTypes> for StateMachine {
     type SnapshotData = Bytes;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = MetadataSnapshotBuilder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         let position = self.0.position.lock();
@@ -205,7 +205,7 @@ impl RaftStateMachine<Types> for StateMachine {
 
     async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<RaftTypes>>> + Unpin + OptionalSend,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
             {
@@ -215,7 +215,7 @@ impl RaftStateMachine<Types> for StateMachine {
             }
             let outcome = match &entry.payload {
                 EntryPayload::Normal(batch) => self.apply_batch(entry.log_id.committed_leader_id().term, batch)?,
-                EntryPayload::Blank | EntryPayload::Membership(_) => Outcome::Applied(self.0.applied.end()),
+                EntryPayload::Blank | EntryPayload::Membership(_) => ApplyResult::Applied(self.0.applied.end()),
             };
             {
                 let mut position = self.0.position.lock();
@@ -231,18 +231,18 @@ impl RaftStateMachine<Types> for StateMachine {
         Ok(())
     }
 
-    async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<Builder> {
+    async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<MetadataSnapshotBuilder> {
         Some(self.get_snapshot_builder().await)
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
+    async fn get_snapshot_builder(&mut self) -> MetadataSnapshotBuilder {
         // Entries are applied by the task that asks this, so the image and the position belong together.
         let meta = {
             let mut position = self.0.position.lock();
             position.bytes_since_snapshot = 0;
             position.meta()
         };
-        Builder { machine: self.clone(), meta, image: self.0.applied.image() }
+        MetadataSnapshotBuilder { machine: self.clone(), meta, image: self.0.applied.image() }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Bytes) -> io::Result<()> {
@@ -258,7 +258,7 @@ impl RaftStateMachine<Types> for StateMachine {
             position.membership = meta.last_membership.clone();
         }
         emit(|| ControllerEvent::SnapshotInstalled { next: image.offset(), digest: image.digest() });
-        self.0.applied.announce();
+        self.0.applied.notify_waiters();
         Ok(())
     }
 
@@ -268,13 +268,13 @@ impl RaftStateMachine<Types> for StateMachine {
 }
 
 /// An image at one moment, to be made a snapshot while the state machine goes on.
-pub struct Builder {
+pub struct MetadataSnapshotBuilder {
     machine: StateMachine,
     meta: SnapshotMeta,
     image: Image,
 }
 
-impl RaftSnapshotBuilder<Types> for Builder {
+impl RaftSnapshotBuilder<RaftTypes> for MetadataSnapshotBuilder {
     type SnapshotData = Bytes;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {

@@ -4,14 +4,14 @@
 //! restarts and never by an entry.
 
 use super::{
-    DIRECTORY, Quorum, StartError,
+    DIRECTORY, QuorumConfig, RaftStartError,
     admission::{Participation, RaftProgress, VoterSet, VoterStatus},
-    applied::Applied,
+    applied::AppliedMetadata,
     log_store::LogStore,
     types::{LogId, Vote},
 };
 use metadata::{
-    image::{History, METADATA_VERSION, METADATA_VERSION_RANGE},
+    image::{METADATA_VERSION, METADATA_VERSION_RANGE, MetadataHistory},
     record::FeatureRange,
 };
 use protocol::ids::BrokerId;
@@ -28,7 +28,7 @@ const VOTERS_CHANGE_SINCE: i16 = 28;
 
 /// Why two controllers must not exchange messages of Raft.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Mismatch {
+pub enum PeerMismatch {
     /// They count different majorities.
     #[error("its controller.quorum.voters has the ids {0}")]
     Voters(VoterSet),
@@ -42,12 +42,12 @@ pub enum Mismatch {
 struct VotersFile {
     /// The last quorum in which the controller took part.
     voters: VoterSet,
-    stage: Stage,
+    stage: VoterStage,
 }
 
 /// Where the controller stands in that quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
+pub enum VoterStage {
     /// It may lack committed entries that it is counted for.
     CatchingUp,
     /// It is an ordinary voter.
@@ -56,7 +56,7 @@ pub enum Stage {
     Changing,
 }
 
-impl Stage {
+impl VoterStage {
     fn name(self) -> &'static str {
         match self {
             Self::CatchingUp => "catching-up",
@@ -81,7 +81,7 @@ impl VotersFile {
             let ids = value("voters=")?.split(',').map(|id| id.parse().ok().map(BrokerId));
             Some(Self {
                 voters: VoterSet(ids.collect::<Option<_>>()?),
-                stage: [Stage::CatchingUp, Stage::Voting, Stage::Changing]
+                stage: [VoterStage::CatchingUp, VoterStage::Voting, VoterStage::Changing]
                     .into_iter()
                     .find(|stage| value("stage=") == Some(stage.name()))?,
             })
@@ -105,8 +105,8 @@ pub struct LocalVoter {
     metadata_versions: FeatureRange,
     disk: Disk,
     log: LogStore,
-    applied: Applied,
-    mismatches: Lock<BTreeMap<BrokerId, Mismatch>>,
+    applied: AppliedMetadata,
+    mismatches: Lock<BTreeMap<BrokerId, PeerMismatch>>,
     /// How far it takes part.
     pub participation: watch::Sender<Participation>,
     /// Why it must stop, if it must.
@@ -122,25 +122,27 @@ impl LocalVoter {
     /// When the voters cannot change so, or their file cannot be read.
     pub fn open(
         disk: &Disk,
-        quorum: &Quorum,
-        (log, applied): (LogStore, Applied),
+        quorum: &QuorumConfig,
+        (log, applied): (LogStore, AppliedMetadata),
         logged: Option<VoterSet>,
-    ) -> Result<Self, StartError> {
+    ) -> Result<Self, RaftStartError> {
         let voters = quorum.voter_set();
-        let file = VotersFile::read(disk).map_err(StartError::VotersFile)?;
+        let file = VotersFile::read(disk).map_err(RaftStartError::VotersFile)?;
         let progress = log.progress();
         let had_voters_file = file.is_some();
-        let stored = file
-            .unwrap_or_else(|| VotersFile { voters: logged.unwrap_or_else(|| voters.clone()), stage: Stage::Voting });
-        if stored.stage == Stage::CatchingUp && !stored.voters.0.is_subset(&voters.0) {
-            return Err(StartError::VotersRemovedEarly { stored: stored.voters });
+        let stored = file.unwrap_or_else(|| VotersFile {
+            voters: logged.unwrap_or_else(|| voters.clone()),
+            stage: VoterStage::Voting,
+        });
+        if stored.stage == VoterStage::CatchingUp && !stored.voters.0.is_subset(&voters.0) {
+            return Err(RaftStartError::VotersRemovedEarly { stored: stored.voters });
         }
         // A quorum that never had a leader has nothing to lose.
-        if progress.has_history() && !stored.voters.may_become(&voters) {
-            return Err(StartError::VotersRemoved { stored: stored.voters, configured: voters });
+        if progress.has_history() && !stored.voters.can_change_to(&voters) {
+            return Err(RaftStartError::VotersRemoved { stored: stored.voters, configured: voters });
         }
         let is_empty = progress == RaftProgress::default();
-        let mut is_voting = !is_empty && stored.voters == voters && stored.stage == Stage::Voting;
+        let mut is_voting = !is_empty && stored.voters == voters && stored.stage == VoterStage::Voting;
         if is_empty && runtime::mutant!("S47") {
             runtime::mutant_diverged!("S47");
             is_voting = true;
@@ -175,22 +177,22 @@ impl LocalVoter {
     ///
     /// # Errors
     /// [`StartError::VotersChangedBeforeUpgrade`], [`StartError::VotersFile`].
-    pub async fn begin_change(&self) -> Result<(), StartError> {
+    pub async fn begin_change(&self) -> Result<(), RaftStartError> {
         let VotersFile { voters: stored, stage } = self.stored.clone();
         if stored == self.voters {
             return Ok(());
         }
         runtime::reachable!("controller: the voters changed");
         if self.applied.image().features.level(METADATA_VERSION).is_some_and(|level| level < VOTERS_CHANGE_SINCE) {
-            return Err(StartError::VotersChangedBeforeUpgrade { stored });
+            return Err(RaftStartError::VotersChangedBeforeUpgrade { stored });
         }
         tracing::warn!(from = %stored, to = %self.voters, "controller.quorum.voters changed");
         let file = match stage {
-            Stage::CatchingUp => return Ok(()),
+            VoterStage::CatchingUp => return Ok(()),
             _ if !self.log.progress().has_history() => VotersFile { voters: self.voters.clone(), stage },
-            _ => VotersFile { voters: stored, stage: Stage::Changing },
+            _ => VotersFile { voters: stored, stage: VoterStage::Changing },
         };
-        file.write(&self.disk).await.map_err(StartError::VotersFile)
+        file.write(&self.disk).await.map_err(RaftStartError::VotersFile)
     }
 
     /// Whether the last status of a peer did not fit this controller's.
@@ -212,7 +214,7 @@ impl LocalVoter {
             voters: self.voters.clone(),
             progress,
             is_voting: self.is_voting(),
-            knows_history: progress.has_history() || self.had_voters_file || is_catching_up,
+            has_history: progress.has_history() || self.had_voters_file || is_catching_up,
             history: self.applied.image().history(),
             metadata_versions: self.metadata_versions,
         }
@@ -225,8 +227,8 @@ impl LocalVoter {
             voters: self.stored.voters.clone(),
             progress,
             is_voting: true,
-            knows_history: progress.has_history(),
-            history: History::default(),
+            has_history: progress.has_history(),
+            history: MetadataHistory::default(),
             metadata_versions: FeatureRange { max: METADATA_VERSION_RANGE.min, ..METADATA_VERSION_RANGE },
         }
     }
@@ -235,7 +237,7 @@ impl LocalVoter {
     ///
     /// # Errors
     /// When the disk fails.
-    pub async fn store(&self, stage: Stage) -> io::Result<()> {
+    pub async fn store(&self, stage: VoterStage) -> io::Result<()> {
         self.log.flush().await?;
         VotersFile { voters: self.voters.clone(), stage }.write(&self.disk).await
     }
@@ -244,11 +246,11 @@ impl LocalVoter {
     ///
     /// # Errors
     /// Why the two must not talk.
-    pub fn check_peer(&self, peer: &VoterStatus) -> Result<(), Mismatch> {
+    pub fn check_peer(&self, peer: &VoterStatus) -> Result<(), PeerMismatch> {
         let mismatch = if self.applied.image().history().diverges_from(&peer.history) {
-            Mismatch::History
+            PeerMismatch::History
         } else if peer.voters != self.voters {
-            Mismatch::Voters(peer.voters.clone())
+            PeerMismatch::Voters(peer.voters.clone())
         } else {
             self.mismatches.lock().remove(&peer.node_id);
             return Ok(());
@@ -256,16 +258,16 @@ impl LocalVoter {
         if !self.voters.0.contains(&peer.node_id) {
             return Err(mismatch);
         }
-        let (is_news, diverged) = {
+        let (is_new, diverged) = {
             let mut mismatches = self.mismatches.lock();
-            let is_news = mismatches.insert(peer.node_id, mismatch.clone()).as_ref() != Some(&mismatch);
-            let diverged = mismatches.iter().filter(|(_, mismatch)| **mismatch == Mismatch::History);
-            (is_news, VoterSet(diverged.map(|(id, _)| *id).collect()))
+            let is_new = mismatches.insert(peer.node_id, mismatch.clone()).as_ref() != Some(&mismatch);
+            let diverged = mismatches.iter().filter(|(_, mismatch)| **mismatch == PeerMismatch::History);
+            (is_new, VoterSet(diverged.map(|(id, _)| *id).collect()))
         };
-        if is_news {
+        if is_new {
             tracing::warn!(voters = %self.voters, "controller {} is left out of the quorum: {mismatch}", peer.node_id);
         }
-        if mismatch == Mismatch::History && self.voters.0.len() - diverged.0.len() < self.voters.majority() {
+        if mismatch == PeerMismatch::History && self.voters.0.len() - diverged.0.len() < self.voters.majority() {
             self.fail_as_diverged(&format!("controllers {diverged} are at {}", peer.history.position()));
         }
         Err(mismatch)
@@ -276,10 +278,10 @@ impl LocalVoter {
     ///
     /// # Errors
     /// [`Mismatch::History`].
-    pub fn check_entries(&self, leader: &Vote, mut ids: impl Iterator<Item = LogId>) -> Result<(), Mismatch> {
+    pub fn check_entries(&self, leader: &Vote, mut ids: impl Iterator<Item = LogId>) -> Result<(), PeerMismatch> {
         let Some(conflict) = ids.find(|id| self.log.contradicts_committed(leader, *id)) else { return Ok(()) };
         self.fail_as_diverged(&format!("the leader of the quorum has another Raft entry {}", conflict.index));
-        Err(Mismatch::History)
+        Err(PeerMismatch::History)
     }
 
     fn fail_as_diverged(&self, others: &str) {

@@ -1,6 +1,6 @@
 //! Requests that wait to be decided, and requests that were decided together.
 
-use crate::control::{Control, ControlRequest, ControlResponse};
+use crate::control::{ControlRequest, ControlResponse, ControllerState};
 use bytes::Bytes;
 use metadata::{delta, image::Image, record::Record};
 use protocol::{error_code::ErrorCode, ids::MonotonicMillis};
@@ -10,63 +10,63 @@ use std::collections::VecDeque;
 /// How many requests are decided together at most.
 const REQUESTS_MAX: usize = 512;
 /// From how many records on no further request is decided in the same batch.
-const RECORDS_ENOUGH: usize = 10_000;
+const RECORDS_SOFT_MAX: usize = 10_000;
 /// The same in bytes of records.
-const BYTES_ENOUGH: usize = 512 << 10;
+const BYTES_SOFT_MAX: usize = 512 << 10;
 
-type Answer = oneshot::Sender<Result<ControlResponse, ErrorCode>>;
+type Responder = oneshot::Sender<Result<ControlResponse, ErrorCode>>;
 
 /// Requests in the order in which they came. This controller's own come first and have no answer.
 #[derive(Debug, Default)]
-pub struct Inbox {
-    own: VecDeque<ControlRequest>,
-    asked: VecDeque<(ControlRequest, Answer)>,
+pub struct RequestQueue {
+    internal: VecDeque<ControlRequest>,
+    external: VecDeque<(ControlRequest, Responder)>,
 }
 
-impl Inbox {
+impl RequestQueue {
     /// Takes a request that somebody waits for. Those of brokers go before those of clients: large changes must not cost a broker
     /// its session.
-    pub fn push(&mut self, request: ControlRequest, answer: Answer) {
+    pub fn push(&mut self, request: ControlRequest, responder: Responder) {
         let at = match request.is_from_broker() {
-            true => self.asked.partition_point(|(waiting, _)| waiting.is_from_broker()),
-            false => self.asked.len(),
+            true => self.external.partition_point(|(waiting, _)| waiting.is_from_broker()),
+            false => self.external.len(),
         };
-        self.asked.insert(at, (request, answer));
+        self.external.insert(at, (request, responder));
     }
 
     /// Takes a request of this controller's own.
-    pub fn push_own(&mut self, request: ControlRequest) {
-        self.own.push_back(request);
+    pub fn push_internal(&mut self, request: ControlRequest) {
+        self.internal.push_back(request);
     }
 
     /// Whether there is nothing to decide.
     pub fn is_empty(&self) -> bool {
-        self.own.is_empty() && self.asked.is_empty()
+        self.internal.is_empty() && self.external.is_empty()
     }
 
     /// Whether one more request fits into the next batch.
-    pub fn takes_more(&self) -> bool {
-        self.asked.len() < REQUESTS_MAX
+    pub fn has_capacity(&self) -> bool {
+        self.external.len() < REQUESTS_MAX
     }
 
     /// Answers everybody with an error.
-    pub fn refuse_all(&mut self, code: ErrorCode) {
-        self.own.clear();
-        for (_, answer) in self.asked.drain(..) {
+    pub fn reject_all(&mut self, code: ErrorCode) {
+        self.internal.clear();
+        for (_, responder) in self.external.drain(..) {
             // Whoever asked may have gone.
-            let _ = answer.send(Err(code));
+            let _ = responder.send(Err(code));
         }
     }
 
     /// The next request that is worth deciding: nobody waits for one whose asker has gone.
-    fn pop(&mut self) -> Option<(ControlRequest, Option<Answer>)> {
-        if let Some(request) = self.own.pop_front() {
+    fn pop(&mut self) -> Option<(ControlRequest, Option<Responder>)> {
+        if let Some(request) = self.internal.pop_front() {
             return Some((request, None));
         }
         loop {
-            let (request, answer) = self.asked.pop_front()?;
-            if !answer.is_closed() {
-                return Some((request, Some(answer)));
+            let (request, responder) = self.external.pop_front()?;
+            if !responder.is_closed() {
+                return Some((request, Some(responder)));
             }
         }
     }
@@ -74,40 +74,45 @@ impl Inbox {
 
 /// Decisions that stand or fall together.
 #[derive(Debug, Default)]
-pub struct Batch {
+pub struct DecisionBatch {
     /// The encoded records of all of them, in order.
     pub records: Vec<Bytes>,
-    answers: Vec<(Answer, ControlResponse)>,
+    responses: Vec<(Responder, ControlResponse)>,
 }
 
-impl Batch {
+impl DecisionBatch {
     /// Decides requests one after another, each against the image with the records of those before it.
-    pub fn decide(control: &mut Control, mut image: Image, inbox: &mut Inbox, now: MonotonicMillis) -> Self {
-        let mut batch = Self { records: Vec::new(), answers: Vec::new() };
+    pub fn decide(
+        control: &mut ControllerState,
+        mut image: Image,
+        queue: &mut RequestQueue,
+        now: MonotonicMillis,
+    ) -> Self {
+        let mut batch = Self { records: Vec::new(), responses: Vec::new() };
         let mut bytes = 0;
-        while batch.records.len() < RECORDS_ENOUGH && bytes < BYTES_ENOUGH {
-            let Some((request, answer)) = inbox.pop() else { break };
+        while batch.records.len() < RECORDS_SOFT_MAX && bytes < BYTES_SOFT_MAX {
+            let Some((request, responder)) = queue.pop() else { break };
             let decision = control.handle(&image, request, now);
             for record in &decision.records {
                 let offset = image.offset();
                 delta::apply(&mut image, offset, record);
             }
             batch.records.extend(decision.records.iter().map(Record::encode).inspect(|record| bytes += record.len()));
-            batch.answers.extend(answer.map(|answer| (answer, decision.response)));
+            batch.responses.extend(responder.map(|responder| (responder, decision.response)));
         }
         batch
     }
 
     /// How many requests wait for this batch.
     pub fn requests(&self) -> usize {
-        self.answers.len()
+        self.responses.len()
     }
 
     /// Lets every answer go, or tells everybody the same error instead.
-    pub fn answer_all(self, outcome: &Result<(), ErrorCode>) {
-        for (answer, response) in self.answers {
+    pub fn respond_all(self, outcome: &Result<(), ErrorCode>) {
+        for (responder, response) in self.responses {
             // Whoever asked may have gone meanwhile.
-            let _ = answer.send(outcome.map(|()| response));
+            let _ = responder.send(outcome.map(|()| response));
         }
     }
 }
@@ -115,7 +120,7 @@ impl Batch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::control::ControlSettings;
+    use crate::control::ControllerStateConfig;
     use metadata::config::Properties;
     use protocol::{
         ids::TopicId,
@@ -131,9 +136,13 @@ mod tests {
 
     const NOW: MonotonicMillis = MonotonicMillis(1_000);
 
-    fn control() -> Control {
+    fn control() -> ControllerState {
         let properties = Arc::new(Properties::new());
-        Control::new(ControlSettings { cluster_id: "c".to_owned(), properties, session_timeout_ms: 3_000 })
+        ControllerState::new(ControllerStateConfig {
+            cluster_id: "c".to_owned(),
+            properties,
+            session_timeout_ms: 3_000,
+        })
     }
 
     fn text(text: &'static str) -> StrBytes {
@@ -160,28 +169,31 @@ mod tests {
         ControlRequest::CreateTopics { request, topic_ids: vec![TopicId(Uuid::from_u128(topic_id))], placement_seed: 0 }
     }
 
-    fn ask(inbox: &mut Inbox, request: ControlRequest) -> oneshot::Receiver<Result<ControlResponse, ErrorCode>> {
-        let (answer, answered) = oneshot::channel();
-        inbox.push(request, answer);
-        answered
+    fn enqueue(
+        queue: &mut RequestQueue,
+        request: ControlRequest,
+    ) -> oneshot::Receiver<Result<ControlResponse, ErrorCode>> {
+        let (responder, receiver) = oneshot::channel();
+        queue.push(request, responder);
+        receiver
     }
 
     #[test]
-    fn a_request_sees_what_was_decided_before_it_in_its_batch() {
-        let (mut control, mut inbox) = (control(), Inbox::default());
-        let registered = ask(&mut inbox, registration());
+    fn request_sees_records_of_earlier_requests_in_batch() {
+        let (mut control, mut queue) = (control(), RequestQueue::default());
+        let registered = enqueue(&mut queue, registration());
         // The registration's epoch is the offset of its record.
         let heartbeat = BrokerHeartbeatRequest::default()
             .with_broker_id(1.into())
             .with_broker_epoch(0)
             .with_current_metadata_offset(9);
-        let unfenced = ask(&mut inbox, ControlRequest::Heartbeat(heartbeat));
-        let first = ask(&mut inbox, creation(1));
-        let second = ask(&mut inbox, creation(2));
-        let batch = Batch::decide(&mut control, Image::default(), &mut inbox, NOW);
-        assert!(inbox.is_empty() && batch.requests() == 4);
-        batch.answer_all(&Ok(()));
-        let created = |answered: oneshot::Receiver<_>| match answered.blocking_recv().unwrap() {
+        let unfenced = enqueue(&mut queue, ControlRequest::Heartbeat(heartbeat));
+        let first = enqueue(&mut queue, creation(1));
+        let second = enqueue(&mut queue, creation(2));
+        let batch = DecisionBatch::decide(&mut control, Image::default(), &mut queue, NOW);
+        assert!(queue.is_empty() && batch.requests() == 4);
+        batch.respond_all(&Ok(()));
+        let created = |receiver: oneshot::Receiver<_>| match receiver.blocking_recv().unwrap() {
             Ok(ControlResponse::CreateTopics(response)) => ErrorCode::from_code(response.topics[0].error_code).unwrap(),
             other => panic!("{other:?}"),
         };
@@ -193,19 +205,19 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_waits_for_is_not_decided() {
-        let (mut control, mut inbox) = (control(), Inbox::default());
-        drop(ask(&mut inbox, registration()));
-        assert!(Batch::decide(&mut control, Image::default(), &mut inbox, NOW).records.is_empty());
+    fn batch_skips_request_when_caller_stopped_waiting() {
+        let (mut control, mut queue) = (control(), RequestQueue::default());
+        drop(enqueue(&mut queue, registration()));
+        assert!(DecisionBatch::decide(&mut control, Image::default(), &mut queue, NOW).records.is_empty());
     }
 
     #[test]
-    fn a_refused_inbox_is_empty_and_everybody_knows() {
-        let mut inbox = Inbox::default();
-        let answered = ask(&mut inbox, registration());
-        inbox.push_own(ControlRequest::Bootstrap);
-        inbox.refuse_all(ErrorCode::NotController);
-        assert!(inbox.is_empty());
-        assert_eq!(answered.blocking_recv().unwrap(), Err(ErrorCode::NotController));
+    fn reject_all_empties_queue_and_fails_callers() {
+        let mut queue = RequestQueue::default();
+        let receiver = enqueue(&mut queue, registration());
+        queue.push_internal(ControlRequest::Bootstrap);
+        queue.reject_all(ErrorCode::NotController);
+        assert!(queue.is_empty());
+        assert_eq!(receiver.blocking_recv().unwrap(), Err(ErrorCode::NotController));
     }
 }

@@ -4,7 +4,7 @@
 //! news) holds the answers behind it but not their work: a heartbeat of Raft must count although the entries before it are
 //! still being synced. It knows no API; `handlers.rs` does.
 
-use super::handlers::{Handled, Handlers};
+use super::handlers::{ControllerApis, InFlightRequest};
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, stream::FuturesOrdered};
 use protocol::{
@@ -20,20 +20,20 @@ use runtime::{
 use std::{collections::BTreeSet, future::Future, pin::Pin, sync::Arc, time::Duration};
 
 /// How many requests of one connection may be on their way at once.
-const UNANSWERED_MAX: usize = 64;
+const IN_FLIGHT_MAX: usize = 64;
 
 /// How soon at least an idle connection is looked at again while it waits for an answer of ours.
 const IDLE_CHECK_MIN: Duration = Duration::from_secs(1);
 
 /// An answer to come; without one the connection closes.
-pub type Pending = Pin<Box<dyn Future<Output = Option<Bytes>> + Send>>;
+pub type PendingResponse = Pin<Box<dyn Future<Output = Option<Bytes>> + Send>>;
 
 /// The brokers whose heartbeats came over a connection: when it breaks, that is a first sign that they are gone.
-pub type Carried = BTreeSet<BrokerId>;
+pub type HeartbeatSenders = BTreeSet<BrokerId>;
 
 /// Why a connection ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
+enum CloseReason {
     /// The peer is gone, or broke the protocol.
     Broken,
     /// This controller stops.
@@ -42,7 +42,7 @@ enum End {
 
 /// What a connection may do.
 #[derive(Clone, Copy, Debug)]
-pub struct Limits {
+pub struct ConnectionLimits {
     /// The largest request, in bytes.
     pub frame_bytes_max: usize,
     /// How long it may be silent.
@@ -50,80 +50,85 @@ pub struct Limits {
 }
 
 /// Serves a connection until it ends. Returns whose heartbeats it carried, unless this controller ended it.
-pub async fn serve(stream: Stream, handlers: Arc<Handlers>, limits: Limits, shutdown: Shutdown) -> Carried {
+pub async fn serve(
+    stream: Stream,
+    handlers: Arc<ControllerApis>,
+    limits: ConnectionLimits,
+    shutdown: Shutdown,
+) -> HeartbeatSenders {
     let (mut read, mut write) = stream.into_split();
     let frames = FrameReader::new(limits.frame_bytes_max);
-    let mut silent_since = time::now();
+    let mut last_read = time::now();
     let mut idle = time::sleep(limits.idle_max);
-    let (mut buffer, mut answers, mut carried) = (BytesMut::new(), FuturesOrdered::new(), Carried::new());
+    let (mut buffer, mut responses, mut senders) = (BytesMut::new(), FuturesOrdered::new(), HeartbeatSenders::new());
     let stopping = shutdown.requested();
     let mut stopping = std::pin::pin!(stopping);
     let end = loop {
-        match begin(&handlers, &frames, &mut buffer, &mut answers, &mut carried) {
+        match start_requests(&handlers, &frames, &mut buffer, &mut responses, &mut senders) {
             Ok(()) => {}
             Err(error) => {
                 tracing::info!(%error, "a connection is closed");
-                break End::Broken;
+                break CloseReason::Broken;
             }
         }
         runtime::select! {
-            () = &mut stopping => break End::Stopping,
-            Some(answer) = answers.next(), if !answers.is_empty() => {
-                let Some(answer) = answer else { break End::Broken };
-                if !send(&mut write, answer, &mut stopping).await {
-                    break End::Broken;
+            () = &mut stopping => break CloseReason::Stopping,
+            Some(response) = responses.next(), if !responses.is_empty() => {
+                let Some(response) = response else { break CloseReason::Broken };
+                if !send(&mut write, response, &mut stopping).await {
+                    break CloseReason::Broken;
                 }
             }
-            taken = read.read(&mut buffer), if answers.len() < UNANSWERED_MAX => match taken {
-                Ok(0) => break End::Broken,
-                Ok(_) => silent_since = time::now(),
+            result = read.read(&mut buffer), if responses.len() < IN_FLIGHT_MAX => match result {
+                Ok(0) => break CloseReason::Broken,
+                Ok(_) => last_read = time::now(),
                 Err(error) => {
                     tracing::debug!(%error, "a connection broke");
-                    break End::Broken;
+                    break CloseReason::Broken;
                 }
             },
             () = &mut idle => {
                 // Armed once, not at each read: what came meanwhile is looked at when it rings.
-                let until = silent_since + limits.idle_max;
-                if until <= time::now() && answers.is_empty() {
+                let until = last_read + limits.idle_max;
+                if until <= time::now() && responses.is_empty() {
                     tracing::debug!("an idle connection is closed");
-                    break End::Broken;
+                    break CloseReason::Broken;
                 }
                 idle.reset(until.max(time::now() + IDLE_CHECK_MIN));
             }
         }
     };
-    if end == End::Stopping { Carried::new() } else { carried }
+    if end == CloseReason::Stopping { HeartbeatSenders::new() } else { senders }
 }
 
 /// Begins the requests that have arrived, as far as there may be more.
-fn begin(
-    handlers: &Arc<Handlers>,
+fn start_requests(
+    handlers: &Arc<ControllerApis>,
     frames: &FrameReader,
     buffer: &mut BytesMut,
-    answers: &mut FuturesOrdered<Pending>,
-    carried: &mut Carried,
+    responses: &mut FuturesOrdered<PendingResponse>,
+    senders: &mut HeartbeatSenders,
 ) -> Result<(), protocol::frame::FrameError> {
-    while answers.len() < UNANSWERED_MAX {
+    while responses.len() < IN_FLIGHT_MAX {
         let Some(frame) = frames.next(buffer)? else { return Ok(()) };
         let head = parse_request_head(frame, Plane::Controller)?;
         if head.is_unsupported_api_versions() {
-            let answer = encode_unsupported_api_versions(head.correlation_id).freeze();
-            answers.push_back(Box::pin(std::future::ready(Some(answer))));
+            let response = encode_unsupported_api_versions(head.correlation_id).freeze();
+            responses.push_back(Box::pin(std::future::ready(Some(response))));
             continue;
         }
-        let Handled { answer, heartbeat_of } = handlers.clone().handle(&head)?;
-        carried.extend(heartbeat_of);
-        answers.push_back(answer);
+        let InFlightRequest { response, heartbeat_of } = handlers.clone().handle(&head)?;
+        senders.extend(heartbeat_of);
+        responses.push_back(response);
     }
     Ok(())
 }
 
 /// Writes an answer; false when that is no longer possible.
-async fn send(write: &mut WriteHalf, answer: Bytes, stopping: &mut Pin<&mut impl Future<Output = ()>>) -> bool {
+async fn send(write: &mut WriteHalf, response: Bytes, stopping: &mut Pin<&mut impl Future<Output = ()>>) -> bool {
     runtime::select! {
         // A peer that reads nothing must not keep this controller from stopping.
         () = stopping => false,
-        sent = write.send(&answer, &[]) => sent.is_ok(),
+        sent = write.send(&response, &[]) => sent.is_ok(),
     }
 }

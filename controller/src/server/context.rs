@@ -76,7 +76,7 @@ impl RequestContext {
     }
 
     /// A response as a whole frame; none when it does not fit its version, which closes the connection.
-    pub fn answer<T: Encodable + HeaderVersion>(&self, response: &T) -> Option<Bytes> {
+    pub fn respond<T: Encodable + HeaderVersion>(&self, response: &T) -> Option<Bytes> {
         match encode_response(self.correlation_id, self.api_version, response) {
             Ok(frame) => Some(frame.freeze()),
             Err(error) => {
@@ -91,7 +91,7 @@ impl RequestContext {
 /// holds no ACLs, so only `super.users` may, unless `allow.everyone.if.no.acl.found` (`StandardAuthorizerData`).
 #[derive(Clone, Debug)]
 pub struct Authorizer {
-    everybody: bool,
+    allow_all: bool,
     super_users: BTreeSet<Principal>,
 }
 
@@ -99,10 +99,10 @@ impl Authorizer {
     /// The authorizer that a node's settings ask for.
     pub fn new(properties: &Properties) -> Self {
         let set = |name: &str| properties.get(name).map_or("", |property| property.value.as_str());
-        let everybody = set("authorizer.class.name").is_empty()
+        let allow_all = set("authorizer.class.name").is_empty()
             || set("allow.everyone.if.no.acl.found").eq_ignore_ascii_case("true");
         let users = set("super.users").split(';').map(str::trim).filter(|user| !user.is_empty());
-        Self { everybody, super_users: users.map(Principal::parse).collect() }
+        Self { allow_all, super_users: users.map(Principal::parse).collect() }
     }
 
     /// Whether the request may be acted on.
@@ -110,7 +110,7 @@ impl Authorizer {
     /// # Errors
     /// `CLUSTER_AUTHORIZATION_FAILED`.
     pub fn authorize(&self, context: &RequestContext) -> Result<(), ErrorCode> {
-        if self.everybody || self.super_users.contains(&context.principal) {
+        if self.allow_all || self.super_users.contains(&context.principal) {
             return Ok(());
         }
         let client_id = context.client_id.as_deref().unwrap_or_default();
@@ -130,12 +130,12 @@ mod tests {
     use super::*;
     use protocol::api;
 
-    fn authorizer(settings: &[(&str, &str)]) -> Authorizer {
-        let properties = settings.iter().fold(Properties::new(), |all, (name, value)| all.with(name, value).unwrap());
+    fn authorizer(configs: &[(&str, &str)]) -> Authorizer {
+        let properties = configs.iter().fold(Properties::new(), |all, (name, value)| all.with(name, value).unwrap());
         Authorizer::new(&properties)
     }
 
-    fn asked_by(principal: &str) -> RequestContext {
+    fn context_for(principal: &str) -> RequestContext {
         RequestContext {
             listener: "CONTROLLER".into(),
             principal: Principal::parse(principal),
@@ -149,17 +149,17 @@ mod tests {
     }
 
     #[test]
-    fn without_an_authorizer_everybody_may() {
-        assert_eq!(authorizer(&[]).authorize(&asked_by("")), Ok(()));
+    fn authorize_allows_all_without_authorizer_class() {
+        assert_eq!(authorizer(&[]).authorize(&context_for("")), Ok(()));
     }
 
     #[test]
-    fn with_an_authorizer_and_no_acls_super_users_may() {
+    fn authorize_allows_only_super_users_unless_allow_all_is_set() {
         let class = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
         let some = authorizer(&[class, ("super.users", "User:a; User:b")]);
-        assert_eq!(some.authorize(&asked_by("User:b")), Ok(()));
-        assert_eq!(some.authorize(&asked_by("User:c")), Err(ErrorCode::ClusterAuthorizationFailed));
+        assert_eq!(some.authorize(&context_for("User:b")), Ok(()));
+        assert_eq!(some.authorize(&context_for("User:c")), Err(ErrorCode::ClusterAuthorizationFailed));
         let all = authorizer(&[class, ("allow.everyone.if.no.acl.found", "true")]);
-        assert_eq!(all.authorize(&asked_by("User:c")), Ok(()));
+        assert_eq!(all.authorize(&context_for("User:c")), Ok(()));
     }
 }

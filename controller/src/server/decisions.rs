@@ -6,11 +6,11 @@
 //! to decide is [`Control`]'s; this file has no opinion on Kafka.
 
 use super::{
-    batch::{Batch, Inbox},
-    probe::Prober,
+    batch::{DecisionBatch, RequestQueue},
+    probe::BrokerProber,
 };
 use crate::{
-    control::{Control, ControlRequest, ControlResponse, ProbeAnswer, SessionEffect},
+    control::{ControlRequest, ControlResponse, ControllerState, ProbeResult, SessionEffect},
     event::ControllerEvent,
     raft::{CommitError, LeadershipWatch, Raft},
 };
@@ -28,25 +28,25 @@ use runtime::{
 use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
 /// How many commands may wait to be taken.
-const QUEUE: usize = 1_024;
+const QUEUE_CAPACITY: usize = 1_024;
 /// How late an alarm may be before this process is taken to have stood still: it heard no heartbeat meanwhile, and may not
 /// hold that against the brokers.
-const STOOD_STILL: Duration = Duration::from_secs(1);
+const PAUSE_THRESHOLD: Duration = Duration::from_secs(1);
 /// The pause before this controller tries to become active again while it leads but cannot.
-const RETRY: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// What the deciding task is told.
 #[derive(Debug)]
-pub enum Command {
+pub enum ControllerCommand {
     /// Somebody asks.
     Decide {
         /// What.
         request: ControlRequest,
         /// Where the answer goes. Closed when nobody waits for it any more.
-        answer: oneshot::Sender<Result<ControlResponse, ErrorCode>>,
+        responder: oneshot::Sender<Result<ControlResponse, ErrorCode>>,
     },
     /// The connection that a broker's heartbeats came over broke.
-    Broke {
+    Disconnected {
         /// Whose.
         broker_id: BrokerId,
     },
@@ -57,18 +57,18 @@ pub enum Command {
         /// Under which registration.
         broker_epoch: BrokerEpoch,
         /// What came of it.
-        found: ProbeAnswer,
+        result: ProbeResult,
     },
 }
 
 /// The way to the deciding task.
 #[derive(Clone, Debug)]
-pub struct Decisions(mpsc::Sender<Command>);
+pub struct ControllerHandle(mpsc::Sender<ControllerCommand>);
 
-impl Decisions {
+impl ControllerHandle {
     /// A way, and its other end.
-    pub fn channel() -> (Self, mpsc::Receiver<Command>) {
-        let (sender, receiver) = mpsc::channel(QUEUE);
+    pub fn channel() -> (Self, mpsc::Receiver<ControllerCommand>) {
+        let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
         (Self(sender), receiver)
     }
 
@@ -78,34 +78,34 @@ impl Decisions {
     /// `NOT_CONTROLLER` when nothing was decided, `REQUEST_TIMED_OUT` when there is no answer by the deadline, or when
     /// leadership was lost before it was known whether the decision is committed.
     pub async fn decide(&self, request: ControlRequest, deadline: Instant) -> Result<ControlResponse, ErrorCode> {
-        let asked = async {
-            let (answer, answered) = oneshot::channel();
-            let sent = self.0.send(Command::Decide { request, answer }).await;
+        let response = async {
+            let (responder, receiver) = oneshot::channel();
+            let sent = self.0.send(ControllerCommand::Decide { request, responder }).await;
             sent.map_err(|_| ErrorCode::NotController)?;
-            answered.await.unwrap_or(Err(ErrorCode::NotController))
+            receiver.await.unwrap_or(Err(ErrorCode::NotController))
         };
-        time::timeout_at(deadline, asked).await.unwrap_or(Err(ErrorCode::RequestTimedOut))
+        time::timeout_at(deadline, response).await.unwrap_or(Err(ErrorCode::RequestTimedOut))
     }
 
     /// Tells that a connection with heartbeats broke.
-    pub async fn broke(&self, broker_id: BrokerId) {
+    pub async fn report_disconnect(&self, broker_id: BrokerId) {
         // Without a deciding task nobody has sessions either.
-        let _ = self.0.send(Command::Broke { broker_id }).await;
+        let _ = self.0.send(ControllerCommand::Disconnected { broker_id }).await;
     }
 }
 
 /// What the deciding task is made of.
-pub struct Decider {
+pub struct ActiveController {
     /// The metadata log.
     pub raft: Raft,
     /// The machine that decides.
-    pub control: Control,
+    pub control: ControllerState,
     /// What it is told.
-    pub commands: mpsc::Receiver<Command>,
+    pub commands: mpsc::Receiver<ControllerCommand>,
     /// The way to itself, for probes.
-    pub decisions: Decisions,
+    pub handle: ControllerHandle,
     /// Asks brokers whether they live.
-    pub prober: Arc<Prober>,
+    pub prober: Arc<BrokerProber>,
     /// How long a leader goes on without hearing from a majority.
     pub quorum_timeout: Duration,
     /// How often preferred leaders are looked after, if at all.
@@ -116,9 +116,9 @@ pub struct Decider {
 
 /// Why this controller no longer decides.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Over {
+enum ResignReason {
     /// It does not lead, or not surely.
-    Lost,
+    LeadershipLost,
     /// It was asked to stop.
     Stopping,
     /// Raft stopped by itself.
@@ -126,18 +126,18 @@ enum Over {
 }
 
 /// A batch that was proposed.
-struct Committing {
-    batch: Batch,
+struct InFlightBatch {
+    batch: DecisionBatch,
     outcome: Pin<Box<dyn Future<Output = Result<MetadataOffset, CommitError>> + Send>>,
 }
 
 /// The times at which something is due without being asked.
-struct Due {
+struct Timers {
     sleep: time::Sleep,
     balance: Option<Instant>,
 }
 
-impl Decider {
+impl ActiveController {
     /// Runs until the shutdown.
     ///
     /// # Errors
@@ -146,163 +146,167 @@ impl Decider {
         let mut leadership = self.raft.leadership();
         let mut last_term = None;
         loop {
-            let over = match self.become_active(&mut leadership).await {
+            let reason = match self.become_active(&mut leadership).await {
                 Ok(term) => {
                     if last_term.replace(term) != Some(term) {
                         self.control.begin_term(TermId(rand::next()));
                     }
                     tracing::info!(term, "active");
                     emit(|| ControllerEvent::Activated { term });
-                    let over = self.lead(term, &mut leadership).await;
-                    tracing::info!(term, ?over, "no longer active");
+                    let reason = self.run_active(term, &mut leadership).await;
+                    tracing::info!(term, ?reason, "no longer active");
                     emit(|| ControllerEvent::Resigned { term });
-                    over
+                    reason
                 }
-                Err(over) => over,
+                Err(reason) => reason,
             };
-            match over {
-                Over::Lost => {}
-                Over::Stopping => return Ok(()),
-                Over::Failed => return Err(self.raft.failure().unwrap_or_default()),
+            match reason {
+                ResignReason::LeadershipLost => {}
+                ResignReason::Stopping => return Ok(()),
+                ResignReason::Failed => return Err(self.raft.failure().unwrap_or_default()),
             }
         }
     }
 
     /// Refuses everything until this controller leads and has applied everything before its term.
-    async fn become_active(&mut self, leadership: &mut LeadershipWatch) -> Result<u64, Over> {
+    async fn become_active(&mut self, leadership: &mut LeadershipWatch) -> Result<u64, ResignReason> {
         loop {
-            while !leadership.current().leads {
-                if !self.refuse_until(leadership.changed()).await? {
-                    return Err(Over::Failed);
+            while !leadership.current().is_leader {
+                if !self.reject_until(leadership.changed()).await? {
+                    return Err(ResignReason::Failed);
                 }
             }
             let raft = self.raft.clone();
-            let barrier = self.refuse_until(async {
+            let barrier = self.reject_until(async {
                 runtime::select! {
                     passed = raft.barrier() => Some(passed),
-                    () = lost(leadership, None) => None,
+                    () = leadership_lost(leadership, None) => None,
                 }
             });
             match barrier.await? {
                 Some(Ok(term)) => {
                     let current = leadership.current();
-                    if current.leads && current.term == term {
+                    if current.is_leader && current.term == term {
                         return Ok(term);
                     }
                 }
-                Some(Err(CommitError::Stopped(_))) => return Err(Over::Failed),
+                Some(Err(CommitError::Stopped(_))) => return Err(ResignReason::Failed),
                 Some(Err(error)) => tracing::debug!(%error, "not active yet"),
                 None => continue,
             }
-            self.refuse_until(time::sleep(RETRY)).await?;
+            self.reject_until(time::sleep(RETRY_BACKOFF)).await?;
         }
     }
 
     /// Awaits something, refusing requests meanwhile.
-    async fn refuse_until<F: Future>(&mut self, awaited: F) -> Result<F::Output, Over> {
+    async fn reject_until<F: Future>(&mut self, awaited: F) -> Result<F::Output, ResignReason> {
         let mut awaited = std::pin::pin!(awaited);
         loop {
             runtime::select! {
-                () = self.shutdown.requested() => return Err(Over::Stopping),
+                () = self.shutdown.requested() => return Err(ResignReason::Stopping),
                 output = &mut awaited => return Ok(output),
-                Some(command) = self.commands.recv() => refuse(command),
+                Some(command) = self.commands.recv() => reject(command),
             }
         }
     }
 
     /// Decides until leadership is lost. What then is undecided is refused; what is proposed has an unknown outcome.
-    async fn lead(&mut self, term: u64, leadership: &mut LeadershipWatch) -> Over {
-        let mut inbox = Inbox::default();
-        let mut committing = None;
-        let over = self.lead_with(term, leadership, &mut inbox, &mut committing).await;
-        if let Some(Committing { batch, .. }) = committing {
-            batch.answer_all(&Err(ErrorCode::RequestTimedOut));
+    async fn run_active(&mut self, term: u64, leadership: &mut LeadershipWatch) -> ResignReason {
+        let mut queue = RequestQueue::default();
+        let mut in_flight = None;
+        let reason = self.active_loop(term, leadership, &mut queue, &mut in_flight).await;
+        if let Some(InFlightBatch { batch, .. }) = in_flight {
+            batch.respond_all(&Err(ErrorCode::RequestTimedOut));
         }
-        inbox.refuse_all(ErrorCode::NotController);
-        over
+        queue.reject_all(ErrorCode::NotController);
+        reason
     }
 
-    async fn lead_with(
+    async fn active_loop(
         &mut self,
         term: u64,
         leadership: &mut LeadershipWatch,
-        inbox: &mut Inbox,
-        committing: &mut Option<Committing>,
-    ) -> Over {
-        inbox.push_own(ControlRequest::Bootstrap);
+        queue: &mut RequestQueue,
+        in_flight: &mut Option<InFlightBatch>,
+    ) -> ResignReason {
+        queue.push_internal(ControlRequest::Bootstrap);
         let effects = self.control.activate(&self.raft.applied().image(), now());
-        self.carry_out(effects, inbox);
-        let mut due = Due { sleep: time::sleep(RETRY), balance: self.next_balance() };
+        self.apply_effects(effects, queue);
+        let mut timers = Timers { sleep: time::sleep(RETRY_BACKOFF), balance: self.next_balance() };
         loop {
-            if committing.is_none() && !inbox.is_empty() {
-                if !self.raft.heard_from_quorum_within(self.quorum_timeout) {
-                    return Over::Lost;
+            if in_flight.is_none() && !queue.is_empty() {
+                if !self.raft.quorum_acked_within(self.quorum_timeout) {
+                    return ResignReason::LeadershipLost;
                 }
                 // Heartbeats that arrived during the last commit go into the next one, however much else waits.
-                while inbox.takes_more() {
+                while queue.has_capacity() {
                     let Ok(command) = self.commands.try_recv() else { break };
-                    self.take(command, inbox);
+                    self.handle_command(command, queue);
                 }
-                *committing = self.decide(term, inbox);
+                *in_flight = self.decide(term, queue);
                 // A controller that is never idle fences brokers too.
-                self.arm(&mut due);
-                if committing.is_some() && self.commands.is_empty() && due.sleep.deadline() <= time::now() {
-                    self.tick(&mut due, inbox);
+                self.arm_timer(&mut timers);
+                if in_flight.is_some() && self.commands.is_empty() && timers.sleep.deadline() <= time::now() {
+                    self.tick(&mut timers, queue);
                 }
             }
-            self.arm(&mut due);
-            let idle = committing.is_none();
+            self.arm_timer(&mut timers);
+            let idle = in_flight.is_none();
             runtime::select! {
-                () = self.shutdown.requested() => return Over::Stopping,
-                () = lost(leadership, Some(term)) => {
-                    return if self.raft.failure().is_some() { Over::Failed } else { Over::Lost };
+                () = self.shutdown.requested() => return ResignReason::Stopping,
+                () = leadership_lost(leadership, Some(term)) => {
+                    return if self.raft.failure().is_some() { ResignReason::Failed } else { ResignReason::LeadershipLost };
                 }
-                outcome = outcome_of(committing) => {
-                    let batch = committing.take().map(|committing| committing.batch);
-                    match self.settle(batch, outcome) {
+                outcome = outcome_of(in_flight) => {
+                    let batch = in_flight.take().map(|in_flight| in_flight.batch);
+                    match self.complete_batch(batch, outcome) {
                         Ok(()) => {}
-                        Err(over) => return over,
+                        Err(reason) => return reason,
                     }
                 }
-                Some(command) = self.commands.recv(), if idle => self.take(command, inbox),
-                () = &mut due.sleep, if idle => {
-                    if !self.raft.heard_from_quorum_within(self.quorum_timeout) {
-                        return Over::Lost;
+                Some(command) = self.commands.recv(), if idle => self.handle_command(command, queue),
+                () = &mut timers.sleep, if idle => {
+                    if !self.raft.quorum_acked_within(self.quorum_timeout) {
+                        return ResignReason::LeadershipLost;
                     }
-                    self.tick(&mut due, inbox);
+                    self.tick(&mut timers, queue);
                 }
             }
         }
     }
 
     /// Decides what is in the inbox. What changes nothing is answered at once; the rest is proposed as one entry.
-    fn decide(&mut self, term: u64, inbox: &mut Inbox) -> Option<Committing> {
+    fn decide(&mut self, term: u64, queue: &mut RequestQueue) -> Option<InFlightBatch> {
         let image = self.raft.applied().image();
         let first = image.offset();
-        let batch = Batch::decide(&mut self.control, image, inbox, now());
+        let batch = DecisionBatch::decide(&mut self.control, image, queue, now());
         runtime::sometimes!(batch.requests() > 1, "controller: requests are decided together");
         if batch.records.is_empty() {
-            batch.answer_all(&Ok(()));
+            batch.respond_all(&Ok(()));
             return None;
         }
         let (raft, records) = (self.raft.clone(), batch.records.clone());
-        let batch = answered_early_if_mutant(batch);
+        let batch = respond_early_if_mutant(batch);
         let outcome = Box::pin(async move {
             if runtime::buggify!("controller: a decision is committed late") {
                 time::sleep(Duration::from_millis(rand::range(1..300))).await;
             }
             raft.commit(term, first, records).await
         });
-        Some(Committing { batch, outcome })
+        Some(InFlightBatch { batch, outcome })
     }
 
     /// Answers a batch whose outcome is known.
-    fn settle(&mut self, batch: Option<Batch>, outcome: Result<MetadataOffset, CommitError>) -> Result<(), Over> {
+    fn complete_batch(
+        &mut self,
+        batch: Option<DecisionBatch>,
+        outcome: Result<MetadataOffset, CommitError>,
+    ) -> Result<(), ResignReason> {
         runtime::sometimes!(
             matches!(outcome, Err(CommitError::Unknown { .. })),
             "controller: a decision's outcome is unknown"
         );
-        let (answer, over) = match outcome {
+        let (result, step) = match outcome {
             Ok(_) => {
                 self.control.applied(&self.raft.applied().image(), now());
                 (Ok(()), Ok(()))
@@ -311,62 +315,62 @@ impl Decider {
                 tracing::info!(%error, "a batch was not committed");
                 match error {
                     CommitError::NotLeader { .. } | CommitError::Stale { .. } => {
-                        (Err(ErrorCode::NotController), Err(Over::Lost))
+                        (Err(ErrorCode::NotController), Err(ResignReason::LeadershipLost))
                     }
-                    CommitError::Unknown { .. } => (Err(ErrorCode::RequestTimedOut), Err(Over::Lost)),
-                    CommitError::Stopped(_) => (Err(ErrorCode::RequestTimedOut), Err(Over::Failed)),
+                    CommitError::Unknown { .. } => (Err(ErrorCode::RequestTimedOut), Err(ResignReason::LeadershipLost)),
+                    CommitError::Stopped(_) => (Err(ErrorCode::RequestTimedOut), Err(ResignReason::Failed)),
                 }
             }
         };
         if let Some(batch) = batch {
-            batch.answer_all(&answer);
+            batch.respond_all(&result);
         }
-        over
+        step
     }
 
-    fn take(&mut self, command: Command, inbox: &mut Inbox) {
+    fn handle_command(&mut self, command: ControllerCommand, queue: &mut RequestQueue) {
         match command {
-            Command::Decide { request, answer } => {
+            ControllerCommand::Decide { request, responder } => {
                 // A heartbeat counts when it arrives, however long it waits for its decision.
                 if let ControlRequest::Heartbeat(heartbeat) = &request {
                     self.control.sessions_mut().heartbeat(&self.raft.applied().image(), heartbeat, now());
                 }
-                inbox.push(request, answer);
+                queue.push(request, responder);
             }
-            Command::Broke { broker_id } => {
+            ControllerCommand::Disconnected { broker_id } => {
                 let effect = self.control.sessions_mut().connection_broken(broker_id);
-                self.carry_out(effect, inbox);
+                self.apply_effects(effect, queue);
             }
-            Command::Probed { broker_id, broker_epoch, found } => {
-                let effect = self.control.sessions_mut().probed(broker_id, broker_epoch, found, now());
-                self.carry_out(effect, inbox);
+            ControllerCommand::Probed { broker_id, broker_epoch, result } => {
+                let effect = self.control.sessions_mut().probed(broker_id, broker_epoch, result, now());
+                self.apply_effects(effect, queue);
             }
         }
     }
 
-    fn tick(&mut self, due: &mut Due, inbox: &mut Inbox) {
-        let late = time::now() - due.sleep.deadline();
-        let effects = if late > STOOD_STILL {
+    fn tick(&mut self, timers: &mut Timers, queue: &mut RequestQueue) {
+        let late = time::now() - timers.sleep.deadline();
+        let effects = if late > PAUSE_THRESHOLD {
             tracing::info!(?late, "this process stood still: sessions start anew");
             self.control.activate(&self.raft.applied().image(), now())
         } else {
             self.control.sessions_mut().tick(now())
         };
-        self.carry_out(effects, inbox);
-        if due.balance.is_some_and(|balance| balance <= time::now()) {
-            due.balance = self.next_balance();
-            inbox.push_own(ControlRequest::BalanceLeaders);
+        self.apply_effects(effects, queue);
+        if timers.balance.is_some_and(|balance| balance <= time::now()) {
+            timers.balance = self.next_balance();
+            queue.push_internal(ControlRequest::BalanceLeaders);
         }
     }
 
     /// Sets the alarm for whatever is due first.
-    fn arm(&self, due: &mut Due) {
+    fn arm_timer(&self, timers: &mut Timers) {
         let session =
             self.control.sessions().next_deadline().map(|at| Instant::from_nanos(at.0.saturating_mul(1_000_000)));
-        let first = [session, due.balance].into_iter().flatten().min();
+        let first = [session, timers.balance].into_iter().flatten().min();
         let first = first.unwrap_or_else(|| time::now() + Duration::from_secs(3_600));
-        if due.sleep.deadline() != first {
-            due.sleep.reset(first);
+        if timers.sleep.deadline() != first {
+            timers.sleep.reset(first);
         }
     }
 
@@ -374,14 +378,14 @@ impl Decider {
         self.balance_interval.map(|interval| time::now() + interval)
     }
 
-    fn carry_out(&mut self, effects: impl IntoIterator<Item = SessionEffect>, inbox: &mut Inbox) {
+    fn apply_effects(&mut self, effects: impl IntoIterator<Item = SessionEffect>, queue: &mut RequestQueue) {
         for effect in effects {
             match effect {
                 SessionEffect::Probe { broker_id, broker_epoch } => self.probe(broker_id, broker_epoch),
                 SessionEffect::Fence { broker_id, broker_epoch, refused } => {
                     tracing::info!(%broker_id, %broker_epoch, refused, "a broker is taken for dead");
                     emit(|| ControllerEvent::BrokerDead { broker_id, refused });
-                    inbox.push_own(ControlRequest::FenceBroker { broker_id, broker_epoch });
+                    queue.push_internal(ControlRequest::FenceBroker { broker_id, broker_epoch });
                 }
             }
         }
@@ -393,51 +397,51 @@ impl Decider {
         let Some(broker) = image.broker(broker_id).filter(|broker| broker.epoch == broker_epoch).cloned() else {
             return;
         };
-        let (prober, decisions, shutdown) = (self.prober.clone(), self.decisions.clone(), self.shutdown.clone());
+        let (prober, handle, shutdown) = (self.prober.clone(), self.handle.clone(), self.shutdown.clone());
         task::spawn(async move {
-            let found = runtime::select! {
+            let result = runtime::select! {
                 () = shutdown.requested() => return,
-                found = prober.probe(broker_id, &broker) => found,
+                result = prober.probe(broker_id, &broker) => result,
             };
             // Without a deciding task nobody wants to know.
-            let _ = decisions.0.send(Command::Probed { broker_id, broker_epoch, found }).await;
+            let _ = handle.0.send(ControllerCommand::Probed { broker_id, broker_epoch, result }).await;
         });
     }
 }
 
 /// S09 of the bug zoo: what was decided is answered before it is committed.
-fn answered_early_if_mutant(batch: Batch) -> Batch {
+fn respond_early_if_mutant(batch: DecisionBatch) -> DecisionBatch {
     if !runtime::mutant!("S09") {
         return batch;
     }
     runtime::mutant_diverged!("S09");
-    batch.answer_all(&Ok(()));
-    Batch::default()
+    batch.respond_all(&Ok(()));
+    DecisionBatch::default()
 }
 
 /// Ready when this controller no longer leads, or (with a term) no longer in that term, or Raft has stopped.
-async fn lost(leadership: &mut LeadershipWatch, term: Option<u64>) {
+async fn leadership_lost(leadership: &mut LeadershipWatch, term: Option<u64>) {
     loop {
         let current = leadership.current();
-        if !current.leads || term.is_some_and(|term| term != current.term) || !leadership.changed().await {
+        if !current.is_leader || term.is_some_and(|term| term != current.term) || !leadership.changed().await {
             return;
         }
     }
 }
 
 /// The outcome of what is being committed; never ready when nothing is.
-async fn outcome_of(committing: &mut Option<Committing>) -> Result<MetadataOffset, CommitError> {
-    match committing {
-        Some(committing) => committing.outcome.as_mut().await,
+async fn outcome_of(in_flight: &mut Option<InFlightBatch>) -> Result<MetadataOffset, CommitError> {
+    match in_flight {
+        Some(in_flight) => in_flight.outcome.as_mut().await,
         None => std::future::pending().await,
     }
 }
 
-fn refuse(command: Command) {
+fn reject(command: ControllerCommand) {
     match command {
-        Command::Decide { answer, .. } => drop(answer.send(Err(ErrorCode::NotController))),
+        ControllerCommand::Decide { responder, .. } => drop(responder.send(Err(ErrorCode::NotController))),
         // Sessions are this controller's only while it is active.
-        Command::Broke { .. } | Command::Probed { .. } => {}
+        ControllerCommand::Disconnected { .. } | ControllerCommand::Probed { .. } => {}
     }
 }
 

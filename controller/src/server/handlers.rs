@@ -7,13 +7,13 @@ mod envelope;
 mod reads;
 
 use super::{
-    connection::Pending,
+    connection::PendingResponse,
     context::{Authorizer, Principal, RequestContext},
-    decisions::Decisions,
+    decisions::ControllerHandle,
 };
 use crate::{
     control::{ControlRequest, ControlResponse},
-    raft::{Quorum, Raft},
+    raft::{QuorumConfig, Raft},
 };
 use bytes::Bytes;
 use metadata::config::Properties;
@@ -37,15 +37,15 @@ use std::{sync::Arc, time::Duration};
 const RAFT_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// What the handlers work with.
-pub struct Handlers {
+pub struct ControllerApis {
     /// The name of the listener, for contexts.
     pub listener: Arc<str>,
     /// Who this controller is, and who else there is.
-    pub quorum: Quorum,
+    pub quorum: QuorumConfig,
     /// The metadata log.
     pub raft: Raft,
     /// The way to the one who decides.
-    pub decisions: Decisions,
+    pub controller: ControllerHandle,
     /// Who may do what.
     pub authorizer: Authorizer,
     /// How long a request may take that names no time of its own.
@@ -55,15 +55,15 @@ pub struct Handlers {
 }
 
 /// A request that was begun.
-pub struct Handled {
+pub struct InFlightRequest {
     /// Its answer.
-    pub answer: Pending,
+    pub response: PendingResponse,
     /// Whose heartbeat it is, if it is one.
     pub heartbeat_of: Option<BrokerId>,
 }
 
 /// A decoded request.
-enum Call {
+enum DecodedRequest {
     ApiVersions(ApiVersionsRequest),
     DescribeCluster(DescribeClusterRequest),
     MetadataFetch(MetadataFetchRequest),
@@ -77,7 +77,7 @@ enum Call {
     ReplicaLogInfo(ReplicaLogInfoRequest),
 }
 
-impl Call {
+impl DecodedRequest {
     fn decode(head: &RequestHead) -> Result<Self, FrameError> {
         Ok(match head.api_key {
             api::API_VERSIONS => Self::ApiVersions(decode_body(head)?),
@@ -129,82 +129,89 @@ impl Call {
     }
 }
 
-impl Handlers {
+impl ControllerApis {
     /// Begins a request.
     ///
     /// # Errors
     /// When it cannot be decoded, which closes the connection.
-    pub fn handle(self: Arc<Self>, head: &RequestHead) -> Result<Handled, FrameError> {
-        let call = Call::decode(head)?;
+    pub fn handle(self: Arc<Self>, head: &RequestHead) -> Result<InFlightRequest, FrameError> {
+        let call = DecodedRequest::decode(head)?;
         let mut context = RequestContext::new(self.listener.clone(), call.principal(), head, self.request_timeout);
         context.throttle = throttle(&context);
         // Whoever connects may learn what is spoken here, before it says who it is.
-        let exempt = matches!(call, Call::ApiVersions(_));
+        let exempt = matches!(call, DecodedRequest::ApiVersions(_));
         let authorized = if exempt { Ok(()) } else { self.authorizer.authorize(&context) };
         let heartbeat_of = call.heartbeat_of();
-        let answer: Pending = Box::pin(async move { self.answer(&context, call, authorized).await });
-        Ok(Handled { answer, heartbeat_of })
+        let response: PendingResponse = Box::pin(async move { self.respond(&context, call, authorized).await });
+        Ok(InFlightRequest { response, heartbeat_of })
     }
 
-    async fn answer(&self, context: &RequestContext, call: Call, authorized: Result<(), ErrorCode>) -> Option<Bytes> {
+    async fn respond(
+        &self,
+        context: &RequestContext,
+        call: DecodedRequest,
+        authorized: Result<(), ErrorCode>,
+    ) -> Option<Bytes> {
         let throttle_time_ms = context.throttle_time_ms();
         match call {
-            Call::ApiVersions(request) => context.answer(&reads::api_versions(self, context, &request)),
-            Call::DescribeCluster(request) => {
-                context.answer(&reads::describe_cluster(self, context, &request, authorized))
+            DecodedRequest::ApiVersions(request) => context.respond(&reads::api_versions(self, context, &request)),
+            DecodedRequest::DescribeCluster(request) => {
+                context.respond(&reads::describe_cluster(self, context, &request, authorized))
             }
-            Call::MetadataFetch(request) => {
-                context.answer(&reads::metadata_fetch(self, context, &request, authorized).await)
+            DecodedRequest::MetadataFetch(request) => {
+                context.respond(&reads::metadata_fetch(self, context, &request, authorized).await)
             }
-            Call::Raft(request) => context.answer(&self.raft(request, authorized).await),
-            Call::Envelope(request) => context.answer(&envelope::handle(self, context, request, authorized).await),
-            Call::RegisterBroker(request) => {
+            DecodedRequest::Raft(request) => context.respond(&self.raft(request, authorized).await),
+            DecodedRequest::Envelope(request) => {
+                context.respond(&envelope::handle(self, context, request, authorized).await)
+            }
+            DecodedRequest::RegisterBroker(request) => {
                 let decided = self.decide(context, ControlRequest::RegisterBroker(request), authorized).await;
                 let response = match decided {
                     Ok(ControlResponse::RegisterBroker(response)) => response,
-                    other => BrokerRegistrationResponse::default().with_error_code(refusal(other).code()),
+                    other => BrokerRegistrationResponse::default().with_error_code(error_of(other).code()),
                 };
-                context.answer(&response.with_throttle_time_ms(throttle_time_ms))
+                context.respond(&response.with_throttle_time_ms(throttle_time_ms))
             }
-            Call::Heartbeat(request) => {
+            DecodedRequest::Heartbeat(request) => {
                 let decided = self.decide(context, ControlRequest::Heartbeat(request), authorized).await;
                 let response = match decided {
                     Ok(ControlResponse::Heartbeat(response)) => response,
-                    other => BrokerHeartbeatResponse::default().with_error_code(refusal(other).code()),
+                    other => BrokerHeartbeatResponse::default().with_error_code(error_of(other).code()),
                 };
-                context.answer(&response.with_throttle_time_ms(throttle_time_ms))
+                context.respond(&response.with_throttle_time_ms(throttle_time_ms))
             }
-            Call::AlterPartition(request) => {
+            DecodedRequest::AlterPartition(request) => {
                 let decided = self.decide(context, ControlRequest::AlterPartition(request), authorized).await;
                 let response = match decided {
                     Ok(ControlResponse::AlterPartition(response)) => response,
-                    other => AlterPartitionResponse::default().with_error_code(refusal(other).code()),
+                    other => AlterPartitionResponse::default().with_error_code(error_of(other).code()),
                 };
-                context.answer(&response.with_throttle_time_ms(throttle_time_ms))
+                context.respond(&response.with_throttle_time_ms(throttle_time_ms))
             }
-            Call::AssignReplicasToDirs(request) => {
+            DecodedRequest::AssignReplicasToDirs(request) => {
                 let decided = self.decide(context, ControlRequest::AssignReplicasToDirs(request), authorized).await;
                 let response = match decided {
                     Ok(ControlResponse::AssignReplicasToDirs(response)) => response,
-                    other => AssignReplicasToDirsResponse::default().with_error_code(refusal(other).code()),
+                    other => AssignReplicasToDirsResponse::default().with_error_code(error_of(other).code()),
                 };
-                context.answer(&response.with_throttle_time_ms(throttle_time_ms))
+                context.respond(&response.with_throttle_time_ms(throttle_time_ms))
             }
-            Call::ReplicaLogInfo(request) => {
-                let authorized = authorized.and_then(|()| self.same_cluster(&request.cluster_id));
+            DecodedRequest::ReplicaLogInfo(request) => {
+                let authorized = authorized.and_then(|()| self.check_cluster_id(&request.cluster_id));
                 let response = match self.decide(context, ControlRequest::ReplicaLogInfo(request), authorized).await {
                     Ok(ControlResponse::ReplicaLogInfo(response)) => response,
-                    other => ReplicaLogInfoResponse { error_code: refusal(other).code() },
+                    other => ReplicaLogInfoResponse { error_code: error_of(other).code() },
                 };
-                context.answer(&response)
+                context.respond(&response)
             }
-            Call::AllocateProducerIds(request) => {
+            DecodedRequest::AllocateProducerIds(request) => {
                 let decided = self.decide(context, ControlRequest::AllocateProducerIds(request), authorized).await;
                 let response = match decided {
                     Ok(ControlResponse::AllocateProducerIds(response)) => response,
-                    other => AllocateProducerIdsResponse::default().with_error_code(refusal(other).code()),
+                    other => AllocateProducerIdsResponse::default().with_error_code(error_of(other).code()),
                 };
-                context.answer(&response.with_throttle_time_ms(throttle_time_ms))
+                context.respond(&response.with_throttle_time_ms(throttle_time_ms))
             }
         }
     }
@@ -216,22 +223,26 @@ impl Handlers {
         authorized: Result<(), ErrorCode>,
     ) -> Result<ControlResponse, ErrorCode> {
         authorized?;
-        self.decisions.decide(request, context.deadline).await
+        self.controller.decide(request, context.deadline).await
     }
 
     /// Whether a message is from this cluster.
-    fn same_cluster(&self, cluster_id: &str) -> Result<(), ErrorCode> {
+    fn check_cluster_id(&self, cluster_id: &str) -> Result<(), ErrorCode> {
         if cluster_id == self.quorum.cluster_id {
             return Ok(());
         }
-        tracing::warn!(theirs = cluster_id, ours = self.quorum.cluster_id, "a node of another cluster calls");
+        tracing::warn!(
+            peer_cluster_id = cluster_id,
+            cluster_id = self.quorum.cluster_id,
+            "a node of another cluster calls"
+        );
         Err(ErrorCode::InconsistentClusterId)
     }
 
     async fn raft(&self, request: RaftRequest, authorized: Result<(), ErrorCode>) -> RaftResponse {
-        let answer = async {
+        let result = async {
             authorized?;
-            self.same_cluster(&request.cluster_id)?;
+            self.check_cluster_id(&request.cluster_id)?;
             if request.target != self.quorum.node_id {
                 tracing::warn!(target = request.target.0, "another controller was meant");
                 return Err(ErrorCode::InvalidRequest);
@@ -239,7 +250,7 @@ impl Handlers {
             let handled = self.raft.handle(request.kind, request.body);
             time::timeout(RAFT_TIMEOUT, handled).await.unwrap_or(Err(ErrorCode::RequestTimedOut))
         };
-        match answer.await {
+        match result.await {
             Ok(body) => RaftResponse { error_code: ErrorCode::None.code(), body },
             Err(code) => RaftResponse { error_code: code.code(), body: Bytes::new() },
         }
@@ -253,7 +264,7 @@ fn throttle(_context: &RequestContext) -> Duration {
 }
 
 /// The error of an answer that did not come, or came to another question.
-fn refusal(decided: Result<ControlResponse, ErrorCode>) -> ErrorCode {
+fn error_of(decided: Result<ControlResponse, ErrorCode>) -> ErrorCode {
     match decided {
         Ok(other) => unreachable!("a decision answers the request that it was made for, not with {other:?}"),
         Err(code) => code,

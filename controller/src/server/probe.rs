@@ -3,7 +3,7 @@
 //! One attempt, and what it found. What follows from it, and whether to ask again, is [`Sessions`](crate::control::Sessions)'
 //! to say.
 
-use crate::{ControllerConfig, control::ProbeAnswer, raft::applied::Applied};
+use crate::{ControllerConfig, control::ProbeResult, raft::applied::AppliedMetadata};
 use client::{ClientError, Connection, ConnectionOptions};
 use futures_util::future::join_all;
 use metadata::image::BrokerImage;
@@ -23,17 +23,17 @@ const RANK: u8 = 46;
 /// A broker that is still unfenced so long after it refused a connection was alive then.
 const FENCED_WITHIN: Duration = Duration::from_secs(2);
 /// How long connecting may take, and asking.
-const PATIENCE: Duration = Duration::from_millis(1_000);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1_000);
 
 /// Whom to ask, and where.
 #[derive(Clone, Debug)]
-struct Suspect {
+struct ProbeTarget {
     broker_id: BrokerId,
     /// Its own listener, `host:port`.
     address: String,
 }
 
-impl Suspect {
+impl ProbeTarget {
     /// A registered broker, at the listener that brokers reach each other by, or its first; none if it has no listener.
     fn new(broker_id: BrokerId, broker: &BrokerImage, inter_broker_listener: &str) -> Option<Self> {
         let named = broker.listeners.iter().find(|endpoint| endpoint.name == inter_broker_listener);
@@ -57,13 +57,13 @@ enum Reachability {
 
 /// Probes brokers, and remembers which of them this controller can connect to: a firewall or a wrong advertised address refuses
 /// connections too.
-pub struct Prober {
+pub struct BrokerProber {
     request: BrokerProbeRequest,
     inter_broker_listener: String,
-    found: Lock<BTreeMap<(BrokerId, BrokerEpoch), Reachability>>,
+    reachability: Lock<BTreeMap<(BrokerId, BrokerEpoch), Reachability>>,
 }
 
-impl Prober {
+impl BrokerProber {
     /// One that has probed no broker yet.
     pub fn new(config: &ControllerConfig) -> Self {
         let request = BrokerProbeRequest {
@@ -74,18 +74,22 @@ impl Prober {
         Self {
             request,
             inter_broker_listener: config.inter_broker_listener.clone(),
-            found: Lock::new(RANK, BTreeMap::new()),
+            reachability: Lock::new(RANK, BTreeMap::new()),
         }
     }
 
     /// Probes each registration once, also on a standby controller, so that a refusal is evidence as soon as it becomes active.
-    pub async fn probe_new_brokers(&self, applied: &Applied) {
+    pub async fn probe_new_brokers(&self, applied: &AppliedMetadata) {
         let mut end = applied.watch_end();
         loop {
             let image = applied.image();
-            self.found.lock().retain(|(id, epoch), _| image.broker(*id).is_some_and(|broker| broker.epoch == *epoch));
-            let new: Vec<_> =
-                image.brokers().filter(|(id, broker)| !self.found.lock().contains_key(&(*id, broker.epoch))).collect();
+            self.reachability
+                .lock()
+                .retain(|(id, epoch), _| image.broker(*id).is_some_and(|broker| broker.epoch == *epoch));
+            let new: Vec<_> = image
+                .brokers()
+                .filter(|(id, broker)| !self.reachability.lock().contains_key(&(*id, broker.epoch)))
+                .collect();
             let probes: Vec<_> = new.into_iter().map(|(id, broker)| self.probe(id, broker)).collect();
             join_all(probes).await;
             if end.changed().await.is_err() {
@@ -95,54 +99,54 @@ impl Prober {
     }
 
     /// Connects to a broker and asks which incarnation it is.
-    pub async fn probe(&self, broker_id: BrokerId, broker: &BrokerImage) -> ProbeAnswer {
-        let answer = match Suspect::new(broker_id, broker, &self.inter_broker_listener) {
-            Some(suspect) => probe(&suspect, &self.request).await,
-            None => ProbeAnswer::Unreachable,
+    pub async fn probe(&self, broker_id: BrokerId, broker: &BrokerImage) -> ProbeResult {
+        let result = match ProbeTarget::new(broker_id, broker, &self.inter_broker_listener) {
+            Some(target) => probe(&target, &self.request).await,
+            None => ProbeResult::Unreachable,
         };
-        let mut found = self.found.lock();
-        let known = found.entry((broker_id, broker.epoch)).or_insert(Reachability::Unknown);
-        match (answer, *known) {
-            (ProbeAnswer::Alive { .. }, _) => {
+        let mut reachability = self.reachability.lock();
+        let known = reachability.entry((broker_id, broker.epoch)).or_insert(Reachability::Unknown);
+        match (result, *known) {
+            (ProbeResult::Alive { .. }, _) => {
                 *known = Reachability::Reached;
-                answer
+                result
             }
-            (ProbeAnswer::Refused, Reachability::Unknown) => {
+            (ProbeResult::Refused, Reachability::Unknown) => {
                 *known = Reachability::RefusingSince(time::now());
-                ProbeAnswer::NeverReached { refused_while_alive: false }
+                ProbeResult::NeverReached { refused_while_alive: false }
             }
-            (ProbeAnswer::Refused, Reachability::RefusingSince(since)) => {
-                ProbeAnswer::NeverReached { refused_while_alive: since.elapsed() >= FENCED_WITHIN }
+            (ProbeResult::Refused, Reachability::RefusingSince(since)) => {
+                ProbeResult::NeverReached { refused_while_alive: since.elapsed() >= FENCED_WITHIN }
             }
-            (ProbeAnswer::Refused, Reachability::Reached)
-            | (ProbeAnswer::Unreachable | ProbeAnswer::NeverReached { .. }, _) => answer,
+            (ProbeResult::Refused, Reachability::Reached)
+            | (ProbeResult::Unreachable | ProbeResult::NeverReached { .. }, _) => result,
         }
     }
 }
 
-async fn probe(suspect: &Suspect, request: &BrokerProbeRequest) -> ProbeAnswer {
-    match ask(suspect, request).await {
-        Ok(answer) => answer,
-        Err(ClientError::Connect { kind: io::ErrorKind::ConnectionRefused, .. }) => ProbeAnswer::Refused,
+async fn probe(target: &ProbeTarget, request: &BrokerProbeRequest) -> ProbeResult {
+    match send_probe(target, request).await {
+        Ok(result) => result,
+        Err(ClientError::Connect { kind: io::ErrorKind::ConnectionRefused, .. }) => ProbeResult::Refused,
         Err(error) => {
-            tracing::debug!(broker_id = suspect.broker_id.0, %error, "a probe proves nothing");
-            ProbeAnswer::Unreachable
+            tracing::debug!(broker_id = target.broker_id.0, %error, "a probe proves nothing");
+            ProbeResult::Unreachable
         }
     }
 }
 
-async fn ask(suspect: &Suspect, request: &BrokerProbeRequest) -> Result<ProbeAnswer, ClientError> {
+async fn send_probe(target: &ProbeTarget, request: &BrokerProbeRequest) -> Result<ProbeResult, ClientError> {
     let options = ConnectionOptions {
         client_id: format!("controller-{}-probe", request.controller_id),
-        connect_timeout: PATIENCE,
-        request_timeout: PATIENCE,
+        connect_timeout: PROBE_TIMEOUT,
+        request_timeout: PROBE_TIMEOUT,
         frame_bytes_max: 1 << 16,
         ..ConnectionOptions::default()
     };
-    let connection = Connection::connect(&suspect.address, options).await?;
-    let answer = connection.call(request).await?;
+    let connection = Connection::connect(&target.address, options).await?;
+    let response = connection.call(request).await?;
     // Somebody else's process at that address says nothing of this broker.
-    let answered = answer.error_code == ErrorCode::None.code() && answer.broker_id == suspect.broker_id;
-    let incarnation_id = answer.incarnation_id;
-    Ok(if answered { ProbeAnswer::Alive { incarnation_id } } else { ProbeAnswer::Unreachable })
+    let is_alive = response.error_code == ErrorCode::None.code() && response.broker_id == target.broker_id;
+    let incarnation_id = response.incarnation_id;
+    Ok(if is_alive { ProbeResult::Alive { incarnation_id } } else { ProbeResult::Unreachable })
 }

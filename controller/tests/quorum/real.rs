@@ -1,7 +1,9 @@
 //! On real sockets and files, ports chosen by the system.
 
-use crate::support::{CLUSTER, FakeBroker, Outcome, connect, fetch_metadata, leader_by, soon};
-use controller::{Controller, ControllerConfig, ControllerError, StartError};
+use crate::support::{
+    CLUSTER, FakeBroker, RequestOutcome, connect, default_deadline, fetch_metadata, leader_reported_by,
+};
+use controller::{Controller, ControllerConfig, ControllerError, RaftStartError};
 use metadata::{config::Properties, image::Image, record::Record};
 use protocol::{
     error_code::ErrorCode,
@@ -17,9 +19,9 @@ use runtime::{
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// A directory of this test's own, removed at the end.
-struct Scratch(String);
+struct TempDir(String);
 
-impl Scratch {
+impl TempDir {
     fn new() -> Self {
         Self(format!("{}/{}", env!("CARGO_TARGET_TMPDIR"), runtime::rand::uuid()))
     }
@@ -29,7 +31,7 @@ impl Scratch {
     }
 }
 
-impl Drop for Scratch {
+impl Drop for TempDir {
     fn drop(&mut self) {
         let removed = Disk::real(&self.0).and_then(|disk| disk.remove_directory(""));
         assert!(removed.is_ok(), "{removed:?}");
@@ -41,7 +43,7 @@ fn config(id: BrokerId, voters: &BTreeMap<BrokerId, String>) -> ControllerConfig
 }
 
 /// Binds first, and then knows where everybody is.
-async fn start(count: i32, scratch: &Scratch) -> (BTreeMap<BrokerId, String>, BTreeMap<BrokerId, Controller>) {
+async fn start(count: i32, dir: &TempDir) -> (BTreeMap<BrokerId, String>, BTreeMap<BrokerId, Controller>) {
     let mut listeners = BTreeMap::new();
     for id in 1..=count {
         listeners.insert(BrokerId(id), Listener::bind("127.0.0.1:0").await.unwrap());
@@ -50,14 +52,14 @@ async fn start(count: i32, scratch: &Scratch) -> (BTreeMap<BrokerId, String>, BT
         listeners.iter().map(|(id, listener)| (*id, listener.local_address().to_string())).collect();
     let mut controllers = BTreeMap::new();
     for (id, listener) in listeners {
-        let controller = Controller::start_on(listener, config(id, &voters), scratch.disk(id)).await.unwrap();
+        let controller = Controller::start_on(listener, config(id, &voters), dir.disk(id)).await.unwrap();
         controllers.insert(id, controller);
     }
     (voters, controllers)
 }
 
 async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let deadline: Instant = soon();
+    let deadline: Instant = default_deadline();
     while !condition().await {
         assert!(time::now() < deadline, "{what} never came");
         time::sleep(Duration::from_millis(20)).await;
@@ -65,23 +67,26 @@ async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
 }
 
 #[test]
-fn three_controllers_keep_a_topic_when_one_of_them_is_gone() {
+fn quorum_keeps_metadata_after_active_controller_stops() {
     task::block_on_real(async {
-        let scratch = Scratch::new();
-        let (voters, mut controllers) = start(3, &scratch).await;
+        let dir = TempDir::new();
+        let (voters, mut controllers) = start(3, &dir).await;
         // It accepts connections, so no probe can take the broker for dead.
         let listener = Listener::bind("127.0.0.1:0").await.unwrap();
         let mut broker = FakeBroker::new(101, &voters, "127.0.0.1", listener.local_address().port());
-        broker.join(soon()).await.unwrap();
-        assert_eq!(broker.create_topic("before", soon()).await, Outcome::Done);
-        assert_eq!(broker.create_topic("before", soon()).await, Outcome::Refused(ErrorCode::TopicAlreadyExists));
+        broker.join(default_deadline()).await.unwrap();
+        assert_eq!(broker.create_topic("before", default_deadline()).await, RequestOutcome::Succeeded);
+        assert_eq!(
+            broker.create_topic("before", default_deadline()).await,
+            RequestOutcome::Rejected(ErrorCode::TopicAlreadyExists)
+        );
 
         let active = broker.active().unwrap();
         controllers.remove(&active).unwrap().stop().await;
         broker.disconnect();
-        assert_eq!(broker.create_topic("after", soon()).await, Outcome::Done);
+        assert_eq!(broker.create_topic("after", default_deadline()).await, RequestOutcome::Succeeded);
         assert_ne!(broker.active(), Some(active));
-        assert_eq!(broker.delete_topic("before", soon()).await, Outcome::Done);
+        assert_eq!(broker.delete_topic("before", default_deadline()).await, RequestOutcome::Succeeded);
 
         let two: Vec<&Controller> = controllers.values().collect();
         eventually("the same image on both", async || two[0].image() == two[1].image()).await;
@@ -91,7 +96,7 @@ fn three_controllers_keep_a_topic_when_one_of_them_is_gone() {
 
         // The third comes back where it was, and catches up.
         let restarted_config = ControllerConfig { bind: voters[&active].clone(), ..config(active, &voters) };
-        let restarted = Controller::start(restarted_config, scratch.disk(active)).await.unwrap();
+        let restarted = Controller::start(restarted_config, dir.disk(active)).await.unwrap();
         eventually("the same image on the third", async || restarted.image() == image).await;
         restarted.stop().await;
         for controller in controllers.into_values() {
@@ -101,41 +106,41 @@ fn three_controllers_keep_a_topic_when_one_of_them_is_gone() {
 }
 
 #[test]
-fn a_single_controller_keeps_everything_over_a_restart() {
+fn single_controller_recovers_metadata_after_restart() {
     task::block_on_real(async {
-        let scratch = Scratch::new();
-        let (voters, mut controllers) = start(1, &scratch).await;
+        let dir = TempDir::new();
+        let (voters, mut controllers) = start(1, &dir).await;
         let mut broker = FakeBroker::new(101, &voters, "127.0.0.1", 9);
-        broker.join(soon()).await.unwrap();
-        assert_eq!(broker.create_topic("kept", soon()).await, Outcome::Done);
+        broker.join(default_deadline()).await.unwrap();
+        assert_eq!(broker.create_topic("kept", default_deadline()).await, RequestOutcome::Succeeded);
         let controller = controllers.remove(&BrokerId(1)).unwrap();
         let image = controller.image();
         controller.stop().await;
 
         let again = ControllerConfig { bind: voters[&BrokerId(1)].clone(), ..config(BrokerId(1), &voters) };
-        let controller = Controller::start(again, scratch.disk(BrokerId(1))).await.unwrap();
+        let controller = Controller::start(again, dir.disk(BrokerId(1))).await.unwrap();
         assert_eq!(controller.image(), image, "what was committed is applied again before it starts");
         controller.stop().await;
     });
 }
 
 #[test]
-fn brokers_follow_the_metadata_log_of_any_controller() {
+fn standby_controller_serves_metadata_fetch() {
     task::block_on_real(async {
-        let scratch = Scratch::new();
-        let (voters, controllers) = start(3, &scratch).await;
+        let dir = TempDir::new();
+        let (voters, controllers) = start(3, &dir).await;
         let mut broker = FakeBroker::new(101, &voters, "127.0.0.1", 9);
-        broker.register(soon()).await.unwrap();
+        broker.register(default_deadline()).await.unwrap();
         let active = broker.active().unwrap();
         let follower = voters.iter().find(|(id, _)| **id != active).unwrap();
         let connection = connect(follower.1).await.unwrap();
 
         let mut image = Image::default();
         eventually("the registration", async || {
-            let part = fetch_metadata(&connection, CLUSTER, image.history().position(), 1_000).await;
-            assert_eq!((part.error_code, part.snapshot), (0, None));
-            assert_eq!(part.first, image.offset());
-            for bytes in part.records {
+            let response = fetch_metadata(&connection, CLUSTER, image.history().position(), 1_000).await;
+            assert_eq!((response.error_code, response.snapshot), (0, None));
+            assert_eq!(response.first, image.offset());
+            for bytes in response.records {
                 let offset = image.offset();
                 metadata::delta::apply(&mut image, offset, &Record::decode(&bytes).unwrap());
             }
@@ -146,13 +151,13 @@ fn brokers_follow_the_metadata_log_of_any_controller() {
         assert_eq!((registration.epoch, registration.fenced), (broker.epoch, true));
 
         // Nothing new: the answer waits as long as it may.
-        let begun = time::now();
-        let part = fetch_metadata(&connection, CLUSTER, image.history().position(), 200).await;
-        assert!(part.records.is_empty() && begun.elapsed() >= Duration::from_millis(200));
-        assert_eq!(part.leader_id, active);
+        let started = time::now();
+        let response = fetch_metadata(&connection, CLUSTER, image.history().position(), 200).await;
+        assert!(response.records.is_empty() && started.elapsed() >= Duration::from_millis(200));
+        assert_eq!(response.leader_id, active);
 
-        let refused = fetch_metadata(&connection, "another cluster", image.history().position(), 0).await;
-        assert_eq!(refused.error_code, ErrorCode::InconsistentClusterId.code());
+        let rejected = fetch_metadata(&connection, "another cluster", image.history().position(), 0).await;
+        assert_eq!(rejected.error_code, ErrorCode::InconsistentClusterId.code());
         for controller in controllers.into_values() {
             controller.stop().await;
         }
@@ -160,35 +165,35 @@ fn brokers_follow_the_metadata_log_of_any_controller() {
 }
 
 #[test]
-fn a_controller_that_is_not_active_says_so() {
+fn standby_controller_returns_not_controller_and_reports_leader() {
     task::block_on_real(async {
-        let scratch = Scratch::new();
-        let (voters, controllers) = start(3, &scratch).await;
+        let dir = TempDir::new();
+        let (voters, controllers) = start(3, &dir).await;
         let mut active = None;
         eventually("a leader", async || {
-            active = leader_by(&voters[&BrokerId(1)]).await;
+            active = leader_reported_by(&voters[&BrokerId(1)]).await;
             active.is_some()
         })
         .await;
         let follower = voters.iter().find(|(id, _)| Some(**id) != active).unwrap();
         let connection = connect(follower.1).await.unwrap();
-        let answer = connection.call(&BrokerHeartbeatRequest::default().with_broker_id(101.into())).await.unwrap();
-        assert_eq!(answer.error_code, ErrorCode::NotController.code());
+        let response = connection.call(&BrokerHeartbeatRequest::default().with_broker_id(101.into())).await.unwrap();
+        assert_eq!(response.error_code, ErrorCode::NotController.code());
 
         // Another leader may be elected meanwhile, on a busy machine: in the end all say the same.
         eventually("all are told of, and the leader", async || {
-            active = leader_by(&voters[&BrokerId(1)]).await;
-            let answer = connection.call(&DescribeClusterRequest::default().with_endpoint_type(2)).await.unwrap();
-            let described: BTreeMap<BrokerId, String> = answer
+            active = leader_reported_by(&voters[&BrokerId(1)]).await;
+            let response = connection.call(&DescribeClusterRequest::default().with_endpoint_type(2)).await.unwrap();
+            let described: BTreeMap<BrokerId, String> = response
                 .brokers
                 .iter()
                 .map(|controller| (controller.broker_id.into(), format!("{}:{}", controller.host, controller.port)))
                 .collect();
-            active.is_some() && (described, BrokerId::from_wire(answer.controller_id.0)) == (voters.clone(), active)
+            active.is_some() && (described, BrokerId::from_wire(response.controller_id.0)) == (voters.clone(), active)
         })
         .await;
-        let answer = connection.call(&DescribeClusterRequest::default().with_endpoint_type(1)).await.unwrap();
-        assert_eq!(answer.error_code, ErrorCode::MismatchedEndpointType.code());
+        let response = connection.call(&DescribeClusterRequest::default().with_endpoint_type(1)).await.unwrap();
+        assert_eq!(response.error_code, ErrorCode::MismatchedEndpointType.code());
         for controller in controllers.into_values() {
             controller.stop().await;
         }
@@ -196,40 +201,40 @@ fn a_controller_that_is_not_active_says_so() {
 }
 
 #[test]
-fn a_broker_whose_process_is_gone_is_fenced_long_before_its_session_ends() {
+fn crashed_broker_is_fenced_before_session_expires() {
     task::block_on_real(async {
-        let scratch = Scratch::new();
-        let (voters, mut controllers) = start(1, &scratch).await;
+        let dir = TempDir::new();
+        let (voters, mut controllers) = start(1, &dir).await;
         let listener = Listener::bind("127.0.0.1:0").await.unwrap();
         let mut broker = FakeBroker::new(101, &voters, "127.0.0.1", listener.local_address().port());
-        broker.join(soon()).await.unwrap();
+        broker.join(default_deadline()).await.unwrap();
         let controller = controllers.remove(&BrokerId(1)).unwrap();
         assert!(!controller.image().broker(broker.id).unwrap().fenced);
-        let gone = time::now();
+        let killed_at = time::now();
         drop(listener);
         broker.disconnect();
         eventually("the fencing", async || controller.image().broker(broker.id).unwrap().fenced).await;
-        let taken = gone.elapsed();
-        assert!(taken < Duration::from_millis(1_500), "half of the session timeout has not passed: {taken:?}");
+        let elapsed = killed_at.elapsed();
+        assert!(elapsed < Duration::from_millis(1_500), "half of the session timeout has not passed: {elapsed:?}");
         controller.stop().await;
     });
 }
 
 #[test]
-fn a_controller_refuses_another_clusters_directory_and_one_in_use() {
+fn start_fails_for_locked_directory_wrong_cluster_id_or_non_voter() {
     task::block_on_real(async {
-        let scratch = Scratch::new();
-        let (voters, mut controllers) = start(1, &scratch).await;
+        let dir = TempDir::new();
+        let (voters, mut controllers) = start(1, &dir).await;
         let id = BrokerId(1);
-        let second = Controller::start(config(id, &voters), scratch.disk(id)).await;
+        let second = Controller::start(config(id, &voters), dir.disk(id)).await;
         assert!(matches!(second, Err(ControllerError::Locked { .. })), "{:?}", second.err());
         controllers.remove(&id).unwrap().stop().await;
 
         let other = ControllerConfig { cluster_id: "other".to_owned(), ..config(id, &voters) };
-        let other = Controller::start(other, scratch.disk(id)).await;
-        assert!(matches!(other, Err(ControllerError::Raft(StartError::Log(_)))), "{:?}", other.err());
+        let other = Controller::start(other, dir.disk(id)).await;
+        assert!(matches!(other, Err(ControllerError::Raft(RaftStartError::Log(_)))), "{:?}", other.err());
 
-        let stranger = Controller::start(config(BrokerId(9), &voters), scratch.disk(BrokerId(9))).await;
-        assert!(matches!(stranger, Err(ControllerError::NotAVoter(BrokerId(9)))));
+        let non_voter = Controller::start(config(BrokerId(9), &voters), dir.disk(BrokerId(9))).await;
+        assert!(matches!(non_voter, Err(ControllerError::NotAVoter(BrokerId(9)))));
     });
 }

@@ -1,6 +1,6 @@
 //! In the simulated world, with crashes and power losses: nothing answered is lost, and every node applies the same.
 
-use crate::support::{CLUSTER, FakeBroker, Outcome, soon};
+use crate::support::{CLUSTER, FakeBroker, RequestOutcome, default_deadline};
 use controller::{Controller, ControllerConfig, QuorumOptions, event::ControllerEvent};
 use metadata::config::Properties;
 use protocol::ids::{BrokerId, MetadataOffset};
@@ -8,7 +8,7 @@ use runtime::{
     disk::Disk,
     net::Listener,
     observe::NodeId,
-    simulation::{self, Crash, Failure, disk},
+    simulation::{self, CrashKind, SimFailure, disk},
     task, time,
 };
 use std::{
@@ -31,10 +31,10 @@ struct Ledger {
 }
 
 impl Ledger {
-    fn hear(&mut self, node: NodeId, life: u32, event: &ControllerEvent) {
+    fn record_event(&mut self, node: NodeId, incarnation: u32, event: &ControllerEvent) {
         match event {
             ControllerEvent::Applied { offset, record } => {
-                let next = self.next.entry((node, life)).or_default();
+                let next = self.next.entry((node, incarnation)).or_default();
                 assert_eq!(offset, next, "node {node} applies in order");
                 *next = offset.next();
                 let bytes = record.encode().to_vec();
@@ -43,7 +43,7 @@ impl Ledger {
             }
             ControllerEvent::SnapshotInstalled { next, .. } => {
                 self.snapshots += 1;
-                let before = self.next.insert((node, life), *next).unwrap_or_default();
+                let before = self.next.insert((node, incarnation), *next).unwrap_or_default();
                 assert!(before <= *next, "node {node} goes back from {before} to {next}");
             }
             ControllerEvent::Activated { term } => {
@@ -57,25 +57,25 @@ impl Ledger {
 
 type Running = Arc<Mutex<BTreeMap<BrokerId, Arc<Controller>>>>;
 
-struct World {
+struct SimulatedQuorum {
     nodes: BTreeMap<BrokerId, NodeId>,
-    disks: BTreeMap<BrokerId, disk::Disk>,
+    disks: BTreeMap<BrokerId, disk::SimDisk>,
     voters: BTreeMap<BrokerId, String>,
     running: Running,
     /// Whether a controller may stop by itself.
     may_fail: bool,
 }
 
-impl World {
+impl SimulatedQuorum {
     fn new() -> Self {
         let ids = || (1..=3).map(BrokerId);
         let nodes = ids().map(|id| {
             let node = simulation::add_node(&format!("controller-{id}"), [10, 0, 0, id.0 as u8].into());
             (id, node)
         });
-        let faults = disk::Faults { slow_sync: 10, slow_append: 2, ..disk::Faults::default() };
+        let faults = disk::DiskFaults { slow_sync: 10, slow_append: 2, ..disk::DiskFaults::default() };
         let disks = ids().map(|id| {
-            let disk = disk::Disk::new(id.0 as u64);
+            let disk = disk::SimDisk::new(id.0 as u64);
             disk.set_faults(faults);
             (id, disk)
         });
@@ -94,7 +94,7 @@ impl World {
         // So small that segments roll, snapshots are taken and sent, and records are let go.
         config.quorum = QuorumOptions {
             snapshot_entries: 20,
-            kept_entries: 4,
+            retained_entries: 4,
             segment_bytes: 2_000,
             recent_bytes: 500,
             ..config.quorum
@@ -104,27 +104,27 @@ impl World {
         simulation::start(self.nodes[&id], async move {
             let controller = Arc::new(Controller::start(config, disk).await.unwrap());
             running.lock().unwrap().insert(id, controller.clone());
-            let why = controller.failed().await;
-            assert!(may_fail, "controller {id} failed: {why}");
+            let reason = controller.failed().await;
+            assert!(may_fail, "controller {id} failed: {reason}");
             running.lock().unwrap().remove(&id);
         });
     }
 
-    fn crash(&self, id: BrokerId, kind: Crash) {
+    fn crash(&self, id: BrokerId, kind: CrashKind) {
         self.running.lock().unwrap().remove(&id);
         simulation::crash(self.nodes[&id], kind);
-        if kind == Crash::Power {
+        if kind == CrashKind::Power {
             self.disks[&id].power_loss();
         }
     }
 
-    fn cut(&self, id: BrokerId, inwards: bool, outwards: bool) {
+    fn partition(&self, id: BrokerId, inbound: bool, outbound: bool) {
         for (other, node) in &self.nodes {
-            if *other != id && inwards {
-                simulation::net::cut(*node, self.nodes[&id]);
+            if *other != id && inbound {
+                simulation::net::block(*node, self.nodes[&id]);
             }
-            if *other != id && outwards {
-                simulation::net::cut(self.nodes[&id], *node);
+            if *other != id && outbound {
+                simulation::net::block(self.nodes[&id], *node);
             }
         }
     }
@@ -133,36 +133,36 @@ impl World {
     async fn step(&self, seed: u64, step: u64) {
         let draw = |what: u64, below: u64| simulation::prf(seed, &[step, what]) % below;
         let id = BrokerId(1 + draw(1, 3) as i32);
-        let lasts = Duration::from_millis(200 + draw(2, 2_500));
+        let duration = Duration::from_millis(200 + draw(2, 2_500));
         match draw(3, 8) {
             0 | 1 => {
-                let kind = if draw(4, 2) == 0 { Crash::Process } else { Crash::Power };
+                let kind = if draw(4, 2) == 0 { CrashKind::Process } else { CrashKind::Power };
                 self.crash(id, kind);
-                time::sleep(lasts).await;
+                time::sleep(duration).await;
                 self.boot(id);
             }
             2 => {
                 // All of them at once: the log is all that is left.
-                self.nodes.keys().for_each(|id| self.crash(*id, Crash::Power));
-                time::sleep(lasts).await;
+                self.nodes.keys().for_each(|id| self.crash(*id, CrashKind::Power));
+                time::sleep(duration).await;
                 self.nodes.keys().for_each(|id| self.boot(*id));
             }
             3 | 4 => {
-                self.cut(id, true, true);
-                time::sleep(lasts).await;
+                self.partition(id, true, true);
+                time::sleep(duration).await;
                 simulation::net::heal_all();
             }
             5 => {
-                self.cut(id, draw(4, 2) == 0, draw(4, 2) == 1);
-                time::sleep(lasts).await;
+                self.partition(id, draw(4, 2) == 0, draw(4, 2) == 1);
+                time::sleep(duration).await;
                 simulation::net::heal_all();
             }
             6 => {
                 simulation::pause(self.nodes[&id]);
-                time::sleep(lasts).await;
+                time::sleep(duration).await;
                 simulation::resume(self.nodes[&id]);
             }
-            _ => simulation::stall(self.nodes[&id], lasts),
+            _ => simulation::stall(self.nodes[&id], duration),
         }
         time::sleep(Duration::from_millis(draw(5, 2_000))).await;
     }
@@ -170,13 +170,13 @@ impl World {
 
 /// What the client was told.
 #[derive(Default)]
-struct Told {
+struct ClientHistory {
     created: BTreeSet<String>,
     unknown: BTreeSet<String>,
 }
 
 /// Creates topics until told to stop, keeping the broker alive on the way.
-async fn create_topics(voters: BTreeMap<BrokerId, String>, told: Arc<Mutex<Told>>, until: time::Instant) {
+async fn create_topics(voters: BTreeMap<BrokerId, String>, history: Arc<Mutex<ClientHistory>>, until: time::Instant) {
     let listener = Listener::bind("10.0.1.1:9092").await.unwrap();
     task::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
@@ -197,13 +197,13 @@ async fn create_topics(voters: BTreeMap<BrokerId, String>, told: Arc<Mutex<Told>
         number += 1;
         let name = format!("topic-{number}");
         match broker.create_topic(&name, time::now() + Duration::from_secs(5)).await {
-            Outcome::Done => {
-                told.lock().unwrap().created.insert(name);
+            RequestOutcome::Succeeded => {
+                history.lock().unwrap().created.insert(name);
             }
-            Outcome::Unknown(_) => {
-                told.lock().unwrap().unknown.insert(name);
+            RequestOutcome::Unknown(_) => {
+                history.lock().unwrap().unknown.insert(name);
             }
-            Outcome::Refused(_) => {}
+            RequestOutcome::Rejected(_) => {}
         }
         time::sleep(Duration::from_millis(40)).await;
     }
@@ -220,30 +220,30 @@ struct Summary {
 
 async fn scenario(seed: u64) -> Summary {
     let ledger = Arc::new(Mutex::new(Ledger::default()));
-    let hearing = ledger.clone();
+    let subscriber = ledger.clone();
     simulation::subscribe(Box::new(move |envelope, event| {
         if let Some(event) = (event as &dyn Any).downcast_ref::<ControllerEvent>() {
-            hearing.lock().unwrap().hear(envelope.node, envelope.life, event);
+            subscriber.lock().unwrap().record_event(envelope.node, envelope.incarnation, event);
         }
     }));
-    let world = World::new();
-    world.nodes.keys().for_each(|id| world.boot(*id));
-    let told = Arc::new(Mutex::new(Told::default()));
+    let quorum = SimulatedQuorum::new();
+    quorum.nodes.keys().for_each(|id| quorum.boot(*id));
+    let history = Arc::new(Mutex::new(ClientHistory::default()));
     let until = time::now() + Duration::from_secs(30);
     let client = simulation::add_node("broker", [10, 0, 1, 1].into());
-    simulation::start(client, create_topics(world.voters.clone(), told.clone(), until));
+    simulation::start(client, create_topics(quorum.voters.clone(), history.clone(), until));
     time::sleep(Duration::from_secs(3)).await;
     for step in 0.. {
         if time::now() >= until {
             break;
         }
-        world.step(seed, step).await;
+        quorum.step(seed, step).await;
     }
 
     // Everything is whole again: all agree, and on what was promised.
-    let deadline = soon();
+    let deadline = default_deadline();
     let controllers = loop {
-        let running: Vec<Arc<Controller>> = world.running.lock().unwrap().values().cloned().collect();
+        let running: Vec<Arc<Controller>> = quorum.running.lock().unwrap().values().cloned().collect();
         let leader = running.first().and_then(|controller| controller.leader());
         let agree = |controller: &Arc<Controller>| {
             controller.image() == running[0].image() && controller.leader() == leader && leader.is_some()
@@ -261,20 +261,20 @@ async fn scenario(seed: u64) -> Summary {
     for controller in &controllers {
         assert_eq!(controller.image().digest(), image.digest());
     }
-    let told = told.lock().unwrap();
-    for name in &told.created {
+    let history = history.lock().unwrap();
+    for name in &history.created {
         assert!(image.topic_by_name(name).is_some(), "{name} was promised and is lost");
     }
     for topic in image.topics() {
         assert!(
-            told.created.contains(&*topic.name) || told.unknown.contains(&*topic.name),
+            history.created.contains(&*topic.name) || history.unknown.contains(&*topic.name),
             "{} was made up",
             topic.name
         );
     }
     let ledger = ledger.lock().unwrap();
     Summary {
-        created: told.created.len(),
+        created: history.created.len(),
         records: ledger.committed.len(),
         terms: ledger.leaders.len(),
         snapshots: ledger.snapshots,
@@ -282,7 +282,7 @@ async fn scenario(seed: u64) -> Summary {
 }
 
 fn run(seed: u64) -> Summary {
-    let outcome = simulation::run(seed, simulation::Options::default(), move || scenario(seed));
+    let outcome = simulation::run(seed, simulation::SimOptions::default(), move || scenario(seed));
     match outcome.result {
         Ok(summary) => summary,
         Err(failure) => panic!("seed {seed}: {failure}"),
@@ -290,9 +290,9 @@ fn run(seed: u64) -> Summary {
 }
 
 #[test]
-fn nothing_answered_is_lost_and_all_apply_the_same() {
+fn quorum_keeps_acknowledged_topics_and_converges_under_faults() {
     let summaries: Vec<Summary> = (1..=12).map(run).collect();
-    let sum = |of: fn(&Summary) -> usize| summaries.iter().map(of).sum::<usize>();
+    let sum = |field: fn(&Summary) -> usize| summaries.iter().map(field).sum::<usize>();
     assert!(sum(|run| run.created) > 500, "enough was asked for: {summaries:?}");
     assert!(sum(|run| run.terms) > 24, "leaders changed: {summaries:?}");
     assert!(sum(|run| run.snapshots as usize) > 12, "snapshots were installed: {summaries:?}");
@@ -300,32 +300,32 @@ fn nothing_answered_is_lost_and_all_apply_the_same() {
 }
 
 #[test]
-fn a_controller_whose_disk_fails_serves_nobody_and_the_others_go_on() {
-    let outcome = simulation::run(3, simulation::Options::default(), || async {
-        let world = World { may_fail: true, ..World::new() };
-        world.nodes.keys().for_each(|id| world.boot(*id));
-        let told = Arc::new(Mutex::new(Told::default()));
+fn quorum_fails_over_when_leader_disk_fails() {
+    let outcome = simulation::run(3, simulation::SimOptions::default(), || async {
+        let quorum = SimulatedQuorum { may_fail: true, ..SimulatedQuorum::new() };
+        quorum.nodes.keys().for_each(|id| quorum.boot(*id));
+        let history = Arc::new(Mutex::new(ClientHistory::default()));
         let until = time::now() + Duration::from_secs(20);
         let client = simulation::add_node("broker", [10, 0, 1, 1].into());
-        simulation::start(client, create_topics(world.voters.clone(), told.clone(), until));
+        simulation::start(client, create_topics(quorum.voters.clone(), history.clone(), until));
         time::sleep(Duration::from_secs(5)).await;
-        let first = world.running.lock().unwrap().values().find_map(|controller| controller.leader()).unwrap();
-        world.disks[&first].set_faults(disk::Faults { offline: true, ..disk::Faults::default() });
+        let first = quorum.running.lock().unwrap().values().find_map(|controller| controller.leader()).unwrap();
+        quorum.disks[&first].set_faults(disk::DiskFaults { offline: true, ..disk::DiskFaults::default() });
         time::sleep(Duration::from_secs(3)).await;
-        assert!(!world.running.lock().unwrap().contains_key(&first), "it says that it failed");
-        let before = told.lock().unwrap().created.len();
+        assert!(!quorum.running.lock().unwrap().contains_key(&first), "it says that it failed");
+        let before = history.lock().unwrap().created.len();
         time::sleep(Duration::from_secs(10)).await;
-        assert!(told.lock().unwrap().created.len() > before + 20, "the others go on");
-        let second = world.running.lock().unwrap().values().find_map(|controller| controller.leader());
+        assert!(history.lock().unwrap().created.len() > before + 20, "the others go on");
+        let second = quorum.running.lock().unwrap().values().find_map(|controller| controller.leader());
         assert!(second.is_some_and(|second| second != first));
     });
     assert_eq!(outcome.result, Ok(()));
 }
 
 #[test]
-fn one_seed_is_one_run() {
+fn simulation_is_deterministic_for_same_seed() {
     let hash = |seed| {
-        let outcome = simulation::run(seed, simulation::Options::default(), move || scenario(seed));
+        let outcome = simulation::run(seed, simulation::SimOptions::default(), move || scenario(seed));
         (outcome.hash, outcome.events, outcome.result.map(|_| ()))
     };
     assert_eq!(hash(5).2, Ok(()));
@@ -334,13 +334,13 @@ fn one_seed_is_one_run() {
 }
 
 #[test]
-fn an_idle_quorum_does_little() {
-    let outcome = simulation::run(1, simulation::Options::default(), || async {
-        let world = World::new();
-        world.nodes.keys().for_each(|id| world.boot(*id));
+fn idle_quorum_stays_below_step_budget() {
+    let outcome = simulation::run(1, simulation::SimOptions::default(), || async {
+        let quorum = SimulatedQuorum::new();
+        quorum.nodes.keys().for_each(|id| quorum.boot(*id));
         time::sleep(Duration::from_secs(60)).await;
     });
-    assert_eq!(outcome.result, Ok::<(), Failure>(()));
+    assert_eq!(outcome.result, Ok::<(), SimFailure>(()));
     // Two followers, ten heartbeats a second, each there and back; the ticks of Raft's own clocks.
     let per_second = outcome.steps / 60;
     assert!(per_second < 2_000, "{per_second} steps a second");

@@ -26,9 +26,9 @@ pub const CLUSTER: &str = "4L6g3nShT-eMCtK--X86sw";
 
 /// What became of something that was asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    Done,
-    Refused(ErrorCode),
+pub enum RequestOutcome {
+    Succeeded,
+    Rejected(ErrorCode),
     Unknown(String),
 }
 
@@ -54,11 +54,11 @@ pub async fn connect(address: &str) -> Result<Connection, client::ClientError> {
 }
 
 /// Whom a controller takes for active.
-pub async fn leader_by(address: &str) -> Option<BrokerId> {
+pub async fn leader_reported_by(address: &str) -> Option<BrokerId> {
     let connection = connect(address).await.ok()?;
-    let answer = connection.call(&DescribeClusterRequest::default().with_endpoint_type(2)).await.ok()?;
-    assert_eq!((answer.error_code, answer.cluster_id.as_str()), (0, CLUSTER));
-    BrokerId::from_wire(answer.controller_id.0)
+    let response = connection.call(&DescribeClusterRequest::default().with_endpoint_type(2)).await.ok()?;
+    assert_eq!((response.error_code, response.cluster_id.as_str()), (0, CLUSTER));
+    BrokerId::from_wire(response.controller_id.0)
 }
 
 impl FakeBroker {
@@ -89,7 +89,7 @@ impl FakeBroker {
             return Some(connection.clone());
         }
         for address in self.controllers.values() {
-            let Some(leader) = leader_by(address).await else { continue };
+            let Some(leader) = leader_reported_by(address).await else { continue };
             let Ok(connection) = connect(&self.controllers[&leader]).await else { continue };
             self.active = Some((leader, connection.clone()));
             return Some(connection);
@@ -195,31 +195,31 @@ impl FakeBroker {
         Ok(decode_response::<R>(version, response.response_data.unwrap()).unwrap())
     }
 
-    pub async fn create_topic(&mut self, name: &str, deadline: Instant) -> Outcome {
+    pub async fn create_topic(&mut self, name: &str, deadline: Instant) -> RequestOutcome {
         let topic =
             CreatableTopic::default().with_name(topic_name(name)).with_num_partitions(2).with_replication_factor(1);
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(1_000);
         match self.forward(7, &request, deadline).await {
             Ok(response) => outcome(response.topics[0].error_code),
-            Err(error) => Outcome::Unknown(error),
+            Err(error) => RequestOutcome::Unknown(error),
         }
     }
 
-    pub async fn delete_topic(&mut self, name: &str, deadline: Instant) -> Outcome {
+    pub async fn delete_topic(&mut self, name: &str, deadline: Instant) -> RequestOutcome {
         let topic = DeleteTopicState::default().with_name(Some(topic_name(name)));
         let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(1_000);
         match self.forward(6, &request, deadline).await {
             Ok(response) => outcome(response.responses[0].error_code),
-            Err(error) => Outcome::Unknown(error),
+            Err(error) => RequestOutcome::Unknown(error),
         }
     }
 }
 
-fn outcome(code: i16) -> Outcome {
+fn outcome(code: i16) -> RequestOutcome {
     match ErrorCode::from_code(code).unwrap() {
-        ErrorCode::None => Outcome::Done,
-        ErrorCode::RequestTimedOut => Outcome::Unknown("timed out".to_owned()),
-        code => Outcome::Refused(code),
+        ErrorCode::None => RequestOutcome::Succeeded,
+        ErrorCode::RequestTimedOut => RequestOutcome::Unknown("timed out".to_owned()),
+        code => RequestOutcome::Rejected(code),
     }
 }
 
@@ -243,6 +243,6 @@ pub async fn fetch_metadata(
 }
 
 /// The deadline of something that must not take long.
-pub fn soon() -> Instant {
+pub fn default_deadline() -> Instant {
     time::now() + Duration::from_secs(20)
 }

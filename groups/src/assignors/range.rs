@@ -15,10 +15,11 @@ pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, TopicPartitions> {
     let mut assignment: BTreeMap<MemberId, TopicPartitions> =
         group.members.keys().map(|member| (member.clone(), TopicPartitions::new())).collect();
     for topic in group.partition_counts.keys() {
-        let asking: Vec<_> = members.iter().filter(|(_, spec)| spec.topics.contains(topic)).collect();
+        let subscribers: Vec<_> = members.iter().filter(|(_, spec)| spec.topics.contains(topic)).collect();
         let mut partitions = group.partitions(*topic);
-        for (rank, (member, _)) in asking.iter().enumerate() {
-            let range = partitions.by_ref().take(quota(group, *topic, asking.len(), rank)).map(|index| (*topic, index));
+        for (rank, (member, _)) in subscribers.iter().enumerate() {
+            let range =
+                partitions.by_ref().take(quota(group, *topic, subscribers.len(), rank)).map(|index| (*topic, index));
             assignment.entry((*member).clone()).or_default().extend(by_topic(range));
         }
     }

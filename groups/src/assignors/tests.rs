@@ -30,7 +30,7 @@ fn group(counts: &[(u128, usize)], members: &[(&str, &[u128])]) -> GroupSpec {
 }
 
 /// The group once it is to have that.
-fn then(mut group: GroupSpec, assignment: &Assignment) -> GroupSpec {
+fn with_targets(mut group: GroupSpec, assignment: &Assignment) -> GroupSpec {
     for (member, spec) in &mut group.members {
         spec.target = assignment.get(member).cloned().unwrap_or_default();
     }
@@ -68,13 +68,13 @@ fn check(assignor: Assignor, group: &GroupSpec, expected: &str) {
 }
 
 #[test]
-fn range_reads_topics_of_equal_size_together() {
+fn range_copartitions_topics_with_equal_partition_counts() {
     let group = group(&[(1, 5), (2, 5)], &[("a", &[1, 2]), ("b", &[1, 2]), ("c", &[1, 2])]);
     check(Assignor::Range, &group, "a: 1[0,1] 2[0,1]\nb: 1[2,3] 2[2,3]\nc: 1[4] 2[4]");
 }
 
 #[test]
-fn range_leaves_members_without_where_there_are_too_few() {
+fn range_leaves_members_idle_when_partitions_are_too_few() {
     let group = group(&[(1, 2), (2, 1)], &[("a", &[1]), ("b", &[1, 2]), ("c", &[1])]);
     check(Assignor::Range, &group, "a: 1[0]\nb: 1[1] 2[0]\nc:");
 }
@@ -89,49 +89,49 @@ fn range_puts_static_members_first() {
 }
 
 #[test]
-fn uniform_fills_who_has_less() {
+fn uniform_balances_partitions_across_topics() {
     let group = group(&[(1, 3), (2, 2)], &[("a", &[1, 2]), ("b", &[1, 2])]);
     check(Assignor::Uniform, &group, "a: 1[0,1,2]\nb: 2[0,1]");
 }
 
 #[test]
-fn uniform_moves_no_more_than_a_newcomer_gets() {
+fn uniform_moves_only_partitions_for_new_member() {
     let before = group(&[(1, 7)], &[("b", &[1]), ("c", &[1])]);
     let assignment = Assignor::Uniform.assign(&before);
-    let joined = then(group(&[(1, 7)], &[("a", &[1]), ("b", &[1]), ("c", &[1])]), &assignment);
+    let joined = with_targets(group(&[(1, 7)], &[("a", &[1]), ("b", &[1]), ("c", &[1])]), &assignment);
     check(Assignor::Uniform, &joined, "a: 1[3,6]\nb: 1[0,1,2]\nc: 1[4,5]");
 }
 
 #[test]
-fn uniform_gives_who_asks_for_more_less_of_what_others_ask_for() {
+fn uniform_balances_heterogeneous_subscriptions() {
     let group = group(&[(1, 4), (2, 2)], &[("a", &[1]), ("b", &[1, 2])]);
     check(Assignor::Uniform, &group, "a: 1[0,1,2]\nb: 1[3] 2[0,1]");
 }
 
 #[test]
-fn uniform_takes_back_what_is_no_longer_asked_for() {
+fn uniform_reassigns_partitions_of_unsubscribed_topic() {
     let before = group(&[(1, 2), (2, 2)], &[("a", &[1, 2]), ("b", &[1, 2])]);
     let assignment = Assignor::Uniform.assign(&before);
-    let changed = then(group(&[(1, 2), (2, 2)], &[("a", &[2]), ("b", &[1, 2])]), &assignment);
+    let changed = with_targets(group(&[(1, 2), (2, 2)], &[("a", &[2]), ("b", &[1, 2])]), &assignment);
     check(Assignor::Uniform, &changed, "a: 2[0,1]\nb: 1[0,1]");
 }
 
 #[test]
-fn a_topic_that_is_unknown_has_no_partitions() {
+fn assignors_ignore_unknown_topic() {
     for assignor in [Assignor::Uniform, Assignor::Range] {
         check(assignor, &group(&[(1, 1)], &[("a", &[1, 9])]), "a: 1[0]");
     }
 }
 
 #[test]
-fn nobody_gets_nothing() {
+fn assignors_return_empty_assignment_for_empty_group() {
     for assignor in [Assignor::Uniform, Assignor::Range] {
         assert_eq!(assignor.assign(&GroupSpec::default()), Assignment::new());
     }
 }
 
 #[test]
-fn a_name_names_its_assignor() {
+fn from_name_matches_exact_name_only() {
     assert_eq!(Assignor::from_name("uniform"), Some(Assignor::Uniform));
     assert_eq!(Assignor::from_name("range"), Some(Assignor::Range));
     assert_eq!(Assignor::from_name("Range"), None);
@@ -161,7 +161,7 @@ fn groups(homogeneous: bool) -> impl Strategy<Value = GroupSpec> {
 }
 
 /// Each partition that somebody asks for is given to one who asks for it, and nothing else is given.
-fn complete(group: &GroupSpec, assignment: &Assignment) {
+fn assert_complete(group: &GroupSpec, assignment: &Assignment) {
     assert_eq!(group.members.keys().collect::<Vec<_>>(), assignment.keys().collect::<Vec<_>>());
     let owners = owners(assignment);
     for ((topic, partition), owner) in &owners {
@@ -169,25 +169,25 @@ fn complete(group: &GroupSpec, assignment: &Assignment) {
         assert!((partition.0 as usize) < group.partition_counts[topic], "{topic}-{partition} does not exist");
     }
     for (topic, count) in &group.partition_counts {
-        let asked = group.members.values().any(|member| member.topics.contains(topic));
-        let given = owners.keys().filter(|(of, _)| of == topic).count();
-        assert_eq!(given, if asked { *count } else { 0 }, "of {topic}");
+        let is_subscribed = group.members.values().any(|member| member.topics.contains(topic));
+        let assigned = owners.keys().filter(|(id, _)| id == topic).count();
+        assert_eq!(assigned, if is_subscribed { *count } else { 0 }, "of {topic}");
     }
 }
 
 proptest! {
     #[test]
-    fn every_partition_has_one_owner_who_asked((group, range) in (any::<bool>().prop_flat_map(groups), any::<bool>())) {
+    fn assignors_give_each_partition_to_one_subscriber((group, range) in (any::<bool>().prop_flat_map(groups), any::<bool>())) {
         let assignor = if range { Assignor::Range } else { Assignor::Uniform };
-        complete(&group, &assignor.assign(&group));
+        assert_complete(&group, &assignor.assign(&group));
     }
 
     #[test]
-    fn range_gives_each_topic_in_equal_ranges(group in any::<bool>().prop_flat_map(groups)) {
+    fn range_assigns_contiguous_balanced_ranges(group in any::<bool>().prop_flat_map(groups)) {
         for topics in Assignor::Range.assign(&group).values() {
             for (topic, partitions) in topics {
-                let asking = group.members.values().filter(|member| member.topics.contains(topic)).count();
-                let least = group.partition_counts[topic] / asking;
+                let subscribers = group.members.values().filter(|member| member.topics.contains(topic)).count();
+                let least = group.partition_counts[topic] / subscribers;
                 prop_assert!(partitions.len() == least || partitions.len() == least + 1);
                 let (first, last) = (partitions.first().expect("none is empty"), partitions.last().expect("none is empty"));
                 prop_assert_eq!((last.0 - first.0) as usize + 1, partitions.len());
@@ -196,14 +196,14 @@ proptest! {
     }
 
     #[test]
-    fn uniform_is_even_where_all_ask_for_the_same(group in groups(true)) {
+    fn uniform_is_balanced_for_homogeneous_subscriptions(group in groups(true)) {
         let assignment = Assignor::Uniform.assign(&group);
         let loads: Vec<_> = assignment.keys().map(|member| load(&assignment, member)).collect();
         prop_assert!(loads.iter().max().expect("somebody") - loads.iter().min().expect("somebody") <= 1, "{:?}", loads);
     }
 
     #[test]
-    fn uniform_leaves_no_move_that_would_help(group in groups(false)) {
+    fn uniform_leaves_no_move_that_improves_balance(group in groups(false)) {
         let assignment = Assignor::Uniform.assign(&group);
         for ((topic, _), owner) in owners(&assignment) {
             for (other, spec) in &group.members {
@@ -214,17 +214,17 @@ proptest! {
     }
 
     #[test]
-    fn nothing_moves_while_nothing_changes(group in any::<bool>().prop_flat_map(groups)) {
+    fn assignors_keep_assignment_when_group_is_unchanged(group in any::<bool>().prop_flat_map(groups)) {
         for assignor in [Assignor::Range, Assignor::Uniform] {
             let assignment = assignor.assign(&group);
-            let again = assignor.assign(&then(group.clone(), &assignment));
+            let again = assignor.assign(&with_targets(group.clone(), &assignment));
             prop_assert_eq!(&assignment, &again, "{:?}", assignor);
         }
     }
 
     #[test]
-    fn whoever_comes_or_goes_moves_nothing_between_the_others(group in groups(true), newcomer in any::<bool>(), which in 0usize..8) {
-        let mut changed = then(group.clone(), &Assignor::Uniform.assign(&group));
+    fn uniform_moves_nothing_between_other_members_on_join_or_leave(group in groups(true), newcomer in any::<bool>(), which in 0usize..8) {
+        let mut changed = with_targets(group.clone(), &Assignor::Uniform.assign(&group));
         let topics = changed.members.values().next().expect("somebody").topics.clone();
         let absent = if newcomer {
             // Between the others, so that no order of members helps.

@@ -19,30 +19,31 @@ pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, TopicPartitions> {
     let mut unassigned: BTreeSet<_> =
         first.topics.iter().flat_map(|topic| group.partitions(*topic).map(|partition| (*topic, partition))).collect();
 
-    let mut shares = group.kept();
-    let quotas = quotas(&shares, unassigned.len());
-    for (share, quota) in shares.iter_mut().zip(&quotas) {
-        share.truncate(*quota);
-        for partition in share.iter() {
+    let mut assignments = group.retained();
+    let quotas = quotas(&assignments, unassigned.len());
+    for (assignment, quota) in assignments.iter_mut().zip(&quotas) {
+        assignment.truncate(*quota);
+        for partition in assignment.iter() {
             unassigned.remove(partition);
         }
     }
 
     let mut unassigned = unassigned.into_iter();
-    for (share, quota) in shares.iter_mut().zip(&quotas) {
-        share.extend(unassigned.by_ref().take(quota - share.len()));
+    for (assignment, quota) in assignments.iter_mut().zip(&quotas) {
+        assignment.extend(unassigned.by_ref().take(quota - assignment.len()));
     }
     assert_eq!(unassigned.next(), None, "the quotas {quotas:?} add up to all partitions");
-    group.members.keys().cloned().zip(shares.into_iter().map(by_topic)).collect()
+    group.members.keys().cloned().zip(assignments.into_iter().map(by_topic)).collect()
 }
 
 /// How many partitions each member is to have: all the same, or some one more, and of these first the ones that had more.
-fn quotas<T>(shares: &[Vec<T>], partitions: usize) -> Vec<usize> {
-    let least = partitions / shares.len();
-    let mut extra = partitions % shares.len();
-    let mut quotas = vec![least; shares.len()];
+fn quotas<T>(assignments: &[Vec<T>], partitions: usize) -> Vec<usize> {
+    let minimum = partitions / assignments.len();
+    let mut extra = partitions % assignments.len();
+    let mut quotas = vec![minimum; assignments.len()];
     for had_more in [true, false] {
-        let candidates = quotas.iter_mut().zip(shares).filter(|(_, share)| (share.len() > least) == had_more);
+        let candidates =
+            quotas.iter_mut().zip(assignments).filter(|(_, assignment)| (assignment.len() > minimum) == had_more);
         for (quota, _) in candidates.take(extra) {
             *quota += 1;
             extra -= 1;

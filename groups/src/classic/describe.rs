@@ -1,38 +1,38 @@
 //! Pure. What DescribeGroups and ListGroups tell of a classic group.
 
-use super::{ClassicGroup, State};
+use super::{ClassicGroup, ClassicGroupState};
 use crate::ids::{GroupId, InstanceId, MemberId};
 use bytes::Bytes;
 
 /// A group, for ListGroups (`ClassicGroup.asListedGroup`).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Overview {
+pub struct ClassicGroupListing {
     /// Which.
     pub group: GroupId,
     /// What kind of members it has, or had last; empty if it never had any.
     pub protocol_type: String,
     /// What it is doing.
-    pub state: State,
+    pub state: ClassicGroupState,
 }
 
 /// A group, for DescribeGroups (`GroupMetadataManager.describeGroups`).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Description {
+pub struct ClassicGroupDescription {
     /// Which.
     pub group: GroupId,
     /// What it is doing.
-    pub state: State,
+    pub state: ClassicGroupState,
     /// What kind of members it has, or had last; empty if it never had any.
     pub protocol_type: String,
     /// What it speaks; empty unless it is stable.
     pub protocol: String,
     /// Its members.
-    pub members: Vec<MemberDescription>,
+    pub members: Vec<ClassicMemberDescription>,
 }
 
 /// A member, for DescribeGroups (`ClassicGroupMember.describe`).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemberDescription {
+pub struct ClassicMemberDescription {
     /// Which.
     pub member: MemberId,
     /// Its name over restarts, if it has one.
@@ -49,8 +49,8 @@ pub struct MemberDescription {
 
 impl ClassicGroup {
     /// The group, for ListGroups.
-    pub fn overview(&self) -> Overview {
-        Overview {
+    pub fn listing(&self) -> ClassicGroupListing {
+        ClassicGroupListing {
             group: self.group.clone(),
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
             state: self.state,
@@ -58,9 +58,9 @@ impl ClassicGroup {
     }
 
     /// The group, for DescribeGroups. A group that is not there is described as dead.
-    pub fn describe(&self) -> Description {
-        let is_stable = self.state == State::Stable;
-        let members = self.roster.iter().map(|(id, member)| MemberDescription {
+    pub fn describe(&self) -> ClassicGroupDescription {
+        let is_stable = self.state == ClassicGroupState::Stable;
+        let members = self.members.iter().map(|(id, member)| ClassicMemberDescription {
             member: id.clone(),
             instance: member.instance.clone(),
             client_id: member.client_id.clone(),
@@ -68,7 +68,7 @@ impl ClassicGroup {
             metadata: if is_stable { self.metadata(member) } else { Bytes::new() },
             assignment: member.assignment.clone(),
         });
-        Description {
+        ClassicGroupDescription {
             group: self.group.clone(),
             state: self.state,
             protocol_type: self.protocol_type.clone().unwrap_or_default(),

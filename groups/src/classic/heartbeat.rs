@@ -1,6 +1,6 @@
 //! Pure. Heartbeat: a member lives, and hears whether it has to join again.
 
-use super::{ClassicGroup, State};
+use super::{ClassicGroup, ClassicGroupState};
 use crate::ids::{Generation, InstanceId, MemberId};
 use protocol::error_code::ErrorCode;
 use protocol::ids::MonotonicMillis;
@@ -18,18 +18,20 @@ impl ClassicGroup {
         generation: Generation,
         now: MonotonicMillis,
     ) -> Result<(), ErrorCode> {
-        if self.state == State::Dead {
+        if self.state == ClassicGroupState::Dead {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
-        self.roster.check(member, instance)?;
+        self.members.check(member, instance)?;
         if generation != self.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
-        self.roster.keep_alive(member, now);
+        self.members.keep_alive(member, now);
         match self.state {
-            State::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
-            State::CompletingRebalance | State::Stable => Ok(()),
-            State::Empty | State::Dead => unreachable!("a group that is {} has no member {member}", self.state),
+            ClassicGroupState::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
+            ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => Ok(()),
+            ClassicGroupState::Empty | ClassicGroupState::Dead => {
+                unreachable!("a group that is {} has no member {member}", self.state)
+            }
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Pure. JoinGroup: somebody becomes a member, or a member says that it is ready for the next generation.
 
-use super::messages::{Answer, JoinAnswer, JoinMember, JoinRequest, rebalance_timeout_ms};
-use super::roster::{Member, said};
-use super::{ClassicGroup, Moment, State, SyncAnswer, millis};
+use super::members::{Member, record_bytes};
+use super::messages::{DelayedResponse, JoinMember, JoinRequest, JoinResponse, rebalance_timeout_ms};
+use super::{ClassicGroup, ClassicGroupState, SyncResponse, Timestamps, millis};
 use crate::effects::{Effects, Ticket};
 use crate::ids::MemberId;
 use bytes::Bytes;
@@ -22,28 +22,28 @@ impl ClassicGroup {
         &mut self,
         mut request: JoinRequest,
         ticket: Ticket,
-        fresh: Uuid,
+        random: Uuid,
         now: MonotonicMillis,
         wall: WallMillis,
-    ) -> Effects<Answer> {
+    ) -> Effects<DelayedResponse> {
         request.protocols = distinct(request.protocols);
         request.rebalance_timeout_ms = rebalance_timeout_ms(request.rebalance_timeout_ms, request.session_timeout_ms);
-        let at = Moment { now, wall };
+        let at = Timestamps { now, wall };
         let mut out = Effects::default();
         match self.check_join(&request) {
-            Ok(()) => self.admit(request, ticket, fresh, at, &mut out),
+            Ok(()) => self.admit(request, ticket, random, at, &mut out),
             // A member whose request is only too large stays as it was.
             Err(ErrorCode::GroupMaxSizeReached)
-                if !self.has_room_for(&request.member) || self.roster.get(&request.member).is_none() =>
+                if !self.has_room_for(&request.member) || self.members.get(&request.member).is_none() =>
             {
-                refuse(MemberId::default(), ErrorCode::GroupMaxSizeReached, ticket, &mut out);
-                self.forget(&request.member);
+                reject(MemberId::default(), ErrorCode::GroupMaxSizeReached, ticket, &mut out);
+                self.remove_member(&request.member);
                 // Kafka leaves the rest to the rebalance timeout, though nobody else may be waited for.
                 self.maybe_complete_join(at, &mut out);
             }
-            Err(error) => refuse(request.member, error, ticket, &mut out),
+            Err(error) => reject(request.member, error, ticket, &mut out),
         }
-        self.assert_sound();
+        self.assert_invariants();
         out
     }
 
@@ -53,10 +53,10 @@ impl ClassicGroup {
         if !allowed.contains(&request.session_timeout_ms) {
             return Err(ErrorCode::InvalidSessionTimeout);
         }
-        if self.state == State::Dead {
+        if self.state == ClassicGroupState::Dead {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
-        if !self.has_room_for(&request.member) || !self.can_record(request) {
+        if !self.has_room_for(&request.member) || !self.fits_in_record(request) {
             return Err(ErrorCode::GroupMaxSizeReached);
         }
         if !self.supports(&request.protocol_type, &request.protocols) {
@@ -70,53 +70,65 @@ impl ClassicGroup {
     /// While a rebalance is prepared, those that wait are counted rather than the members: a group that was loaded with too
     /// many members loses the ones that join last.
     fn has_room_for(&self, member: &MemberId) -> bool {
-        let known = self.roster.get(member);
+        let known = self.members.get(member);
         match self.state {
-            State::Empty | State::Dead => true,
-            State::PreparingRebalance => {
-                known.is_some_and(Member::is_joining) || self.roster.joining() < self.config.max_size
+            ClassicGroupState::Empty | ClassicGroupState::Dead => true,
+            ClassicGroupState::PreparingRebalance => {
+                known.is_some_and(Member::is_joining) || self.members.joining() < self.config.max_size
             }
-            State::CompletingRebalance | State::Stable => known.is_some() || self.roster.len() < self.config.max_size,
+            ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => {
+                known.is_some() || self.members.len() < self.config.max_size
+            }
         }
     }
 
     /// Whether what the members say fits into a record together with this. Kafka finds out when the group is stable, and has it
     /// begin again, for ever.
-    fn can_record(&self, request: &JoinRequest) -> bool {
-        let said = said(&request.client_id, &request.client_host, &request.protocols);
-        self.roster.said_besides(&request.member) + said <= self.config.record_bytes_max
+    fn fits_in_record(&self, request: &JoinRequest) -> bool {
+        let bytes = record_bytes(&request.client_id, &request.client_host, &request.protocols);
+        self.members.record_bytes_without(&request.member) + bytes <= self.config.record_bytes_max
     }
 
     /// Whether the members could go on together with one that speaks these protocols: it is of their kind, and speaks one
     /// that they all speak (`ClassicGroup.supportsProtocols`).
     fn supports(&self, protocol_type: &str, protocols: &[(String, Bytes)]) -> bool {
         match self.state {
-            State::Empty => !protocol_type.is_empty() && !protocols.is_empty(),
-            State::PreparingRebalance | State::CompletingRebalance | State::Stable | State::Dead => {
-                self.protocol_type.as_deref() == Some(protocol_type) && self.roster.speak_one_of(protocols)
+            ClassicGroupState::Empty => !protocol_type.is_empty() && !protocols.is_empty(),
+            ClassicGroupState::PreparingRebalance
+            | ClassicGroupState::CompletingRebalance
+            | ClassicGroupState::Stable
+            | ClassicGroupState::Dead => {
+                self.protocol_type.as_deref() == Some(protocol_type) && self.members.all_support_one_of(protocols)
             }
         }
     }
 
     /// A member id, if there is none, and then whatever the request means of somebody with that id.
-    fn admit(&mut self, request: JoinRequest, ticket: Ticket, fresh: Uuid, at: Moment, out: &mut Effects<Answer>) {
+    fn admit(
+        &mut self,
+        request: JoinRequest,
+        ticket: Ticket,
+        random: Uuid,
+        at: Timestamps,
+        out: &mut Effects<DelayedResponse>,
+    ) {
         if !request.member.is_empty() {
-            if request.instance.is_none() && self.roster.is_pending(&request.member) {
+            if request.instance.is_none() && self.members.is_pending(&request.member) {
                 self.add(request.member.clone(), request, ticket, at, out);
             } else {
                 self.rejoin(request, ticket, at, out);
             }
             return;
         }
-        let id = fresh_id(request.instance.as_deref().unwrap_or(&request.client_id), fresh);
+        let id = generate_member_id(request.instance.as_deref().unwrap_or(&request.client_id), random);
         match &request.instance {
-            Some(instance) => match self.roster.by_instance(instance).cloned() {
+            Some(instance) => match self.members.by_instance(instance).cloned() {
                 Some(old) => self.replace(&old, id, request, ticket, at, out),
                 None => self.add(id, request, ticket, at, out),
             },
             None if request.member_id_required => {
-                self.roster.add_pending(id.clone(), at.now.plus(millis(request.session_timeout_ms)));
-                refuse(id, ErrorCode::MemberIdRequired, ticket, out);
+                self.members.add_pending(id.clone(), at.now.plus(millis(request.session_timeout_ms)));
+                reject(id, ErrorCode::MemberIdRequired, ticket, out);
             }
             None => self.add(id, request, ticket, at, out),
         }
@@ -126,11 +138,18 @@ impl ClassicGroup {
     ///
     /// It does not know its id before it is answered and so cannot say that it lives: its join may wait for as long as
     /// `new_member_join_timeout_ms`, whatever its session timeout is.
-    fn add(&mut self, id: MemberId, request: JoinRequest, ticket: Ticket, at: Moment, out: &mut Effects<Answer>) {
+    fn add(
+        &mut self,
+        id: MemberId,
+        request: JoinRequest,
+        ticket: Ticket,
+        at: Timestamps,
+        out: &mut Effects<DelayedResponse>,
+    ) {
         if let Some(phase) = &mut self.join_phase {
-            phase.somebody_came();
+            phase.member_added();
         }
-        if self.roster.is_empty() {
+        if self.members.is_empty() {
             self.protocol_type = Some(request.protocol_type);
         }
         self.leader.get_or_insert_with(|| id.clone());
@@ -144,9 +163,9 @@ impl ClassicGroup {
             is_new: true,
             ..Member::default()
         };
-        self.roster.add(id.clone(), member);
-        self.roster.begin_join(&id, ticket);
-        self.roster.keep_alive_for(&id, at.now, self.config.new_member_join_timeout_ms);
+        self.members.add(id.clone(), member);
+        self.members.begin_join(&id, ticket);
+        self.members.keep_alive_for(&id, at.now, self.config.new_member_join_timeout_ms);
         self.prepare_or_complete(at, out);
     }
 
@@ -154,25 +173,27 @@ impl ClassicGroup {
     ///
     /// Where nothing has changed, it may only have lost the answer, and is told of the generation that there is. A leader of a
     /// stable group wants another assignment though, for reasons that it need not give.
-    fn rejoin(&mut self, request: JoinRequest, ticket: Ticket, at: Moment, out: &mut Effects<Answer>) {
+    fn rejoin(&mut self, request: JoinRequest, ticket: Ticket, at: Timestamps, out: &mut Effects<DelayedResponse>) {
         let id = request.member.clone();
-        if let Err(error) = self.roster.check(&id, request.instance.as_ref()) {
-            refuse(id, error, ticket, out);
+        if let Err(error) = self.members.check(&id, request.instance.as_ref()) {
+            reject(id, error, ticket, out);
             return;
         }
-        let unchanged = self.roster.get(&id).is_some_and(|member| member.protocols == request.protocols);
-        let changes = match self.state {
-            State::PreparingRebalance => true,
-            State::CompletingRebalance => !unchanged,
-            State::Stable => !unchanged || self.is_leader(&id),
-            State::Empty | State::Dead => unreachable!("a group that is {} has no member {id}", self.state),
+        let unchanged = self.members.get(&id).is_some_and(|member| member.protocols == request.protocols);
+        let needs_rebalance = match self.state {
+            ClassicGroupState::PreparingRebalance => true,
+            ClassicGroupState::CompletingRebalance => !unchanged,
+            ClassicGroupState::Stable => !unchanged || self.is_leader(&id),
+            ClassicGroupState::Empty | ClassicGroupState::Dead => {
+                unreachable!("a group that is {} has no member {id}", self.state)
+            }
         };
-        if changes {
+        if needs_rebalance {
             self.update_from(&id, request);
             self.wait_for_join(&id, ticket, out);
             self.prepare_or_complete(at, out);
         } else {
-            out.answers.push((ticket, Answer::Join(self.join_answer(&id))));
+            out.responses.push((ticket, DelayedResponse::Join(self.join_response(&id))));
         }
     }
 
@@ -188,13 +209,13 @@ impl ClassicGroup {
         id: MemberId,
         request: JoinRequest,
         ticket: Ticket,
-        at: Moment,
-        out: &mut Effects<Answer>,
+        at: Timestamps,
+        out: &mut Effects<DelayedResponse>,
     ) {
         let old_leader = self.leader.clone().unwrap_or_default();
         let may_skip_assignment = request.may_skip_assignment;
         self.fence(old, out);
-        self.roster.rename(old, id.clone());
+        self.members.rename(old, id.clone());
         if self.is_leader(old) {
             self.leader = Some(id.clone());
         }
@@ -202,55 +223,60 @@ impl ClassicGroup {
             self.pending_sync.insert(id.clone());
         }
         self.update_from(&id, request);
-        self.roster.keep_alive(&id, at.now);
+        self.members.keep_alive(&id, at.now);
         match self.state {
-            State::Stable if self.roster.favourite_protocol() == self.protocol.as_deref() => {
+            ClassicGroupState::Stable if self.members.select_protocol() == self.protocol.as_deref() => {
                 self.subscribed = self.subscribed_topics();
                 out.records.push(self.record());
-                let answer = if may_skip_assignment {
-                    JoinAnswer { skip_assignment: self.is_leader(&id), ..self.join_answer(&id) }
+                let response = if may_skip_assignment {
+                    JoinResponse { skip_assignment: self.is_leader(&id), ..self.join_response(&id) }
                 } else {
                     // A client that cannot be told to skip the assignment is not told that it leads.
-                    JoinAnswer { leader: old_leader, members: Vec::new(), ..self.join_answer(&id) }
+                    JoinResponse { leader: old_leader, members: Vec::new(), ..self.join_response(&id) }
                 };
-                out.answers.push((ticket, Answer::Join(answer)));
+                out.responses.push((ticket, DelayedResponse::Join(response)));
             }
-            State::Stable | State::CompletingRebalance | State::PreparingRebalance => {
+            ClassicGroupState::Stable
+            | ClassicGroupState::CompletingRebalance
+            | ClassicGroupState::PreparingRebalance => {
                 self.wait_for_join(&id, ticket, out);
                 self.prepare_or_complete(at, out);
             }
-            State::Empty | State::Dead => unreachable!("a group that is {} has no member {old}", self.state),
+            ClassicGroupState::Empty | ClassicGroupState::Dead => {
+                unreachable!("a group that is {} has no member {old}", self.state)
+            }
         }
     }
 
     /// Answers what waits under a member id that another takes over.
-    fn fence(&mut self, old: &MemberId, out: &mut Effects<Answer>) {
-        self.answer_waiting(old, old, ErrorCode::FencedInstanceId, out);
+    fn fence(&mut self, old: &MemberId, out: &mut Effects<DelayedResponse>) {
+        self.fail_pending(old, old, ErrorCode::FencedInstanceId, out);
     }
 
     /// What a member says of itself when it joins again.
     fn update_from(&mut self, id: &MemberId, request: JoinRequest) {
-        self.roster.update(id, request.protocols, request.session_timeout_ms, request.rebalance_timeout_ms);
+        self.members.update(id, request.protocols, request.session_timeout_ms, request.rebalance_timeout_ms);
     }
 
     /// Keeps a member's JoinGroup until the next generation begins. An assignment that it waits for never comes.
-    fn wait_for_join(&mut self, id: &MemberId, ticket: Ticket, out: &mut Effects<Answer>) {
-        if let Some(earlier) = self.roster.begin_join(id, ticket) {
-            refuse(id.clone(), ErrorCode::RebalanceInProgress, earlier, out);
+    fn wait_for_join(&mut self, id: &MemberId, ticket: Ticket, out: &mut Effects<DelayedResponse>) {
+        if let Some(earlier) = self.members.begin_join(id, ticket) {
+            reject(id.clone(), ErrorCode::RebalanceInProgress, earlier, out);
         }
-        if let Some(earlier) = self.roster.end_sync(id) {
-            out.answers.push((earlier, Answer::Sync(SyncAnswer::refused(ErrorCode::RebalanceInProgress))));
+        if let Some(earlier) = self.members.end_sync(id) {
+            out.responses
+                .push((earlier, DelayedResponse::Sync(SyncResponse::rejected(ErrorCode::RebalanceInProgress))));
         }
     }
 
     /// What a member is told of the generation that there is; the leader of everybody.
-    pub(super) fn join_answer(&self, id: &MemberId) -> JoinAnswer {
+    pub(super) fn join_response(&self, id: &MemberId) -> JoinResponse {
         let member = |(id, member): (&MemberId, &Member)| JoinMember {
             member: id.clone(),
             instance: member.instance.clone(),
             metadata: self.metadata(member),
         };
-        JoinAnswer {
+        JoinResponse {
             error: ErrorCode::None,
             generation: self.generation,
             protocol_type: self.protocol_type.clone(),
@@ -258,21 +284,21 @@ impl ClassicGroup {
             leader: self.leader.clone().unwrap_or_default(),
             skip_assignment: false,
             member: id.clone(),
-            members: if self.is_leader(id) { self.roster.iter().map(member).collect() } else { Vec::new() },
+            members: if self.is_leader(id) { self.members.iter().map(member).collect() } else { Vec::new() },
         }
     }
 }
 
 /// An id that nobody had before, with as much of a name before it as clients take for one (`group.instance.id`): the rest of a
 /// longer one would say nothing, and an id must fit into a string.
-fn fresh_id(named_for: &str, fresh: Uuid) -> MemberId {
-    let ends = named_for.char_indices().map(|(at, letter)| at + letter.len_utf8());
+fn generate_member_id(prefix: &str, random: Uuid) -> MemberId {
+    let ends = prefix.char_indices().map(|(at, ch)| at + ch.len_utf8());
     let end = ends.take_while(|end| *end <= protocol::topic_name::LENGTH_MAX).last().unwrap_or(0);
-    MemberId::from(format!("{}-{fresh}", &named_for[..end]))
+    MemberId::from(format!("{}-{random}", &prefix[..end]))
 }
 
-fn refuse(member: MemberId, error: ErrorCode, ticket: Ticket, out: &mut Effects<Answer>) {
-    out.answers.push((ticket, Answer::Join(JoinAnswer::refused(member, error))));
+fn reject(member: MemberId, error: ErrorCode, ticket: Ticket, out: &mut Effects<DelayedResponse>) {
+    out.responses.push((ticket, DelayedResponse::Join(JoinResponse::rejected(member, error))));
 }
 
 /// Protocols with each name once: the first counts, as for whoever looks one up.

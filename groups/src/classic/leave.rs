@@ -1,14 +1,14 @@
 //! Pure. LeaveGroup: members go, or an administrator sends them away.
 
-use super::messages::{Answer, MemberIdentity};
-use super::{ClassicGroup, Moment, State};
+use super::messages::{DelayedResponse, MemberIdentity};
+use super::{ClassicGroup, ClassicGroupState, Timestamps};
 use crate::effects::Effects;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{MonotonicMillis, WallMillis};
 
 /// What a LeaveGroup comes to, for one of those that it names.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Left {
+pub struct LeaveResult {
     /// Who, as the request says.
     pub identity: MemberIdentity,
     /// Whether it is gone.
@@ -29,42 +29,45 @@ impl ClassicGroup {
         leaving: Vec<MemberIdentity>,
         now: MonotonicMillis,
         wall: WallMillis,
-    ) -> Result<(Vec<Left>, Effects<Answer>), ErrorCode> {
-        if self.state == State::Dead {
+    ) -> Result<(Vec<LeaveResult>, Effects<DelayedResponse>), ErrorCode> {
+        if self.state == ClassicGroupState::Dead {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
-        let at = Moment { now, wall };
+        let at = Timestamps { now, wall };
         let mut out = Effects::default();
-        let members = self.roster.len();
-        let mut left = Vec::with_capacity(leaving.len());
+        let members = self.members.len();
+        let mut results = Vec::with_capacity(leaving.len());
         for identity in leaving {
             let error = self.leave_one(&identity, &mut out).err().unwrap_or(ErrorCode::None);
-            left.push(Left { identity, error });
+            results.push(LeaveResult { identity, error });
         }
         match self.state {
-            State::CompletingRebalance | State::Stable if self.roster.len() < members => {
+            ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable if self.members.len() < members => {
                 self.prepare_rebalance(at, &mut out);
             }
-            State::PreparingRebalance => self.maybe_complete_join(at, &mut out),
-            State::Empty | State::CompletingRebalance | State::Stable | State::Dead => {}
+            ClassicGroupState::PreparingRebalance => self.maybe_complete_join(at, &mut out),
+            ClassicGroupState::Empty
+            | ClassicGroupState::CompletingRebalance
+            | ClassicGroupState::Stable
+            | ClassicGroupState::Dead => {}
         }
-        self.assert_sound();
-        Ok((left, out))
+        self.assert_invariants();
+        Ok((results, out))
     }
 
-    fn leave_one(&mut self, leaving: &MemberIdentity, out: &mut Effects<Answer>) -> Result<(), ErrorCode> {
+    fn leave_one(&mut self, leaving: &MemberIdentity, out: &mut Effects<DelayedResponse>) -> Result<(), ErrorCode> {
         let MemberIdentity { member, instance } = leaving;
         let member = if member.is_empty() {
-            let named = instance.as_ref().and_then(|instance| self.roster.by_instance(instance));
-            named.ok_or(ErrorCode::UnknownMemberId)?.clone()
-        } else if self.roster.is_pending(member) {
-            self.forget(member);
+            let found = instance.as_ref().and_then(|instance| self.members.by_instance(instance));
+            found.ok_or(ErrorCode::UnknownMemberId)?.clone()
+        } else if self.members.is_pending(member) {
+            self.remove_member(member);
             return Ok(());
         } else {
-            self.roster.check(member, instance.as_ref())?;
+            self.members.check(member, instance.as_ref())?;
             member.clone()
         };
-        self.dismiss(&member, out);
+        self.evict(&member, out);
         Ok(())
     }
 }

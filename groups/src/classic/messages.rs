@@ -36,7 +36,7 @@ pub(crate) fn rebalance_timeout_ms(rebalance_timeout_ms: i32, session_timeout_ms
 
 /// What a JoinGroup comes to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct JoinAnswer {
+pub struct JoinResponse {
     /// Whether the member has joined.
     pub error: ErrorCode,
     /// The generation that it has joined.
@@ -55,9 +55,9 @@ pub struct JoinAnswer {
     pub members: Vec<JoinMember>,
 }
 
-impl JoinAnswer {
+impl JoinResponse {
     /// The member has not joined.
-    pub fn refused(member: MemberId, error: ErrorCode) -> Self {
+    pub fn rejected(member: MemberId, error: ErrorCode) -> Self {
         Self {
             error,
             generation: Generation::NONE,
@@ -101,7 +101,7 @@ pub struct SyncRequest {
 
 /// What a SyncGroup comes to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SyncAnswer {
+pub struct SyncResponse {
     /// Whether there is an assignment.
     pub error: ErrorCode,
     /// What kind of members these are (version 5, KIP-559).
@@ -112,20 +112,20 @@ pub struct SyncAnswer {
     pub assignment: Bytes,
 }
 
-impl SyncAnswer {
+impl SyncResponse {
     /// There is no assignment.
-    pub fn refused(error: ErrorCode) -> Self {
+    pub fn rejected(error: ErrorCode) -> Self {
         Self { error, protocol_type: None, protocol: None, assignment: Bytes::new() }
     }
 }
 
 /// An answer that may come long after its request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum DelayedResponse {
     /// To a JoinGroup.
-    Join(JoinAnswer),
+    Join(JoinResponse),
     /// To a SyncGroup.
-    Sync(SyncAnswer),
+    Sync(SyncResponse),
 }
 
 /// Who a request speaks of: by member id, by name over restarts, or by both.

@@ -1,13 +1,13 @@
 //! Pure. Which offsets may be committed, deleted and forgotten, as far as that depends on the group.
 
-use super::{CONSUMER, ClassicGroup, State};
+use super::{CONSUMER, ClassicGroup, ClassicGroupState};
 use crate::ids::{Generation, InstanceId, MemberId};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{MonotonicMillis, WallMillis};
 
 /// Who says that it may commit offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CommitClaim {
+pub struct ClassicCommitter {
     /// Which member it is: empty for one that is none.
     pub member: MemberId,
     /// Its name over restarts, if it has one.
@@ -34,25 +34,25 @@ impl ClassicGroup {
     ///
     /// # Errors
     /// What an OffsetCommit or a TxnOffsetCommit is answered.
-    pub fn check_offset_commit(&self, claim: &CommitClaim) -> Result<(), ErrorCode> {
-        if self.state == State::Dead {
+    pub fn check_offset_commit(&self, committer: &ClassicCommitter) -> Result<(), ErrorCode> {
+        if self.state == ClassicGroupState::Dead {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
-        if claim.generation.0 < 0 && self.state == State::Empty {
+        if committer.generation.0 < 0 && self.state == ClassicGroupState::Empty {
             // It assigns its partitions by itself, or is an administrator's tool.
             return Ok(());
         }
         if runtime::mutant!("S19") {
             runtime::mutant_diverged!("S19");
-        } else if claim.generation.0 >= 0 || !claim.member.is_empty() || claim.instance.is_some() {
-            self.roster.check(&claim.member, claim.instance.as_ref())?;
-            if claim.generation != self.generation {
+        } else if committer.generation.0 >= 0 || !committer.member.is_empty() || committer.instance.is_some() {
+            self.members.check(&committer.member, committer.instance.as_ref())?;
+            if committer.generation != self.generation {
                 return Err(ErrorCode::IllegalGeneration);
             }
-        } else if !claim.is_transactional && self.state != State::Empty {
+        } else if !committer.is_transactional && self.state != ClassicGroupState::Empty {
             return Err(ErrorCode::UnknownMemberId);
         }
-        if !claim.is_transactional && self.state == State::CompletingRebalance {
+        if !committer.is_transactional && self.state == ClassicGroupState::CompletingRebalance {
             // It knows of this generation but cannot have an assignment of it yet.
             return Err(ErrorCode::RebalanceInProgress);
         }
@@ -64,10 +64,10 @@ impl ClassicGroup {
     ///
     /// # Errors
     /// As [`Self::check_offset_commit`].
-    pub fn offset_commit(&mut self, claim: &CommitClaim, now: MonotonicMillis) -> Result<(), ErrorCode> {
-        self.check_offset_commit(claim)?;
-        if !claim.is_transactional && self.roster.get(&claim.member).is_some() {
-            self.roster.keep_alive(&claim.member, now);
+    pub fn offset_commit(&mut self, committer: &ClassicCommitter, now: MonotonicMillis) -> Result<(), ErrorCode> {
+        self.check_offset_commit(committer)?;
+        if !committer.is_transactional && self.members.get(&committer.member).is_some() {
+            self.members.keep_alive(&committer.member, now);
         }
         Ok(())
     }
@@ -77,7 +77,7 @@ impl ClassicGroup {
     /// # Errors
     /// `GROUP_ID_NOT_FOUND` if the group is dead.
     pub fn check_offset_fetch(&self) -> Result<(), ErrorCode> {
-        if self.state == State::Dead { Err(ErrorCode::GroupIdNotFound) } else { Ok(()) }
+        if self.state == ClassicGroupState::Dead { Err(ErrorCode::GroupIdNotFound) } else { Ok(()) }
     }
 
     /// Whether offsets may be deleted, of topics to which nobody is subscribed (`ClassicGroup.validateOffsetDelete`,
@@ -87,11 +87,18 @@ impl ClassicGroup {
     /// `NON_EMPTY_GROUP` if there are members of whom that cannot be known, `GROUP_ID_NOT_FOUND` if the group is dead.
     pub fn check_offset_delete(&self) -> Result<(), ErrorCode> {
         match self.state {
-            State::Dead => Err(ErrorCode::GroupIdNotFound),
-            State::PreparingRebalance | State::CompletingRebalance | State::Stable if !self.is_of_consumers() => {
+            ClassicGroupState::Dead => Err(ErrorCode::GroupIdNotFound),
+            ClassicGroupState::PreparingRebalance
+            | ClassicGroupState::CompletingRebalance
+            | ClassicGroupState::Stable
+                if !self.has_consumer_protocol_type() =>
+            {
                 Err(ErrorCode::NonEmptyGroup)
             }
-            State::Empty | State::PreparingRebalance | State::CompletingRebalance | State::Stable => Ok(()),
+            ClassicGroupState::Empty
+            | ClassicGroupState::PreparingRebalance
+            | ClassicGroupState::CompletingRebalance
+            | ClassicGroupState::Stable => Ok(()),
         }
     }
 
@@ -104,7 +111,7 @@ impl ClassicGroup {
         }
         match &self.subscribed {
             Some(topics) => topics.contains(topic),
-            None => self.is_of_consumers(),
+            None => self.has_consumer_protocol_type(),
         }
     }
 
@@ -115,21 +122,30 @@ impl ClassicGroup {
             return Some(OffsetExpiration::SinceCommit);
         }
         match self.state {
-            State::Empty => Some(self.state_since.map_or(OffsetExpiration::SinceCommit, OffsetExpiration::Since)),
-            State::Stable if self.is_of_consumers() && self.subscribed.is_some() => Some(OffsetExpiration::SinceCommit),
-            State::PreparingRebalance | State::CompletingRebalance if runtime::mutant!("S31") => {
+            ClassicGroupState::Empty => {
+                Some(self.state_since.map_or(OffsetExpiration::SinceCommit, OffsetExpiration::Since))
+            }
+            ClassicGroupState::Stable if self.has_consumer_protocol_type() && self.subscribed.is_some() => {
                 Some(OffsetExpiration::SinceCommit)
             }
-            State::PreparingRebalance | State::CompletingRebalance | State::Stable | State::Dead => None,
+            ClassicGroupState::PreparingRebalance | ClassicGroupState::CompletingRebalance
+                if runtime::mutant!("S31") =>
+            {
+                Some(OffsetExpiration::SinceCommit)
+            }
+            ClassicGroupState::PreparingRebalance
+            | ClassicGroupState::CompletingRebalance
+            | ClassicGroupState::Stable
+            | ClassicGroupState::Dead => None,
         }
     }
 
     fn is_rebalancing(&self) -> bool {
-        matches!(self.state, State::PreparingRebalance | State::CompletingRebalance)
+        matches!(self.state, ClassicGroupState::PreparingRebalance | ClassicGroupState::CompletingRebalance)
     }
 
     /// Whether the members are consumers, whose subscriptions can be read.
-    pub(crate) fn is_of_consumers(&self) -> bool {
+    pub(crate) fn has_consumer_protocol_type(&self) -> bool {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }
 }

@@ -10,11 +10,11 @@ impl ClassicGroup {
     /// The topics to which members are subscribed: nothing if they are not consumers, or if what one of them says cannot be
     /// read (`ClassicGroup.computeSubscribedTopics`).
     pub(super) fn subscribed_topics(&self) -> Option<BTreeSet<TopicName>> {
-        if !self.is_of_consumers() {
+        if !self.has_consumer_protocol_type() {
             return None;
         }
         let mut topics = BTreeSet::new();
-        for (_, member) in self.roster.iter() {
+        for (_, member) in self.members.iter() {
             read_topics(self.metadata(member), &mut topics)?;
         }
         Some(topics)
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn the_topics_are_read_and_what_later_versions_add_is_not() {
+    fn read_topics_ignores_fields_of_later_versions() {
         let mut bytes = subscription(&["orders", "bills"]).to_vec();
         assert_eq!(topics(bytes.clone()), Some(vec!["bills".to_owned(), "orders".to_owned()]));
         bytes[1] = 3;
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn user_data_may_be_there_and_must_be_whole() {
+    fn read_topics_accepts_only_complete_user_data() {
         let mut bytes = subscription(&["orders"]).to_vec();
         let at = bytes.len() - 4;
         bytes[at..].copy_from_slice(&2i32.to_be_bytes());
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_count_that_cannot_be_is_refused_before_anything_is_kept_for_it() {
+    fn read_topics_rejects_impossible_topic_count() {
         assert_eq!(topics(&[0, 0, 0x7f, 0xff, 0xff, 0xff][..]), None);
         assert_eq!(topics(&[0, 0, 0xff, 0xff, 0xff, 0xff][..]), None);
         assert_eq!(topics(&[][..]), None);
@@ -109,7 +109,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_part_of_a_subscription_is_refused(
+        fn read_topics_rejects_truncated_subscription(
             names in proptest::collection::vec("[a-z]{0,9}", 0..5),
             cut in any::<prop::sample::Index>(),
         ) {
@@ -120,7 +120,7 @@ mod tests {
         }
 
         #[test]
-        fn nothing_is_so_odd_that_it_panics(bytes: Vec<u8>) {
+        fn read_topics_never_panics_on_arbitrary_bytes(bytes: Vec<u8>) {
             let _ = topics(bytes);
         }
     }

@@ -1,7 +1,7 @@
 //! Pure. SyncGroup: the leader gives everybody its assignment.
 
-use super::messages::{Answer, SyncAnswer, SyncRequest};
-use super::{ClassicGroup, Moment, State};
+use super::messages::{DelayedResponse, SyncRequest, SyncResponse};
+use super::{ClassicGroup, ClassicGroupState, Timestamps};
 use crate::effects::{Effects, Ticket};
 use crate::ids::MemberId;
 use bytes::Bytes;
@@ -22,78 +22,81 @@ impl ClassicGroup {
         ticket: Ticket,
         now: MonotonicMillis,
         wall: WallMillis,
-    ) -> Effects<Answer> {
+    ) -> Effects<DelayedResponse> {
         let mut out = Effects::default();
         match self.check_sync(&request) {
-            Err(error) => out.answers.push((ticket, Answer::Sync(SyncAnswer::refused(error)))),
-            Ok(()) if self.state == State::Stable => {
-                self.settle_sync(&request.member);
-                out.answers.push((ticket, Answer::Sync(self.sync_answer(&request.member))));
+            Err(error) => out.responses.push((ticket, DelayedResponse::Sync(SyncResponse::rejected(error)))),
+            Ok(()) if self.state == ClassicGroupState::Stable => {
+                self.remove_pending_sync(&request.member);
+                out.responses.push((ticket, DelayedResponse::Sync(self.sync_response(&request.member))));
             }
             Ok(()) => {
-                if let Some(earlier) = self.roster.begin_sync(&request.member, ticket) {
-                    let answer = SyncAnswer::refused(ErrorCode::RebalanceInProgress);
-                    out.answers.push((earlier, Answer::Sync(answer)));
+                if let Some(earlier) = self.members.begin_sync(&request.member, ticket) {
+                    let response = SyncResponse::rejected(ErrorCode::RebalanceInProgress);
+                    out.responses.push((earlier, DelayedResponse::Sync(response)));
                 }
-                self.settle_sync(&request.member);
+                self.remove_pending_sync(&request.member);
                 if self.is_leader(&request.member) {
-                    self.stabilize(request.assignments, Moment { now, wall }, &mut out);
+                    self.stabilize(request.assignments, Timestamps { now, wall }, &mut out);
                 }
             }
         }
-        self.assert_sound();
+        self.assert_invariants();
         out
     }
 
     /// Whether the group has an assignment for this member, or will have (`GroupMetadataManager.validateSyncGroup`).
     fn check_sync(&self, request: &SyncRequest) -> Result<(), ErrorCode> {
-        if self.state == State::Dead {
+        if self.state == ClassicGroupState::Dead {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
-        self.roster.check(&request.member, request.instance.as_ref())?;
+        self.members.check(&request.member, request.instance.as_ref())?;
         if request.generation != self.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
-        let differ = |said: &Option<String>, is: &Option<String>| said.is_some() && is.is_some() && said != is;
+        let differ =
+            |sent: &Option<String>, actual: &Option<String>| sent.is_some() && actual.is_some() && sent != actual;
         if differ(&request.protocol_type, &self.protocol_type) || differ(&request.protocol, &self.protocol) {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         match self.state {
-            State::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
-            State::CompletingRebalance | State::Stable => Ok(()),
-            State::Empty | State::Dead => unreachable!("a group that is {} has no member", self.state),
+            ClassicGroupState::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
+            ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => Ok(()),
+            ClassicGroupState::Empty | ClassicGroupState::Dead => {
+                unreachable!("a group that is {} has no member", self.state)
+            }
         }
     }
 
     /// The leader has spoken: whoever it did not name has nothing, and whom it named that is no member is nobody.
     ///
     /// Where that is more than a record may hold, everybody is told so, and joins again (`appendGroupMetadataErrorToResponseError`).
-    fn stabilize(&mut self, assignments: Vec<(MemberId, Bytes)>, at: Moment, out: &mut Effects<Answer>) {
-        let given: usize = assignments.iter().map(|(_, assignment)| assignment.len()).sum();
-        if self.roster.said() + given > self.config.record_bytes_max {
-            self.take_back_assignment(ErrorCode::UnknownServerError, at.now, out);
+    fn stabilize(&mut self, assignments: Vec<(MemberId, Bytes)>, at: Timestamps, out: &mut Effects<DelayedResponse>) {
+        let assignment_bytes: usize = assignments.iter().map(|(_, assignment)| assignment.len()).sum();
+        if self.members.record_bytes() + assignment_bytes > self.config.record_bytes_max {
+            self.reset_assignment(ErrorCode::UnknownServerError, at.now, out);
             self.prepare_rebalance(at, out);
             return;
         }
         let mut assignments: BTreeMap<MemberId, Bytes> = assignments.into_iter().collect();
-        self.transition(State::Stable, at.wall);
-        for id in self.roster.ids() {
-            self.roster.assign(&id, assignments.remove(&id).unwrap_or_default());
-            if let Some(ticket) = self.roster.end_sync(&id) {
-                out.answers.push((ticket, Answer::Sync(self.sync_answer(&id))));
+        self.transition(ClassicGroupState::Stable, at.wall);
+        for id in self.members.ids() {
+            self.members.assign(&id, assignments.remove(&id).unwrap_or_default());
+            if let Some(ticket) = self.members.end_sync(&id) {
+                out.responses.push((ticket, DelayedResponse::Sync(self.sync_response(&id))));
                 // Its session may have ended unnoticed while it waited.
-                self.roster.keep_alive(&id, at.now);
+                self.members.keep_alive(&id, at.now);
             }
         }
         out.records.push(self.record());
     }
 
-    fn sync_answer(&self, id: &MemberId) -> SyncAnswer {
-        SyncAnswer {
+    fn sync_response(&self, id: &MemberId) -> SyncResponse {
+        SyncResponse {
             error: ErrorCode::None,
             protocol_type: self.protocol_type.clone(),
             protocol: self.protocol.clone(),
-            assignment: self.roster.get(id).map(|member| member.assignment.clone()).unwrap_or_default(),
+            assignment: self.members.get(id).map(|member| member.assignment.clone()).unwrap_or_default(),
         }
     }
 }

@@ -12,7 +12,7 @@ use std::fmt;
 
 /// What a consumer group is up to (`ConsumerGroupState`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum GroupState {
+pub enum ConsumerGroupState {
     /// It has no members.
     Empty,
     /// What its members are to have is yet to be computed.
@@ -25,7 +25,7 @@ pub enum GroupState {
     Dead,
 }
 
-impl GroupState {
+impl ConsumerGroupState {
     /// Its name in answers.
     pub fn name(self) -> &'static str {
         match self {
@@ -38,7 +38,7 @@ impl GroupState {
     }
 }
 
-impl fmt::Display for GroupState {
+impl fmt::Display for ConsumerGroupState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
@@ -46,13 +46,13 @@ impl fmt::Display for GroupState {
 
 /// A group in a list of groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Overview {
+pub struct ConsumerGroupListing {
     /// Which.
     pub group: GroupId,
     /// What kind of members it has: always `consumer`.
     pub protocol_type: &'static str,
     /// What it is up to.
-    pub state: GroupState,
+    pub state: ConsumerGroupState,
     /// What kind of group it is: always `consumer`.
     pub group_type: &'static str,
 }
@@ -80,7 +80,7 @@ pub enum MemberType {
 
 /// A member, for people.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DescribedMember {
+pub struct ConsumerMemberDescription {
     /// Its id.
     pub member: MemberId,
     /// Its epoch.
@@ -97,9 +97,9 @@ pub struct DescribedMember {
 
 /// A group, for people.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Described {
+pub struct ConsumerGroupDescription {
     /// What it is up to.
-    pub state: GroupState,
+    pub state: ConsumerGroupState,
     /// Its epoch.
     pub group_epoch: GroupEpoch,
     /// The epoch of what its members are to have.
@@ -107,12 +107,12 @@ pub struct Described {
     /// Its assignor.
     pub assignor: Assignor,
     /// Its members.
-    pub members: Vec<DescribedMember>,
+    pub members: Vec<ConsumerMemberDescription>,
 }
 
 /// Why a group is not deleted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum DeleteError {
+pub enum DeleteGroupError {
     /// There is none.
     #[error("The group does not exist")]
     NotFound,
@@ -124,7 +124,7 @@ pub enum DeleteError {
     },
 }
 
-impl DeleteError {
+impl DeleteGroupError {
     /// Kafka's code for it.
     pub fn code(&self) -> ErrorCode {
         match self {
@@ -135,7 +135,7 @@ impl DeleteError {
 }
 
 /// Partitions with the names of their topics, leaving out topics that are gone.
-fn named(partitions: Option<&TopicPartitions>, topics: &dyn Topics) -> Vec<DescribedPartitions> {
+fn with_names(partitions: Option<&TopicPartitions>, topics: &dyn Topics) -> Vec<DescribedPartitions> {
     let known = partitions.into_iter().flatten().filter_map(|(topic_id, partitions)| {
         let topic = topics.name(*topic_id)?;
         Some(DescribedPartitions { topic_id: *topic_id, topic, partitions: partitions.clone() })
@@ -145,24 +145,24 @@ fn named(partitions: Option<&TopicPartitions>, topics: &dyn Topics) -> Vec<Descr
 
 impl ConsumerGroup {
     /// What the group is up to (`ConsumerGroup.maybeUpdateGroupState`).
-    pub fn group_state(&self) -> GroupState {
+    pub fn group_state(&self) -> ConsumerGroupState {
         let state = self.state();
         if state.is_absent() {
-            GroupState::Dead
+            ConsumerGroupState::Dead
         } else if state.members().is_empty() {
-            GroupState::Empty
+            ConsumerGroupState::Empty
         } else if state.group_epoch() > state.target_epoch() {
-            GroupState::Assigning
+            ConsumerGroupState::Assigning
         } else if state.members().keys().all(|member| state.is_reconciled(member)) {
-            GroupState::Stable
+            ConsumerGroupState::Stable
         } else {
-            GroupState::Reconciling
+            ConsumerGroupState::Reconciling
         }
     }
 
     /// The group in a list of groups (`asListedGroup`).
-    pub fn overview(&self) -> Overview {
-        Overview {
+    pub fn listing(&self) -> ConsumerGroupListing {
+        ConsumerGroupListing {
             group: self.state().id().clone(),
             protocol_type: "consumer",
             state: self.group_state(),
@@ -171,21 +171,21 @@ impl ConsumerGroup {
     }
 
     /// The group for ConsumerGroupDescribe (`asDescribedGroup`).
-    pub fn describe(&self, topics: &dyn Topics, config: &ConsumerGroupConfig) -> Described {
+    pub fn describe(&self, topics: &dyn Topics, config: &ConsumerGroupConfig) -> ConsumerGroupDescription {
         let state = self.state();
-        let member = |(member, value): (&MemberId, &MemberValue)| DescribedMember {
+        let member = |(member, value): (&MemberId, &MemberValue)| ConsumerMemberDescription {
             member: member.clone(),
             member_epoch: state.member_epoch(member),
             value: value.clone(),
-            assignment: named(state.currents().get(member).map(|current| &current.assigned), topics),
-            target: named(state.targets().get(member), topics),
+            assignment: with_names(state.currents().get(member).map(|current| &current.assigned), topics),
+            target: with_names(state.targets().get(member), topics),
             member_type: if value.classic.is_some() { MemberType::Classic } else { MemberType::Consumer },
         };
-        Described {
+        ConsumerGroupDescription {
             state: self.group_state(),
             group_epoch: state.group_epoch(),
             target_epoch: state.target_epoch(),
-            assignor: target::preferred(state, config),
+            assignor: target::preferred_assignor(state, config),
             members: state.members().iter().map(member).collect(),
         }
     }
@@ -194,12 +194,12 @@ impl ConsumerGroup {
     ///
     /// # Errors
     /// When it does not exist, or has members.
-    pub fn validate_delete(&self) -> Result<(), DeleteError> {
+    pub fn validate_delete(&self) -> Result<(), DeleteGroupError> {
         match self.group_state() {
-            GroupState::Empty => Ok(()),
-            GroupState::Dead => Err(DeleteError::NotFound),
-            GroupState::Assigning | GroupState::Reconciling | GroupState::Stable => {
-                Err(DeleteError::NotEmpty { members: self.state().members().len() })
+            ConsumerGroupState::Empty => Ok(()),
+            ConsumerGroupState::Dead => Err(DeleteGroupError::NotFound),
+            ConsumerGroupState::Assigning | ConsumerGroupState::Reconciling | ConsumerGroupState::Stable => {
+                Err(DeleteGroupError::NotEmpty { members: self.state().members().len() })
             }
         }
     }

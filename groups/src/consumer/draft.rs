@@ -1,8 +1,8 @@
 //! Pure. A decision in the making: the records so far, and the group as it would be with them.
 
-use super::state::State;
+use super::state::ReplicatedGroupState;
 use super::topics::metadata_hash;
-use super::{Surroundings, Topics};
+use super::{HeartbeatContext, Topics};
 use crate::ids::MemberId;
 use crate::record::{ConsumerGroupValue, CurrentAssignmentValue, Record, TopicPartitions};
 use std::borrow::Cow;
@@ -10,21 +10,21 @@ use std::ops::Deref;
 
 /// A decision in the making. It reads as the state would be; the state itself is copied only if a record is drafted, which most
 /// heartbeats do not do.
-pub(super) struct Draft<'a> {
-    state: Cow<'a, State>,
+pub(super) struct GroupDraft<'a> {
+    state: Cow<'a, ReplicatedGroupState>,
     records: Vec<Record>,
 }
 
-impl Deref for Draft<'_> {
-    type Target = State;
-    fn deref(&self) -> &State {
+impl Deref for GroupDraft<'_> {
+    type Target = ReplicatedGroupState;
+    fn deref(&self) -> &ReplicatedGroupState {
         &self.state
     }
 }
 
-impl<'a> Draft<'a> {
+impl<'a> GroupDraft<'a> {
     /// Nothing is decided yet.
-    pub fn of(state: &'a State) -> Self {
+    pub fn new(state: &'a ReplicatedGroupState) -> Self {
         Self { state: Cow::Borrowed(state), records: Vec::new() }
     }
 
@@ -65,7 +65,7 @@ impl<'a> Draft<'a> {
 
     /// Forgets what regular expressions were resolved to that no member gives any more
     /// (`maybeDeleteResolvedRegularExpressions`).
-    pub fn forget_regexes(&mut self) {
+    pub fn remove_unused_regexes(&mut self) {
         let unused: Vec<_> = self.regexes().keys().filter(|regex| !self.is_regex_subscribed(regex)).cloned().collect();
         for regex in unused {
             self.add(Record::RegularExpression { group: self.id().clone(), regex, value: None });
@@ -74,20 +74,20 @@ impl<'a> Draft<'a> {
 
     /// Raises the group's epoch if that is due, or if what is known of its topics is not what it was
     /// (`updateSubscriptionMetadata`).
-    pub fn raise_epoch(&mut self, due: bool, topics: &dyn Topics) {
+    pub fn maybe_bump_epoch(&mut self, force: bool, topics: &dyn Topics) {
         let metadata_hash = metadata_hash(&self.known_topics(topics));
-        if due || metadata_hash != self.metadata_hash() {
+        if force || metadata_hash != self.metadata_hash() {
             let value = ConsumerGroupValue { epoch: self.group_epoch().next(), metadata_hash, empty_since: None };
             self.add(Record::ConsumerGroup { group: self.id().clone(), value: Some(value) });
         }
     }
 
     /// Computes the target assignment, if the group's epoch is ahead of it.
-    pub fn assign(&mut self, around: &Surroundings<'_>) {
+    pub fn assign(&mut self, context: &HeartbeatContext<'_>) {
         if self.group_epoch() <= self.target_epoch() {
             return;
         }
-        for (member, target) in super::target::changes(self, around.topics, around.config) {
+        for (member, target) in super::target::changed_targets(self, context.topics, context.config) {
             self.set_target(&member, Some(target));
         }
         let epoch = self.group_epoch();

@@ -3,11 +3,11 @@
 //! Three steps. The member is added or brought up to date, and the group's epoch rises if its assignment may have to change for
 //! it. If the epoch rose, what each member is to have is computed. Then this member, and only this, takes its next step.
 
-use super::draft::Draft;
+use super::draft::GroupDraft;
 use super::reconcile::{Reconciliation, is_subset};
 use super::request::{HeartbeatError, HeartbeatRequest};
-use super::state::State;
-use super::{ConsumerGroup, Surroundings, regexes, topics};
+use super::state::ReplicatedGroupState;
+use super::{ConsumerGroup, HeartbeatContext, regexes, topics};
 use crate::ids::{InstanceId, MemberEpoch, MemberId, TopicName};
 use crate::record::{CurrentAssignmentValue, MemberState, MemberValue, Record, TopicPartitions};
 use std::collections::BTreeSet;
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// What a member is told.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct HeartbeatResponse {
     /// Its id.
     pub member: MemberId,
     /// Its epoch.
@@ -28,7 +28,7 @@ pub struct Answer {
 
 /// Who was heard, for [`ConsumerGroup::on_heard`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Heard {
+pub struct SessionRefresh {
     /// The member.
     pub member: MemberId,
     /// Whether what is known of the topics was looked at.
@@ -40,35 +40,39 @@ pub struct Heard {
 /// What was decided.
 #[derive(Clone, Debug, PartialEq)]
 #[must_use]
-pub struct Heartbeat {
+pub struct HeartbeatResult {
     /// What the member is told once the records are committed.
-    pub answer: Answer,
+    pub response: HeartbeatResponse,
     /// To append as one batch, and to apply.
     pub records: Vec<Record>,
     /// To pass on once they are applied; nothing when the member left.
-    pub heard: Option<Heard>,
+    pub session: Option<SessionRefresh>,
 }
 
 /// Whether the member may speak with this epoch (`throwIfConsumerGroupMemberEpochIsInvalid`).
 ///
 /// A member that joins again may: it has given up all that it had. One that speaks with its epoch before may, if it owns nothing
 /// that it does not have now: then it is an answer that was lost.
-fn check_epoch(state: &State, member: &MemberId, request: &HeartbeatRequest) -> Result<(), HeartbeatError> {
+fn check_epoch(
+    state: &ReplicatedGroupState,
+    member: &MemberId,
+    request: &HeartbeatRequest,
+) -> Result<(), HeartbeatError> {
     let current = state.current(member);
     let (got, expected) = (request.member_epoch, current.member_epoch);
-    let missed_an_answer = || {
+    let missed_response = || {
         got < expected
             && got == current.previous_member_epoch
             && request.owned.as_ref().is_some_and(|owned| is_subset(owned, &current.assigned))
     };
-    if got == MemberEpoch::JOIN || got == expected || missed_an_answer() {
+    if got == MemberEpoch::JOIN || got == expected || missed_response() {
         return Ok(());
     }
     Err(HeartbeatError::FencedMemberEpoch { member: member.clone(), got, expected })
 }
 
 /// Finds the member, or makes room for it (`getOrMaybeSubscribeDynamicConsumerGroupMember`).
-fn admit(draft: &Draft<'_>, member: &MemberId, request: &HeartbeatRequest) -> Result<(), HeartbeatError> {
+fn admit(draft: &GroupDraft<'_>, member: &MemberId, request: &HeartbeatRequest) -> Result<(), HeartbeatError> {
     if !draft.members().contains_key(member) {
         return if request.member_epoch == MemberEpoch::JOIN {
             Ok(())
@@ -85,7 +89,7 @@ fn admit(draft: &Draft<'_>, member: &MemberId, request: &HeartbeatRequest) -> Re
 /// A member that joins again under its own id was fenced and gave up all that it had: it goes on as a member without an
 /// instance id would, where Kafka says `UNRELEASED_INSTANCE_ID` because of itself.
 fn admit_static(
-    draft: &mut Draft<'_>,
+    draft: &mut GroupDraft<'_>,
     member: &MemberId,
     instance: &InstanceId,
     request: &HeartbeatRequest,
@@ -97,7 +101,7 @@ fn admit_static(
     let has_left = draft.member_epoch(&owner) == MemberEpoch::LEAVE_STATIC;
     let is_classic = draft.members()[&owner].classic.is_some();
     if joins && (has_left || is_classic) {
-        take_over(draft, &owner, member);
+        replace_member(draft, &owner, member);
         return Ok(());
     }
     if owner == *member {
@@ -112,7 +116,7 @@ fn admit_static(
 }
 
 /// Puts a member in the place of another: it has and is to have what the other had and was to have (`replaceMember`).
-pub(super) fn take_over(draft: &mut Draft<'_>, before: &MemberId, after: &MemberId) {
+pub(super) fn replace_member(draft: &mut GroupDraft<'_>, before: &MemberId, after: &MemberId) {
     let value = draft.members().get(before).cloned();
     let target = draft.targets().get(before).cloned().unwrap_or_default();
     let current = CurrentAssignmentValue {
@@ -151,7 +155,7 @@ fn updated(before: Option<&MemberValue>, request: &HeartbeatRequest) -> MemberVa
 }
 
 /// Adds the member or brings it up to date; whether it asks for topics otherwise than before (`hasMemberSubscriptionChanged`).
-pub(super) fn update_member(draft: &mut Draft<'_>, member: &MemberId, after: MemberValue) -> bool {
+pub(super) fn update_member(draft: &mut GroupDraft<'_>, member: &MemberId, after: MemberValue) -> bool {
     let before = draft.members().get(member).cloned();
     if before.as_ref() == Some(&after) {
         return false;
@@ -164,7 +168,7 @@ pub(super) fn update_member(draft: &mut Draft<'_>, member: &MemberId, after: Mem
 
 /// What a member's request changed of what an assignment depends on.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Changed {
+pub(super) struct SubscriptionChange {
     /// Whether the member asks for topics otherwise than before.
     pub subscription: bool,
     /// Whether regular expressions stand for other topics than before.
@@ -172,23 +176,23 @@ pub(super) struct Changed {
 }
 
 /// How a member went on.
-pub(super) struct Stepped {
+pub(super) struct ReconcileResult {
     /// To append as one batch, and to apply.
     pub records: Vec<Record>,
     /// What it has then.
     pub current: CurrentAssignmentValue,
     /// Whether it may read other partitions than before.
-    pub has_moved: bool,
+    pub assignment_changed: bool,
     /// Whether what is known of the topics was looked at.
     pub refreshed: bool,
 }
 
 /// The member's next step.
-fn step(
-    draft: &Draft<'_>,
+fn reconcile_member(
+    draft: &GroupDraft<'_>,
     member: &MemberId,
     owned: Option<&TopicPartitions>,
-    around: &Surroundings<'_>,
+    context: &HeartbeatContext<'_>,
     subscription_changed: bool,
 ) -> Result<CurrentAssignmentValue, HeartbeatError> {
     if !subscription_changed && draft.is_reconciled(member) {
@@ -197,14 +201,14 @@ fn step(
     let value = &draft.members()[member];
     let resolved = value.regex.as_ref().and_then(|regex| draft.regexes().get(regex));
     let names = value.topics.iter().chain(resolved.into_iter().flat_map(|resolved| &resolved.topics));
-    let nothing = TopicPartitions::new();
+    let empty = TopicPartitions::new();
     let reconciliation = Reconciliation {
         state: draft,
         member,
         current: draft.current(member),
         target_epoch: draft.target_epoch(),
-        target: draft.targets().get(member).unwrap_or(&nothing),
-        asked: &draft.asked(value, &topics::known(around.topics, names)),
+        target: draft.targets().get(member).unwrap_or(&empty),
+        subscribed: &draft.subscribed_ids(value, &topics::existing(context.topics, names)),
         subscription_changed,
         owned,
     };
@@ -226,32 +230,32 @@ impl ConsumerGroup {
     pub fn heartbeat(
         &self,
         request: &HeartbeatRequest,
-        around: &Surroundings<'_>,
-    ) -> Result<Heartbeat, HeartbeatError> {
+        context: &HeartbeatContext<'_>,
+    ) -> Result<HeartbeatResult, HeartbeatError> {
         let state = self.state();
-        request.validate(state.id(), around.config)?;
+        request.validate(state.id(), context.config)?;
         let joins = request.member_epoch == MemberEpoch::JOIN;
         if !joins && state.is_absent() {
             return Err(HeartbeatError::GroupNotFound { group: state.id().clone() });
         }
         if request.member_epoch < MemberEpoch::JOIN {
-            return self.leave(request, around.topics);
+            return self.leave(request, context.topics);
         }
-        let size_max = around.config.size_max;
+        let size_max = context.config.size_max;
         if state.members().len() >= size_max && !state.members().contains_key(&request.member) {
             return Err(HeartbeatError::GroupMaxSizeReached { size_max });
         }
-        let member = if request.member.is_empty() { around.random.to_string().into() } else { request.member.clone() };
-        self.advance(member, request, around)
+        let member = if request.member.is_empty() { context.random.to_string().into() } else { request.member.clone() };
+        self.update_and_reconcile(member, request, context)
     }
 
-    fn advance(
+    fn update_and_reconcile(
         &self,
         member: MemberId,
         request: &HeartbeatRequest,
-        around: &Surroundings<'_>,
-    ) -> Result<Heartbeat, HeartbeatError> {
-        let mut draft = Draft::of(self.state());
+        context: &HeartbeatContext<'_>,
+    ) -> Result<HeartbeatResult, HeartbeatError> {
+        let mut draft = GroupDraft::new(self.state());
         match &request.instance {
             Some(instance) => admit_static(&mut draft, &member, instance, request)?,
             None => admit(&draft, &member, request)?,
@@ -259,44 +263,44 @@ impl ConsumerGroup {
 
         let after = updated(draft.members().get(&member), request);
         let subscription_changed = update_member(&mut draft, &member, after);
-        let topics_changed = regexes::update(&mut draft, around)?;
-        let changed = Changed { subscription: subscription_changed, topics: topics_changed };
-        let Stepped { records, current, has_moved, refreshed } =
-            self.step_on(draft, &member, changed, request.owned.as_ref(), around)?;
-        let told = request.is_full() || has_moved;
-        let answer = Answer {
+        let topics_changed = regexes::update(&mut draft, context)?;
+        let changed = SubscriptionChange { subscription: subscription_changed, topics: topics_changed };
+        let ReconcileResult { records, current, assignment_changed, refreshed } =
+            self.assign_and_reconcile(draft, &member, changed, request.owned.as_ref(), context)?;
+        let send_assignment = request.is_full() || assignment_changed;
+        let response = HeartbeatResponse {
             member: member.clone(),
             member_epoch: current.member_epoch,
-            heartbeat_interval: around.config.heartbeat_interval,
-            assignment: told.then_some(current.assigned),
+            heartbeat_interval: context.config.heartbeat_interval,
+            assignment: send_assignment.then_some(current.assigned),
         };
-        Ok(Heartbeat { answer, records, heard: Some(Heard { member, refreshed, joined: false }) })
+        Ok(HeartbeatResult { response, records, session: Some(SessionRefresh { member, refreshed, joined: false }) })
     }
 
     /// The second and the third step, of a member that was added or brought up to date.
-    pub(super) fn step_on(
+    pub(super) fn assign_and_reconcile(
         &self,
-        mut draft: Draft<'_>,
+        mut draft: GroupDraft<'_>,
         member: &MemberId,
-        changed: Changed,
+        changed: SubscriptionChange,
         owned: Option<&TopicPartitions>,
-        around: &Surroundings<'_>,
-    ) -> Result<Stepped, HeartbeatError> {
+        context: &HeartbeatContext<'_>,
+    ) -> Result<ReconcileResult, HeartbeatError> {
         // A group that is new rises from zero even if its member asks for nothing.
         let is_new = draft.group_epoch().0 == 0;
-        let due = is_new || changed.subscription || changed.topics;
-        let refreshed = due || self.refresh;
+        let must_bump = is_new || changed.subscription || changed.topics;
+        let refreshed = must_bump || self.needs_refresh;
         if refreshed {
-            draft.raise_epoch(due, around.topics);
+            draft.maybe_bump_epoch(must_bump, context.topics);
         }
 
-        draft.assign(around);
+        draft.assign(context);
 
         let before = draft.current(member);
-        let current = step(&draft, member, owned, around, changed.subscription)?;
-        let has_moved = current.assigned != before.assigned;
+        let current = reconcile_member(&draft, member, owned, context, changed.subscription)?;
+        let assignment_changed = current.assigned != before.assigned;
         let records =
             if current == before { draft.into_records() } else { draft.into_records_with(member, current.clone()) };
-        Ok(Stepped { records, current, has_moved, refreshed })
+        Ok(ReconcileResult { records, current, assignment_changed, refreshed })
     }
 }

@@ -1,10 +1,10 @@
 //! Pure. How members get out of a group: they leave, or they are removed because a clock ran out.
 
 use super::ConsumerGroup;
-use super::draft::Draft;
-use super::heartbeat::{Answer, Heartbeat};
+use super::draft::GroupDraft;
+use super::heartbeat::{HeartbeatResponse, HeartbeatResult};
 use super::request::{HeartbeatError, HeartbeatRequest};
-use super::timers::Timeout;
+use super::timers::MemberTimeout;
 use super::topics::Topics;
 use crate::ids::{InstanceId, MemberEpoch, MemberId};
 use crate::record::{CurrentAssignmentValue, Record, TopicPartitions};
@@ -15,9 +15,9 @@ use std::time::Duration;
 /// What follows from clocks that ran out.
 #[derive(Clone, Debug, PartialEq)]
 #[must_use]
-pub struct Expired {
+pub struct ExpiredMembers {
     /// Who is removed, and why.
-    pub members: BTreeMap<MemberId, Timeout>,
+    pub members: BTreeMap<MemberId, MemberTimeout>,
     /// To append as one batch, and to apply.
     pub records: Vec<Record>,
 }
@@ -25,7 +25,11 @@ pub struct Expired {
 impl ConsumerGroup {
     /// Lets a member go: for good, or for a while if it is static and says so (`consumerGroupLeave`). Its epoch does not
     /// matter; that it is in the group does, and that no other member has taken its place.
-    pub(super) fn leave(&self, request: &HeartbeatRequest, topics: &dyn Topics) -> Result<Heartbeat, HeartbeatError> {
+    pub(super) fn leave(
+        &self,
+        request: &HeartbeatRequest,
+        topics: &dyn Topics,
+    ) -> Result<HeartbeatResult, HeartbeatError> {
         let member = &request.member;
         match &request.instance {
             None if !self.state().members().contains_key(member) => {
@@ -36,17 +40,17 @@ impl ConsumerGroup {
         }
         let records = if request.member_epoch == MemberEpoch::LEAVE_STATIC {
             runtime::reachable!("a static member leaves a consumer group for a while");
-            vec![self.pause(member)]
+            vec![self.leave_temporarily(member)]
         } else {
             self.remove([member], topics)
         };
-        let answer = Answer {
+        let response = HeartbeatResponse {
             member: member.clone(),
             member_epoch: request.member_epoch,
             heartbeat_interval: Duration::ZERO,
             assignment: None,
         };
-        Ok(Heartbeat { answer, records, heard: None })
+        Ok(HeartbeatResult { response, records, session: None })
     }
 
     fn check_instance(&self, member: &MemberId, instance: &InstanceId) -> Result<(), HeartbeatError> {
@@ -63,7 +67,7 @@ impl ConsumerGroup {
 
     /// A static member goes and will come back: what it has waits for it until its session ends
     /// (`consumerGroupStaticMemberGroupLeave`).
-    fn pause(&self, member: &MemberId) -> Record {
+    fn leave_temporarily(&self, member: &MemberId) -> Record {
         let current = CurrentAssignmentValue {
             member_epoch: MemberEpoch::LEAVE_STATIC,
             pending_revocation: TopicPartitions::new(),
@@ -79,22 +83,22 @@ impl ConsumerGroup {
         members: impl IntoIterator<Item = &'a MemberId>,
         topics: &dyn Topics,
     ) -> Vec<Record> {
-        let mut draft = Draft::of(self.state());
+        let mut draft = GroupDraft::new(self.state());
         for member in members {
             draft.remove_member(member);
         }
         runtime::sometimes!(draft.members().is_empty(), "a consumer group is left by its last member");
-        draft.forget_regexes();
-        draft.raise_epoch(true, topics);
+        draft.remove_unused_regexes();
+        draft.maybe_bump_epoch(true, topics);
         draft.into_records()
     }
 
     /// Removes whoever was silent for too long, or did not give partitions back in time; nothing if no clock ran out. A static
     /// member that left for a while is removed too once its session ends.
-    pub fn expire(&self, now: MonotonicMillis, topics: &dyn Topics) -> Expired {
+    pub fn expire(&self, now: MonotonicMillis, topics: &dyn Topics) -> ExpiredMembers {
         let members = self.timers.expired(now);
         runtime::sometimes!(!members.is_empty(), "a member of a consumer group is thrown out");
         let records = if members.is_empty() { Vec::new() } else { self.remove(members.keys(), topics) };
-        Expired { members, records }
+        ExpiredMembers { members, records }
     }
 }

@@ -9,7 +9,7 @@ const MEMBER_EPOCH_VERSION: i16 = 9;
 
 /// Why offsets are neither taken nor told.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum OffsetError {
+pub enum OffsetValidationError {
     /// The member is not in the group.
     #[error("Member {member} is not in the group")]
     UnknownMember {
@@ -42,7 +42,7 @@ pub enum OffsetError {
     },
 }
 
-impl OffsetError {
+impl OffsetValidationError {
     /// Kafka's code for it.
     pub fn code(&self) -> ErrorCode {
         match self {
@@ -66,14 +66,14 @@ impl ConsumerGroup {
         member_epoch: MemberEpoch,
         api_version: i16,
         transactional: bool,
-    ) -> Result<(), OffsetError> {
+    ) -> Result<(), OffsetValidationError> {
         if member_epoch < MemberEpoch::JOIN && self.state().members().is_empty() {
             return Ok(());
         }
         let is_classic = self.state().members().get(member).is_some_and(|member| member.classic.is_some());
         let is_known = self.state().members().contains_key(member);
         if is_known && !transactional && !is_classic && api_version < MEMBER_EPOCH_VERSION {
-            return Err(OffsetError::UnsupportedVersion { got: api_version });
+            return Err(OffsetValidationError::UnsupportedVersion { got: api_version });
         }
         self.validate_epoch(member, member_epoch)
     }
@@ -83,23 +83,27 @@ impl ConsumerGroup {
     ///
     /// # Errors
     /// When the member is unknown, or when its epoch is another.
-    pub fn validate_fetch(&self, member: Option<&MemberId>, member_epoch: MemberEpoch) -> Result<(), OffsetError> {
+    pub fn validate_fetch(
+        &self,
+        member: Option<&MemberId>,
+        member_epoch: MemberEpoch,
+    ) -> Result<(), OffsetValidationError> {
         match member {
             None if member_epoch < MemberEpoch::JOIN => Ok(()),
-            None => Err(OffsetError::UnknownMember { member: MemberId::default() }),
+            None => Err(OffsetValidationError::UnknownMember { member: MemberId::default() }),
             Some(member) => self.validate_epoch(member, member_epoch),
         }
     }
 
-    fn validate_epoch(&self, member: &MemberId, got: MemberEpoch) -> Result<(), OffsetError> {
+    fn validate_epoch(&self, member: &MemberId, got: MemberEpoch) -> Result<(), OffsetValidationError> {
         let Some(value) = self.state().members().get(member) else {
-            return Err(OffsetError::UnknownMember { member: member.clone() });
+            return Err(OffsetValidationError::UnknownMember { member: member.clone() });
         };
         let expected = self.state().member_epoch(member);
         match &value.classic {
             _ if got == expected => Ok(()),
-            Some(_) => Err(OffsetError::IllegalGeneration { got, expected }),
-            None => Err(OffsetError::StaleMemberEpoch { got, expected }),
+            Some(_) => Err(OffsetValidationError::IllegalGeneration { got, expected }),
+            None => Err(OffsetValidationError::StaleMemberEpoch { got, expected }),
         }
     }
 }

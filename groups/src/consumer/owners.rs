@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 /// Who holds a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Owner {
+pub struct PartitionOwner {
     /// The member.
     pub member: MemberId,
     /// Its epoch (`currentPartitionEpoch`).
@@ -20,11 +20,11 @@ pub struct Owner {
 
 /// Who holds what. A partition that a member is to give back is held until it has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Owners(BTreeMap<(TopicId, PartitionIndex), Owner>);
+pub(super) struct PartitionOwners(BTreeMap<(TopicId, PartitionIndex), PartitionOwner>);
 
-impl Owners {
+impl PartitionOwners {
     /// Who holds the partition.
-    pub fn of(&self, topic: TopicId, partition: PartitionIndex) -> Option<&Owner> {
+    pub fn get(&self, topic: TopicId, partition: PartitionIndex) -> Option<&PartitionOwner> {
         self.0.get(&(topic, partition))
     }
 
@@ -35,27 +35,26 @@ impl Owners {
         before: Option<&CurrentAssignmentValue>,
         after: Option<&CurrentAssignmentValue>,
     ) {
-        for partition in before.into_iter().flat_map(held) {
+        for partition in before.into_iter().flat_map(owned) {
             if self.0.get(&partition).is_some_and(|owner| owner.member == *member) {
                 self.0.remove(&partition);
             }
         }
         if let Some(assignment) = after {
-            for partition in held(assignment) {
-                self.0.insert(partition, Owner { member: member.clone(), member_epoch: assignment.member_epoch });
+            for partition in owned(assignment) {
+                self.0.insert(
+                    partition,
+                    PartitionOwner { member: member.clone(), member_epoch: assignment.member_epoch },
+                );
             }
         }
         if runtime::mutant!("Z19") {
-            self.forget_what_was_given_back_and_again(before, after);
+            self.remove_revoked_last(before, after);
         }
     }
 
     /// The planted bug: what was to be given back is taken out last, although the member may have been given it again.
-    fn forget_what_was_given_back_and_again(
-        &mut self,
-        before: Option<&CurrentAssignmentValue>,
-        after: Option<&CurrentAssignmentValue>,
-    ) {
+    fn remove_revoked_last(&mut self, before: Option<&CurrentAssignmentValue>, after: Option<&CurrentAssignmentValue>) {
         let (Some(before), Some(after)) = (before, after) else { return };
         if before.pending_revocation == after.pending_revocation {
             return;
@@ -71,7 +70,7 @@ impl Owners {
 }
 
 /// All that a member holds.
-fn held(assignment: &CurrentAssignmentValue) -> impl Iterator<Item = (TopicId, PartitionIndex)> {
+fn owned(assignment: &CurrentAssignmentValue) -> impl Iterator<Item = (TopicId, PartitionIndex)> {
     let topics = assignment.assigned.iter().chain(&assignment.pending_revocation);
     topics.flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition)))
 }

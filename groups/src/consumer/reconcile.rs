@@ -11,7 +11,7 @@
 //! when no other holds it: not even to give it back.
 
 use super::request::HeartbeatError;
-use super::state::State;
+use super::state::ReplicatedGroupState;
 use crate::ids::{GroupEpoch, MemberEpoch, MemberId};
 use crate::record::{CurrentAssignmentValue, MemberState, TopicPartitions};
 use protocol::ids::TopicId;
@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 /// A member and where it is to get.
 pub(super) struct Reconciliation<'a> {
     /// Who holds what.
-    pub state: &'a State,
+    pub state: &'a ReplicatedGroupState,
     /// Which member.
     pub member: &'a MemberId,
     /// What it has.
@@ -30,7 +30,7 @@ pub(super) struct Reconciliation<'a> {
     /// What it is to have.
     pub target: &'a TopicPartitions,
     /// The topics that it asks for. What it is to have of others it does not get, and what it has of others it gives back.
-    pub asked: &'a BTreeSet<TopicId>,
+    pub subscribed: &'a BTreeSet<TopicId>,
     /// Whether it asks for other topics than before.
     pub subscription_changed: bool,
     /// What it says that it owns, if it says.
@@ -52,12 +52,12 @@ pub(super) fn is_subset(part: &TopicPartitions, whole: &TopicPartitions) -> bool
 /// Splits partitions by topic in those that pass and those that do not.
 fn split(
     partitions: &TopicPartitions,
-    passes: impl Fn(&TopicId, &protocol::ids::PartitionIndex) -> bool,
+    predicate: impl Fn(&TopicId, &protocol::ids::PartitionIndex) -> bool,
 ) -> (TopicPartitions, TopicPartitions) {
     let (mut yes, mut no) = (TopicPartitions::new(), TopicPartitions::new());
     for (topic, partitions) in partitions {
         for partition in partitions {
-            let side = if passes(topic, partition) { &mut yes } else { &mut no };
+            let side = if predicate(topic, partition) { &mut yes } else { &mut no };
             side.entry(*topic).or_default().insert(*partition);
         }
     }
@@ -106,7 +106,7 @@ impl Reconciliation<'_> {
 
     /// Keeps what is in the target, gives back the rest, and only then takes what is free (`computeNextAssignment`).
     fn towards_target(self) -> CurrentAssignmentValue {
-        let (target, _) = split(self.target, |topic, _| self.asked.contains(topic));
+        let (target, _) = split(self.target, |topic, _| self.subscribed.contains(topic));
         let is_target = |topic: &TopicId, partition: &_| target.get(topic).is_some_and(|set| set.contains(partition));
         let (mut assigned, pending_revocation) = split(&self.current.assigned, is_target);
         let previous_member_epoch = self.current.member_epoch;
@@ -135,7 +135,7 @@ impl Reconciliation<'_> {
     /// Adds to what is to be given back what the member no longer asks for, in the epoch in which it is
     /// (`updateCurrentAssignment`).
     fn shrink_to_subscription(self) -> CurrentAssignmentValue {
-        let (assigned, unsubscribed) = split(&self.current.assigned, |topic, _| self.asked.contains(topic));
+        let (assigned, unsubscribed) = split(&self.current.assigned, |topic, _| self.subscribed.contains(topic));
         if !self.subscription_changed || unsubscribed.is_empty() {
             return self.current;
         }

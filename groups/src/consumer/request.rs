@@ -7,7 +7,7 @@ use crate::record::TopicPartitions;
 use protocol::error_code::ErrorCode;
 
 /// The first version whose clients make their own member ids (`CONSUMER_GENERATED_MEMBER_ID_REQUIRED_VERSION`, KIP-1082).
-const OWN_MEMBER_ID_VERSION: i16 = 1;
+const CLIENT_MEMBER_ID_VERSION: i16 = 1;
 
 /// A ConsumerGroupHeartbeat. What the member leaves out has not changed since it last said it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -169,10 +169,10 @@ impl HeartbeatRequest {
         require(!self.instance.as_deref().is_some_and(is_blank), "InstanceId can't be empty.")?;
         require(!self.rack.as_deref().is_some_and(is_blank), "RackId can't be empty.")?;
         require(self.member_epoch >= MemberEpoch::LEAVE_STATIC, "MemberEpoch is invalid.")?;
-        require(self.said() <= config.record_bytes_max, "The member says more than a record can hold.")?;
+        require(self.record_bytes() <= config.record_bytes_max, "The member says more than a record can hold.")?;
         let joins = self.member_epoch == MemberEpoch::JOIN;
-        let may_lack_id = joins && self.api_version < OWN_MEMBER_ID_VERSION;
-        require(may_lack_id || !is_blank(&self.member), "MemberId can't be empty.")?;
+        let may_omit_id = joins && self.api_version < CLIENT_MEMBER_ID_VERSION;
+        require(may_omit_id || !is_blank(&self.member), "MemberId can't be empty.")?;
         if joins {
             self.validate_join()?;
         }
@@ -188,13 +188,13 @@ impl HeartbeatRequest {
     }
 
     /// How many bytes a record of what it says takes at most.
-    fn said(&self) -> usize {
-        const BESIDES: usize = 100;
-        const BESIDES_A_TOPIC: usize = 3;
+    fn record_bytes(&self) -> usize {
+        const OVERHEAD: usize = 100;
+        const TOPIC_OVERHEAD: usize = 3;
         let texts = [self.rack.as_deref(), self.regex.as_deref(), self.assignor.as_deref(), self.instance.as_deref()];
         let texts = texts.into_iter().flatten().map(str::len).sum::<usize>();
-        let topics = self.topics.iter().flatten().map(|topic| topic.len() + BESIDES_A_TOPIC).sum::<usize>();
-        BESIDES + self.member.len() + self.client_id.len() + self.client_host.len() + texts + topics
+        let topics = self.topics.iter().flatten().map(|topic| topic.len() + TOPIC_OVERHEAD).sum::<usize>();
+        OVERHEAD + self.member.len() + self.client_id.len() + self.client_host.len() + texts + topics
     }
 
     fn validate_join(&self) -> Result<(), HeartbeatError> {

@@ -3,8 +3,8 @@
 //! It is the same whichever records of a key came before the last, and in whichever order keys came, so that it can be rebuilt
 //! from any compaction of its log.
 
-use super::owners::{Owner, Owners};
-use super::topics::{Topic, Topics};
+use super::owners::{PartitionOwner, PartitionOwners};
+use super::topics::{TopicSpec, Topics};
 use crate::ids::{GroupEpoch, GroupId, InstanceId, MemberEpoch, MemberId, TopicName};
 use crate::record::{
     ConsumerGroupValue, CurrentAssignmentValue, MemberState, MemberValue, Record, RegularExpressionValue,
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// What is replicated of one group.
 #[derive(Clone, Debug, PartialEq)]
-pub struct State {
+pub struct ReplicatedGroupState {
     id: GroupId,
     group: Option<ConsumerGroupValue>,
     members: BTreeMap<MemberId, MemberValue>,
@@ -24,7 +24,7 @@ pub struct State {
     targets: BTreeMap<MemberId, TopicPartitions>,
     currents: BTreeMap<MemberId, CurrentAssignmentValue>,
     /// From `currents`.
-    owners: Owners,
+    owners: PartitionOwners,
     /// From `members`.
     instances: BTreeMap<InstanceId, MemberId>,
     /// How many members name a topic, and how many regular expressions were resolved to it: from `members` and `regexes`.
@@ -34,9 +34,9 @@ pub struct State {
 }
 
 /// One more of that, or one less; what is left of nothing is forgotten.
-fn count<K: Ord + Clone>(counts: &mut BTreeMap<K, usize>, key: &K, more: bool) {
+fn count<K: Ord + Clone>(counts: &mut BTreeMap<K, usize>, key: &K, increment: bool) {
     let count = counts.entry(key.clone()).or_default();
-    if more {
+    if increment {
         *count += 1;
     } else {
         *count -= 1;
@@ -54,7 +54,7 @@ fn set<K: Ord + Clone, V: Clone>(map: &mut BTreeMap<K, V>, key: &K, value: Optio
     }
 }
 
-impl State {
+impl ReplicatedGroupState {
     /// Nothing is recorded yet.
     pub(super) fn new(id: GroupId) -> Self {
         Self {
@@ -65,7 +65,7 @@ impl State {
             target_epoch: None,
             targets: BTreeMap::new(),
             currents: BTreeMap::new(),
-            owners: Owners::default(),
+            owners: PartitionOwners::default(),
             instances: BTreeMap::new(),
             subscriptions: BTreeMap::new(),
             regex_members: BTreeMap::new(),
@@ -79,59 +79,59 @@ impl State {
     pub(super) fn apply(&mut self, record: &Record) {
         match record {
             Record::ConsumerGroup { group, value } => {
-                self.assert_own(group);
+                self.assert_same_group(group);
                 self.group.clone_from(value);
             }
             Record::TargetEpoch { group, value } => {
-                self.assert_own(group);
+                self.assert_same_group(group);
                 self.target_epoch = *value;
             }
             Record::TargetAssignment { group, member, value } => {
-                self.assert_own(group);
+                self.assert_same_group(group);
                 set(&mut self.targets, member, value.as_ref());
             }
             Record::CurrentAssignment { group, member, value } => {
-                self.assert_own(group);
+                self.assert_same_group(group);
                 let before = set(&mut self.currents, member, value.as_ref());
                 self.owners.replace(member, before.as_ref(), value.as_ref());
             }
             Record::Member { group, member, value } => {
-                self.assert_own(group);
+                self.assert_same_group(group);
                 let before = set(&mut self.members, member, value.as_ref());
-                self.follow_member(member, before.as_ref(), false);
-                self.follow_member(member, value.as_ref(), true);
+                self.index_member(member, before.as_ref(), false);
+                self.index_member(member, value.as_ref(), true);
             }
             Record::RegularExpression { group, regex, value } => {
-                self.assert_own(group);
+                self.assert_same_group(group);
                 let before = set(&mut self.regexes, regex, value.as_ref());
-                for (value, more) in [(before.as_ref(), false), (value.as_ref(), true)] {
+                for (value, increment) in [(before.as_ref(), false), (value.as_ref(), true)] {
                     for topic in value.into_iter().flat_map(|value| &value.topics) {
-                        count(&mut self.subscriptions, topic, more);
+                        count(&mut self.subscriptions, topic, increment);
                     }
                 }
             }
             // What Kafka before 4.1 remembered of topics is looked up anew; the others are not a consumer group's.
             Record::PartitionMetadata { group } | Record::ClassicGroup { group, .. } | Record::Offset { group, .. } => {
-                self.assert_own(group);
+                self.assert_same_group(group);
             }
         }
     }
 
-    fn assert_own(&self, group: &GroupId) {
+    fn assert_same_group(&self, group: &GroupId) {
         assert!(*group == self.id, "a record of group {group} came to group {}", self.id);
     }
 
     /// Keeps what follows from the members in step.
-    fn follow_member(&mut self, member: &MemberId, value: Option<&MemberValue>, comes: bool) {
+    fn index_member(&mut self, member: &MemberId, value: Option<&MemberValue>, added: bool) {
         let Some(value) = value else { return };
         for topic in &value.topics {
-            count(&mut self.subscriptions, topic, comes);
+            count(&mut self.subscriptions, topic, added);
         }
         if let Some(regex) = &value.regex {
-            count(&mut self.regex_members, regex, comes);
+            count(&mut self.regex_members, regex, added);
         }
         if let Some(instance) = &value.instance {
-            if comes {
+            if added {
                 self.instances.insert(instance.clone(), member.clone());
             } else if self.instances.get(instance) == Some(member) {
                 self.instances.remove(instance);
@@ -211,8 +211,8 @@ impl State {
     }
 
     /// Who holds a partition, whether to keep it or to give it back.
-    pub fn owner(&self, topic: TopicId, partition: PartitionIndex) -> Option<&Owner> {
-        self.owners.of(topic, partition)
+    pub fn owner(&self, topic: TopicId, partition: PartitionIndex) -> Option<&PartitionOwner> {
+        self.owners.get(topic, partition)
     }
 
     /// Whether the member is to give partitions back.
@@ -256,14 +256,18 @@ impl State {
     }
 
     /// The topics that a member asks for, of those that are known. A regular expression that was not resolved asks for none.
-    pub(super) fn asked(&self, member: &MemberValue, known: &BTreeMap<TopicName, Topic>) -> BTreeSet<TopicId> {
+    pub(super) fn subscribed_ids(
+        &self,
+        member: &MemberValue,
+        known: &BTreeMap<TopicName, TopicSpec>,
+    ) -> BTreeSet<TopicId> {
         let resolved = member.regex.as_ref().and_then(|regex| self.regexes.get(regex));
         let by_regex = resolved.into_iter().flat_map(|resolved| &resolved.topics);
         member.topics.iter().chain(by_regex).filter_map(|name| Some(known.get(name)?.id)).collect()
     }
 
     /// What is known of the topics that the group reads.
-    pub(super) fn known_topics(&self, topics: &dyn Topics) -> BTreeMap<TopicName, Topic> {
-        super::topics::known(topics, self.subscribed_topics())
+    pub(super) fn known_topics(&self, topics: &dyn Topics) -> BTreeMap<TopicName, TopicSpec> {
+        super::topics::existing(topics, self.subscribed_topics())
     }
 }

@@ -1,7 +1,7 @@
 //! Pure. What each member of a group is to have: its subscriptions put to its assignor (`TargetAssignmentBuilder`).
 
 use super::ConsumerGroupConfig;
-use super::state::State;
+use super::state::ReplicatedGroupState;
 use super::topics::Topics;
 use crate::assignors::{Assignor, GroupSpec, MemberSpec};
 use crate::ids::MemberId;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 /// The assignor that most members choose, of those that choose one (`computePreferredServerAssignor`). Where several are chosen
 /// equally often it is the one that comes first in the configuration, which Kafka leaves to chance.
-pub(super) fn preferred(state: &State, config: &ConsumerGroupConfig) -> Assignor {
+pub(super) fn preferred_assignor(state: &ReplicatedGroupState, config: &ConsumerGroupConfig) -> Assignor {
     let votes = |assignor: &Assignor| {
         state.members().values().filter(|member| member.assignor.as_deref() == Some(assignor.name())).count()
     };
@@ -19,8 +19,8 @@ pub(super) fn preferred(state: &State, config: &ConsumerGroupConfig) -> Assignor
 }
 
 /// What is new about what members are to have, and for whom.
-pub(super) fn changes(
-    state: &State,
+pub(super) fn changed_targets(
+    state: &ReplicatedGroupState,
     topics: &dyn Topics,
     config: &ConsumerGroupConfig,
 ) -> BTreeMap<MemberId, TopicPartitions> {
@@ -29,7 +29,7 @@ pub(super) fn changes(
         let value = &state.members()[member];
         MemberSpec {
             instance: value.instance.clone(),
-            topics: state.asked(value, &known),
+            topics: state.subscribed_ids(value, &known),
             target: state.targets().get(member).cloned().unwrap_or_default(),
         }
     };
@@ -37,7 +37,7 @@ pub(super) fn changes(
         members: state.members().keys().map(|member| (member.clone(), spec(member))).collect(),
         partition_counts: known.values().map(|topic| (topic.id, topic.partitions)).collect(),
     };
-    let mut targets = preferred(state, config).assign(&group);
+    let mut targets = preferred_assignor(state, config).assign(&group);
     targets.retain(|member, target| state.targets().get(member) != Some(target));
     targets
 }

@@ -6,5 +6,5 @@ mod random;
 mod rebalance;
 mod reload;
 mod requests;
-mod statics;
+mod static_members;
 mod subscriptions;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// Why a member is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Timeout {
+pub enum MemberTimeout {
     /// It was silent for too long.
     Session,
     /// It did not give partitions back in time.
@@ -22,18 +22,22 @@ pub enum Timeout {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Clock {
+struct Deadlines {
     session: MonotonicMillis,
     revocation: Option<MonotonicMillis>,
     join: Option<MonotonicMillis>,
     sync: Option<MonotonicMillis>,
 }
 
-impl Clock {
+impl Deadlines {
     /// What runs out first, and when.
-    fn first(&self) -> (MonotonicMillis, Timeout) {
-        let others = [(self.revocation, Timeout::Revocation), (self.join, Timeout::Join), (self.sync, Timeout::Sync)];
-        let mut first = (self.session, Timeout::Session);
+    fn first(&self) -> (MonotonicMillis, MemberTimeout) {
+        let others = [
+            (self.revocation, MemberTimeout::Revocation),
+            (self.join, MemberTimeout::Join),
+            (self.sync, MemberTimeout::Sync),
+        ];
+        let mut first = (self.session, MemberTimeout::Session);
         for (deadline, timeout) in others {
             if let Some(deadline) = deadline.filter(|deadline| *deadline < first.0) {
                 first = (deadline, timeout);
@@ -53,72 +57,72 @@ fn at(now: MonotonicMillis, timeout: Duration) -> MonotonicMillis {
 
 /// The clocks of all members.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Timers {
-    clocks: BTreeMap<MemberId, Clock>,
+pub(super) struct MemberTimers {
+    members: BTreeMap<MemberId, Deadlines>,
     /// The same by deadline, so that asking for the next one costs nothing.
     queue: BTreeSet<(MonotonicMillis, MemberId)>,
 }
 
-impl Timers {
+impl MemberTimers {
     /// Starts the member's session again. Its time to give partitions back starts if it has none, and else goes on; without
     /// `revocation` it ends.
     pub fn start(&mut self, member: &MemberId, now: MonotonicMillis, session: Duration, revocation: Option<Duration>) {
         let running = self.take(member);
-        let revoking = running.and_then(|clock| clock.revocation);
+        let revoking = running.and_then(|deadlines| deadlines.revocation);
         let revocation = revocation.map(|timeout| revoking.unwrap_or(at(now, timeout)));
-        let (join, sync) = running.map_or((None, None), |clock| (clock.join, clock.sync));
-        self.put(member, Clock { session: at(now, session), revocation, join, sync });
+        let (join, sync) = running.map_or((None, None), |deadlines| (deadlines.join, deadlines.sync));
+        self.put(member, Deadlines { session: at(now, session), revocation, join, sync });
     }
 
     /// The member is told to join again: its time for that starts, unless it runs already.
-    pub fn begin_join(&mut self, member: &MemberId, now: MonotonicMillis, timeout: Duration) {
-        if let Some(clock) = self.take(member) {
-            self.put(member, Clock { join: clock.join.or(Some(at(now, timeout))), ..clock });
+    pub fn start_join(&mut self, member: &MemberId, now: MonotonicMillis, timeout: Duration) {
+        if let Some(deadlines) = self.take(member) {
+            self.put(member, Deadlines { join: deadlines.join.or(Some(at(now, timeout))), ..deadlines });
         }
     }
 
     /// The member has joined again: its time to ask for its assignment starts.
-    pub fn begin_sync(&mut self, member: &MemberId, now: MonotonicMillis, timeout: Duration) {
-        if let Some(clock) = self.take(member) {
-            self.put(member, Clock { join: None, sync: Some(at(now, timeout)), ..clock });
+    pub fn start_sync(&mut self, member: &MemberId, now: MonotonicMillis, timeout: Duration) {
+        if let Some(deadlines) = self.take(member) {
+            self.put(member, Deadlines { join: None, sync: Some(at(now, timeout)), ..deadlines });
         }
     }
 
     /// The member has asked for its assignment.
     pub fn stop_sync(&mut self, member: &MemberId) {
-        if let Some(clock) = self.take(member) {
-            self.put(member, Clock { sync: None, ..clock });
+        if let Some(deadlines) = self.take(member) {
+            self.put(member, Deadlines { sync: None, ..deadlines });
         }
     }
 
     /// The member neither joins nor asks for its assignment: it speaks the other protocol.
-    pub fn stop_joining(&mut self, member: &MemberId) {
-        if let Some(clock) = self.take(member) {
-            self.put(member, Clock { join: None, sync: None, ..clock });
+    pub fn stop_join_and_sync(&mut self, member: &MemberId) {
+        if let Some(deadlines) = self.take(member) {
+            self.put(member, Deadlines { join: None, sync: None, ..deadlines });
         }
     }
 
     /// Ends the member's time to give partitions back: it did, or it is asked for others.
     pub fn stop_revocation(&mut self, member: &MemberId) {
-        if let Some(clock) = self.take(member) {
-            self.put(member, Clock { revocation: None, ..clock });
+        if let Some(deadlines) = self.take(member) {
+            self.put(member, Deadlines { revocation: None, ..deadlines });
         }
     }
 
     /// Drops the member's clocks.
-    pub fn forget(&mut self, member: &MemberId) {
+    pub fn remove(&mut self, member: &MemberId) {
         self.take(member);
     }
 
-    fn take(&mut self, member: &MemberId) -> Option<Clock> {
-        let clock = self.clocks.remove(member)?;
-        self.queue.remove(&(clock.deadline(), member.clone()));
-        Some(clock)
+    fn take(&mut self, member: &MemberId) -> Option<Deadlines> {
+        let deadlines = self.members.remove(member)?;
+        self.queue.remove(&(deadlines.deadline(), member.clone()));
+        Some(deadlines)
     }
 
-    fn put(&mut self, member: &MemberId, clock: Clock) {
-        self.queue.insert((clock.deadline(), member.clone()));
-        self.clocks.insert(member.clone(), clock);
+    fn put(&mut self, member: &MemberId, deadlines: Deadlines) {
+        self.queue.insert((deadlines.deadline(), member.clone()));
+        self.members.insert(member.clone(), deadlines);
     }
 
     /// When the first clock runs out.
@@ -127,11 +131,11 @@ impl Timers {
     }
 
     /// Whose clocks have run out.
-    pub fn expired(&self, now: MonotonicMillis) -> BTreeMap<MemberId, Timeout> {
+    pub fn expired(&self, now: MonotonicMillis) -> BTreeMap<MemberId, MemberTimeout> {
         let due = self.queue.iter().take_while(|(deadline, _)| *deadline <= now);
         due.map(|(_, member)| {
-            let clock = &self.clocks[member];
-            let timeout = if clock.session <= now { Timeout::Session } else { clock.first().1 };
+            let deadlines = &self.members[member];
+            let timeout = if deadlines.session <= now { MemberTimeout::Session } else { deadlines.first().1 };
             (member.clone(), timeout)
         })
         .collect()

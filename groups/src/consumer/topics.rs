@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A topic, as far as it matters to a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Topic {
+pub struct TopicSpec {
     /// Its identity.
     pub id: TopicId,
     /// How many partitions it has.
@@ -24,7 +24,7 @@ pub struct InvalidRegex {
 pub trait Topics {
     /// The topic of that name, whether or not the client may describe it: an answer that depends on who asks would change the
     /// group with each heartbeat.
-    fn topic(&self, name: &TopicName) -> Option<Topic>;
+    fn topic(&self, name: &TopicName) -> Option<TopicSpec>;
 
     /// The name of a topic.
     fn name(&self, id: TopicId) -> Option<TopicName>;
@@ -40,10 +40,10 @@ pub trait Topics {
 }
 
 /// What is known of these topics, leaving out those that do not exist.
-pub(super) fn known<'a>(
+pub(super) fn existing<'a>(
     topics: &dyn Topics,
     names: impl IntoIterator<Item = &'a TopicName>,
-) -> BTreeMap<TopicName, Topic> {
+) -> BTreeMap<TopicName, TopicSpec> {
     names.into_iter().filter_map(|name| Some((name.clone(), topics.topic(name)?))).collect()
 }
 
@@ -52,7 +52,7 @@ pub(super) fn known<'a>(
 /// As `Utils.computeGroupHash` it is compared only with what this function said before, so it need not be Kafka's hash: it is
 /// FNV-1a over names, ids and partition counts, the same on every machine and in every release. Racks, which Kafka hashes too,
 /// are left out, since no assignor looks at them. A group whose records Kafka wrote is assigned once more, and that is all.
-pub(super) fn metadata_hash(topics: &BTreeMap<TopicName, Topic>) -> i64 {
+pub(super) fn metadata_hash(topics: &BTreeMap<TopicName, TopicSpec>) -> i64 {
     if topics.is_empty() {
         return 0;
     }

@@ -3,19 +3,20 @@
 use super::topics::Topics;
 use crate::embedded;
 use crate::ids::{Generation, GroupEpoch, GroupId, MemberEpoch};
-use crate::migration::Migrant;
+use crate::migration::ConvertedMember;
 use crate::record::{
-    ClassicMember, ConsumerGroupValue, CurrentAssignmentValue, MemberState, MemberValue, Record, TopicPartitions,
+    ClassicMemberMetadata, ConsumerGroupValue, CurrentAssignmentValue, MemberState, MemberValue, Record,
+    TopicPartitions,
 };
 use std::collections::BTreeSet;
 
 /// What is wrong with what a member says.
 const MALFORMED: &str = "the embedded consumer protocol is malformed";
 /// What an assignor of the members' own would lose.
-const CUSTOM: &str = "an unsupported custom assignor is in use. Please refer to the documentation or switch to a default \
+const CUSTOM_ASSIGNOR: &str = "an unsupported custom assignor is in use. Please refer to the documentation or switch to a default \
                       assignor before re-attempting the upgrade";
 /// What an assignor did that would have a partition read twice.
-const TWICE: &str = "a partition is assigned to several members";
+const DUPLICATE_PARTITION: &str = "a partition is assigned to several members";
 
 /// The records of a consumer group in which everybody has what it had in the classic group: its epoch, and that of each member,
 /// is the generation (`ConsumerGroup.fromClassicGroup`, `createConsumerGroupRecords`).
@@ -32,26 +33,26 @@ const TWICE: &str = "a partition is assigned to several members";
 ///
 /// # Errors
 /// Why there can be none.
-pub(crate) fn upgraded(
+pub(crate) fn upgrade_records(
     group: &GroupId,
     generation: Generation,
-    members: &[Migrant],
+    members: &[ConvertedMember],
     topics: &dyn Topics,
 ) -> Result<Vec<Record>, &'static str> {
     let (mut values, mut targets, mut currents) = (Vec::new(), Vec::new(), Vec::new());
     let mut taken = BTreeSet::new();
     let mut parsed = Vec::new();
-    for migrant in members {
-        let (value, owned) = value(migrant, topics)?;
-        let assigned = assigned(migrant, topics)?;
+    for converted in members {
+        let (value, owned) = value(converted, topics)?;
+        let assigned = assigned(converted, topics)?;
         for (topic, partitions) in &assigned {
             if partitions.iter().any(|partition| !taken.insert((*topic, *partition))) {
-                return Err(TWICE);
+                return Err(DUPLICATE_PARTITION);
             }
         }
-        parsed.push((migrant, value, assigned, owned));
+        parsed.push((converted, value, assigned, owned));
     }
-    for (migrant, value, mut assigned, owned) in parsed {
+    for (converted, value, mut assigned, owned) in parsed {
         for (topic, partitions) in owned {
             let free = partitions.into_iter().filter(|partition| taken.insert((topic, *partition)));
             let free: BTreeSet<_> = free.collect();
@@ -59,7 +60,7 @@ pub(crate) fn upgraded(
                 assigned.entry(topic).or_default().extend(free);
             }
         }
-        let (group, member) = (group.clone(), migrant.member.clone());
+        let (group, member) = (group.clone(), converted.member.clone());
         values.push(Record::Member { group: group.clone(), member: member.clone(), value: Some(value) });
         targets.push(Record::TargetAssignment {
             group: group.clone(),
@@ -79,30 +80,30 @@ pub(crate) fn upgraded(
 }
 
 /// What the member said of itself, and what it owns.
-fn value(migrant: &Migrant, topics: &dyn Topics) -> Result<(MemberValue, TopicPartitions), &'static str> {
-    let (_, said) = migrant.protocols.first().ok_or(MALFORMED)?;
-    let subscription = embedded::subscription(said, topics).map_err(|_| MALFORMED)?;
+fn value(converted: &ConvertedMember, topics: &dyn Topics) -> Result<(MemberValue, TopicPartitions), &'static str> {
+    let (_, metadata) = converted.protocols.first().ok_or(MALFORMED)?;
+    let subscription = embedded::subscription(metadata, topics).map_err(|_| MALFORMED)?;
     let value = MemberValue {
-        instance: migrant.instance.clone(),
+        instance: converted.instance.clone(),
         rack: subscription.rack,
-        client_id: migrant.client_id.clone(),
-        client_host: migrant.client_host.clone(),
+        client_id: converted.client_id.clone(),
+        client_host: converted.client_host.clone(),
         topics: subscription.topics.into_iter().collect(),
         regex: None,
-        rebalance_timeout_ms: migrant.rebalance_timeout_ms,
+        rebalance_timeout_ms: converted.rebalance_timeout_ms,
         assignor: None,
-        classic: Some(ClassicMember {
-            session_timeout_ms: migrant.session_timeout_ms,
-            protocols: migrant.protocols.clone(),
+        classic: Some(ClassicMemberMetadata {
+            session_timeout_ms: converted.session_timeout_ms,
+            protocols: converted.protocols.clone(),
         }),
     };
     Ok((value, subscription.owned))
 }
 
 /// What the leader last gave it.
-fn assigned(migrant: &Migrant, topics: &dyn Topics) -> Result<TopicPartitions, &'static str> {
-    let assignment = embedded::assignment(&migrant.assignment, topics).map_err(|_| MALFORMED)?;
-    if assignment.has_user_data { Err(CUSTOM) } else { Ok(assignment.partitions) }
+fn assigned(converted: &ConvertedMember, topics: &dyn Topics) -> Result<TopicPartitions, &'static str> {
+    let assignment = embedded::assignment(&converted.assignment, topics).map_err(|_| MALFORMED)?;
+    if assignment.has_user_data { Err(CUSTOM_ASSIGNOR) } else { Ok(assignment.partitions) }
 }
 
 fn current(generation: Generation, assigned: TopicPartitions) -> CurrentAssignmentValue {

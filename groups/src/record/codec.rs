@@ -1,8 +1,9 @@
 //! Pure. From a record to the bytes that Kafka writes for it, and back.
 
 use super::{
-    ClassicGroupValue, ClassicMember, ClassicMemberValue, CommittedOffset, ConsumerGroupValue, CurrentAssignmentValue,
-    MemberState, MemberValue, Record, RegularExpressionValue, wire::Reader, wire::Writer,
+    ClassicGroupValue, ClassicMemberMetadata, ClassicMemberValue, CommittedOffset, ConsumerGroupValue,
+    CurrentAssignmentValue, MemberState, MemberValue, Record, RegularExpressionValue, wire::RecordReader,
+    wire::RecordWriter,
 };
 use crate::ids::{Generation, GroupEpoch, MemberEpoch};
 use bytes::{BufMut, Bytes};
@@ -50,7 +51,7 @@ impl Record {
             }
             Self::TargetEpoch { group, value } => {
                 let value = value.map(|epoch| {
-                    let mut writer = Writer::new(0, true);
+                    let mut writer = RecordWriter::new(0, true);
                     writer.bytes.put_i32(epoch.0);
                     writer.no_tagged();
                     writer.finish()
@@ -59,7 +60,7 @@ impl Record {
             }
             Self::TargetAssignment { group, member, value } => {
                 let value = value.as_ref().map(|partitions| {
-                    let mut writer = Writer::new(0, true);
+                    let mut writer = RecordWriter::new(0, true);
                     writer.topic_partitions(partitions);
                     writer.no_tagged();
                     writer.finish()
@@ -80,7 +81,7 @@ impl Record {
     /// # Errors
     /// Where they are none that this version knows: whoever loads a log counts and skips them.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Decoded<Self> {
-        let mut key = Reader::new(key);
+        let mut key = RecordReader::new(key);
         let version = key.i16()?;
         let group = match version {
             0..=8 | 16 => key.string()?.into(),
@@ -117,15 +118,15 @@ impl Record {
     }
 }
 
-fn key(version: i16, names: &[&str]) -> Writer {
-    let mut writer = Writer::new(version, false);
+fn key(version: i16, names: &[&str]) -> RecordWriter {
+    let mut writer = RecordWriter::new(version, false);
     names.iter().for_each(|name| writer.string(name));
     writer
 }
 
 /// A reader of a value whose version is at most this, with compact types from another version on.
-fn value(bytes: &[u8], newest: i16, flexible_since: i16) -> Decoded<(Reader<'_>, i16)> {
-    let mut reader = Reader::new(bytes);
+fn value(bytes: &[u8], newest: i16, flexible_since: i16) -> Decoded<(RecordReader<'_>, i16)> {
+    let mut reader = RecordReader::new(bytes);
     let version = reader.i16()?;
     if !(0..=newest).contains(&version) {
         return Err(RecordError::UnknownValue(version));
@@ -145,7 +146,7 @@ fn offset_value(committed: &CommittedOffset) -> Bytes {
         (None, None) => 3,
         (None, Some(_)) => 4,
     };
-    let mut writer = Writer::new(version, version == 4);
+    let mut writer = RecordWriter::new(version, version == 4);
     writer.bytes.put_i64(committed.offset.0);
     if version >= 3 {
         writer.bytes.put_i32(committed.leader_epoch.unwrap_or(LeaderEpoch::UNKNOWN).0);
@@ -179,7 +180,7 @@ fn read_offset(bytes: &[u8]) -> Decoded<CommittedOffset> {
 }
 
 fn classic_value(group: &ClassicGroupValue) -> Bytes {
-    let mut writer = Writer::new(3, false);
+    let mut writer = RecordWriter::new(3, false);
     writer.string(&group.protocol_type);
     writer.bytes.put_i32(group.generation.0);
     writer.nullable_string(group.protocol.as_deref());
@@ -229,7 +230,7 @@ fn read_classic(bytes: &[u8]) -> Decoded<ClassicGroupValue> {
 }
 
 fn consumer_value(group: &ConsumerGroupValue) -> Bytes {
-    let mut writer = Writer::new(0, true);
+    let mut writer = RecordWriter::new(0, true);
     writer.bytes.put_i32(group.epoch.0);
     let hash = Some(group.metadata_hash).filter(|hash| *hash != 0);
     writer.tagged_i64s(&[(0, hash), (EMPTY_SINCE_TAG, group.empty_since.map(|since| since.0))]);
@@ -252,7 +253,7 @@ fn read_consumer(bytes: &[u8]) -> Decoded<ConsumerGroupValue> {
 }
 
 fn member_value(member: &MemberValue) -> Bytes {
-    let mut writer = Writer::new(0, true);
+    let mut writer = RecordWriter::new(0, true);
     writer.nullable_string(member.instance.as_deref());
     writer.nullable_string(member.rack.as_deref());
     writer.string(&member.client_id);
@@ -300,7 +301,7 @@ fn read_member(bytes: &[u8]) -> Decoded<MemberValue> {
                 field.skip_tagged()?;
                 Ok(protocol)
             })?;
-            member.classic = Some(ClassicMember { session_timeout_ms, protocols });
+            member.classic = Some(ClassicMemberMetadata { session_timeout_ms, protocols });
         }
         Ok(())
     })?;
@@ -322,7 +323,7 @@ fn read_target(bytes: &[u8]) -> Decoded<super::TopicPartitions> {
 }
 
 fn current_value(current: &CurrentAssignmentValue) -> Bytes {
-    let mut writer = Writer::new(0, true);
+    let mut writer = RecordWriter::new(0, true);
     writer.bytes.put_i32(current.member_epoch.0);
     writer.bytes.put_i32(current.previous_member_epoch.0);
     writer.bytes.put_i8(match current.state {
@@ -356,7 +357,7 @@ fn read_current(bytes: &[u8]) -> Decoded<CurrentAssignmentValue> {
 }
 
 fn regex_value(resolved: &RegularExpressionValue) -> Bytes {
-    let mut writer = Writer::new(0, true);
+    let mut writer = RecordWriter::new(0, true);
     writer.list(resolved.topics.iter(), |writer, topic| writer.string(topic));
     writer.bytes.put_i64(resolved.version);
     writer.bytes.put_i64(resolved.resolved_at.0);

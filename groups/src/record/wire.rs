@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 use uuid::Uuid;
 
 /// Reads what was written by a version that has compact types or that has not.
-pub(crate) struct Reader<'a> {
+pub(crate) struct RecordReader<'a> {
     rest: &'a [u8],
     /// Strings and arrays have their length as a varint plus one, and structures end in tagged fields (KIP-482).
     pub flexible: bool,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> RecordReader<'a> {
     pub fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes, flexible: false }
     }
@@ -106,7 +106,7 @@ impl<'a> Reader<'a> {
     /// The tagged fields at the end of a structure; unknown ones are skipped.
     pub fn tagged(
         &mut self,
-        mut field: impl FnMut(usize, &mut Reader<'a>) -> Result<(), RecordError>,
+        mut field: impl FnMut(usize, &mut RecordReader<'a>) -> Result<(), RecordError>,
     ) -> Result<(), RecordError> {
         if !self.flexible {
             return Ok(());
@@ -114,7 +114,7 @@ impl<'a> Reader<'a> {
         for _ in 0..self.varint()? {
             let (tag, length) = (self.varint()?, self.varint()?);
             let bytes = self.take(length)?;
-            field(tag, &mut Reader { rest: bytes, flexible: true })?;
+            field(tag, &mut RecordReader { rest: bytes, flexible: true })?;
         }
         Ok(())
     }
@@ -135,12 +135,12 @@ impl<'a> Reader<'a> {
 }
 
 /// Writes one value, in the types of its version.
-pub(crate) struct Writer {
+pub(crate) struct RecordWriter {
     pub bytes: BytesMut,
     flexible: bool,
 }
 
-impl Writer {
+impl RecordWriter {
     /// Begins with the version.
     pub fn new(version: i16, flexible: bool) -> Self {
         let mut bytes = BytesMut::new();

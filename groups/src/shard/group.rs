@@ -1,10 +1,10 @@
 //! Pure. A group of either protocol, for what holds of both.
 
 use crate::{
-    classic::{ClassicGroup, OffsetExpiration, State},
-    consumer::{ConsumerGroup, GroupState},
+    classic::{ClassicGroup, ClassicGroupState, OffsetExpiration},
+    consumer::{ConsumerGroup, ConsumerGroupState},
     ids::{GroupId, TopicName},
-    offsets::Ageing,
+    offsets::ExpirationCondition,
     record::{ConsumerGroupValue, Record},
 };
 use protocol::{
@@ -42,7 +42,7 @@ impl GroupType {
 
 /// A group in a list of groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listed {
+pub struct GroupListing {
     /// Which.
     pub group: GroupId,
     /// What kind of members it has, or had last; empty if it never had any.
@@ -75,23 +75,23 @@ impl Group {
         }
     }
 
-    pub(super) fn list(&self) -> Listed {
+    pub(super) fn list(&self) -> GroupListing {
         match self {
             Self::Classic(group) => {
-                let overview = group.overview();
-                Listed {
-                    group: overview.group,
-                    protocol_type: overview.protocol_type,
-                    state: overview.state.name(),
+                let listing = group.listing();
+                GroupListing {
+                    group: listing.group,
+                    protocol_type: listing.protocol_type,
+                    state: listing.state.name(),
                     group_type: GroupType::Classic,
                 }
             }
             Self::Consumer(group) => {
-                let overview = group.overview();
-                Listed {
-                    group: overview.group,
-                    protocol_type: overview.protocol_type.to_owned(),
-                    state: overview.state.name(),
+                let listing = group.listing();
+                GroupListing {
+                    group: listing.group,
+                    protocol_type: listing.protocol_type.to_owned(),
+                    state: listing.state.name(),
                     group_type: GroupType::Consumer,
                 }
             }
@@ -120,8 +120,8 @@ impl Group {
     /// Whether nobody is in it or on the way into it.
     pub(super) fn is_unused(&self) -> bool {
         match self {
-            Self::Classic(group) => group.state() == State::Empty && group.pending() == 0,
-            Self::Consumer(group) => group.group_state() == GroupState::Empty,
+            Self::Classic(group) => group.state() == ClassicGroupState::Empty && group.pending() == 0,
+            Self::Consumer(group) => group.group_state() == ConsumerGroupState::Empty,
         }
     }
 
@@ -134,18 +134,20 @@ impl Group {
     }
 
     /// From when on what it has committed grows old (`Group.offsetExpirationCondition`).
-    pub(super) fn ageing(&self) -> Ageing {
+    pub(super) fn expiration_condition(&self) -> ExpirationCondition {
         match self {
             Self::Classic(group) => match group.offset_expiration() {
-                None => Ageing::Not,
-                Some(OffsetExpiration::SinceCommit) => Ageing::SinceCommitted,
-                Some(OffsetExpiration::Since(since)) => Ageing::Since(since),
+                None => ExpirationCondition::Never,
+                Some(OffsetExpiration::SinceCommit) => ExpirationCondition::SinceCommit,
+                Some(OffsetExpiration::Since(since)) => ExpirationCondition::Since(since),
             },
             // Kafka counts from the commit, so an application loses the offsets of quiet partitions when it restarts.
-            Self::Consumer(group) if self.is_unused() => {
-                group.state().value().and_then(|value| value.empty_since).map_or(Ageing::Not, Ageing::Since)
-            }
-            Self::Consumer(_) => Ageing::SinceCommitted,
+            Self::Consumer(group) if self.is_unused() => group
+                .state()
+                .value()
+                .and_then(|value| value.empty_since)
+                .map_or(ExpirationCondition::Never, ExpirationCondition::Since),
+            Self::Consumer(_) => ExpirationCondition::SinceCommit,
         }
     }
 

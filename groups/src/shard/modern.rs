@@ -1,11 +1,11 @@
 //! Pure. The requests of consumer groups (KIP-848): one heartbeat for joining, staying and leaving.
 
-use super::{Answer, Clock, Group, GroupShard};
+use super::{CoordinatorTime, DelayedResponse, Group, GroupShard};
 use crate::{
-    classic::State,
+    classic::ClassicGroupState,
     consumer::{
-        self, ConsumerGroup, ConsumerGroupConfig, Described, GroupTimeouts, HeartbeatError, HeartbeatRequest,
-        Surroundings, Topics,
+        self, ConsumerGroup, ConsumerGroupConfig, ConsumerGroupDescription, GroupTimeouts, HeartbeatContext,
+        HeartbeatError, HeartbeatRequest, Topics,
     },
     effects::Effects,
     ids::{GroupId, MemberEpoch},
@@ -42,16 +42,16 @@ impl GroupShard {
         request: &HeartbeatRequest,
         topics: &dyn Topics,
         random: Uuid,
-        clock: Clock,
-    ) -> (Result<consumer::Answer, HeartbeatError>, Effects<Answer>) {
+        clock: CoordinatorTime,
+    ) -> (Result<consumer::HeartbeatResponse, HeartbeatError>, Effects<DelayedResponse>) {
         let mut effects = Effects::default();
         let (new, mut upgrade) = (ConsumerGroup::new(group.clone()), None);
-        let there = match self.groups.get(group) {
-            Some(Group::Consumer(there)) => there,
+        let existing = match self.groups.get(group) {
+            Some(Group::Consumer(existing)) => existing,
             Some(Group::Classic(_)) if request.member_epoch != MemberEpoch::JOIN => {
                 return (Err(HeartbeatError::GroupNotFound { group: group.clone() }), effects);
             }
-            Some(Group::Classic(classic)) if classic.state() != State::Empty => {
+            Some(Group::Classic(classic)) if classic.state() != ClassicGroupState::Empty => {
                 match self.upgrade(group, classic, topics) {
                     Ok(upgraded) => &upgrade.insert(upgraded).group,
                     Err(error) => return (Err(error), effects),
@@ -60,45 +60,45 @@ impl GroupShard {
             Some(Group::Classic(_)) | None => &new,
         };
         let config = self.overrides.get(group).unwrap_or(&self.config.consumer);
-        let surroundings = Surroundings { topics, config, wall: clock.wall, random };
-        let decided = match there.heartbeat(request, &surroundings) {
-            Ok(decided) => decided,
+        let context = HeartbeatContext { topics, config, wall: clock.wall, random };
+        let result = match existing.heartbeat(request, &context) {
+            Ok(result) => result,
             Err(error) => return (Err(error), effects),
         };
         if let Some(classic) = self.groups.get_mut(group).and_then(Group::classic_mut) {
-            effects = classic.give_up(clock.wall);
+            effects = classic.close_for_upgrade(clock.wall);
         }
         self.upgraded = upgrade.is_some();
         effects.records.extend(upgrade.into_iter().flat_map(|upgrade| upgrade.records));
-        self.heard = decided.heard.map(|heard| (group.clone(), heard));
+        self.pending_refresh = result.session.map(|session| (group.clone(), session));
         if request.member_epoch == MemberEpoch::LEAVE {
-            let going = BTreeSet::from([request.member.clone()]);
-            effects.extend(self.fence(group, &going, decided.records, topics, clock));
+            let departing = BTreeSet::from([request.member.clone()]);
+            effects.extend(self.fence(group, &departing, result.records, topics, clock));
         } else {
-            effects.records.extend(decided.records);
+            effects.records.extend(result.records);
         }
-        (Ok(decided.answer), effects)
+        (Ok(result.response), effects)
     }
 
     /// What was decided last is applied: the clocks of whoever was heard start again; where the group was a
     /// classic group until now, everybody's do.
-    pub fn decided(&mut self, clock: Clock) {
-        let Some((group, heard)) = self.heard.take() else { return };
+    pub fn on_applied(&mut self, clock: CoordinatorTime) {
+        let Some((group, session)) = self.pending_refresh.take() else { return };
         let is_upgraded = std::mem::take(&mut self.upgraded);
-        if let Some(Group::Consumer(there)) = self.groups.get_mut(&group) {
+        if let Some(Group::Consumer(existing)) = self.groups.get_mut(&group) {
             let config = self.overrides.get(&group).unwrap_or(&self.config.consumer);
             if is_upgraded {
-                there.on_loaded(clock.now, config);
+                existing.on_loaded(clock.now, config);
             }
-            there.on_heard(&heard, clock.now, config);
+            existing.refresh_session(&session, clock.now, config);
         }
-        self.note_due(&group);
+        self.schedule(&group);
     }
 
     /// ConsumerGroupDescribe, of one group, if there is such a consumer group.
-    pub fn describe_consumer(&self, group: &str, topics: &dyn Topics) -> Option<Described> {
-        let there = self.groups.get(group).and_then(Group::consumer)?;
-        Some(there.describe(topics, &self.config.consumer))
+    pub fn describe_consumer(&self, group: &str, topics: &dyn Topics) -> Option<ConsumerGroupDescription> {
+        let existing = self.groups.get(group).and_then(Group::consumer)?;
+        Some(existing.describe(topics, &self.config.consumer))
     }
 
     pub(super) fn apply_to_consumer_group(&mut self, record: &Record) {
@@ -113,12 +113,12 @@ impl GroupShard {
             Record::Offset { .. } | Record::ClassicGroup { .. } => return,
         };
         let new = || Group::Consumer(ConsumerGroup::new(group.clone()));
-        if let Group::Consumer(there) = self.groups.entry(group.clone()).or_insert_with(new) {
-            there.apply(record);
-            if there.is_absent() {
+        if let Group::Consumer(existing) = self.groups.entry(group.clone()).or_insert_with(new) {
+            existing.apply(record);
+            if existing.is_absent() {
                 self.groups.remove(&group);
             }
         }
-        self.note_due(&group);
+        self.schedule(&group);
     }
 }

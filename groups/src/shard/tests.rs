@@ -2,28 +2,31 @@ mod migrations;
 
 use super::*;
 use crate::{
-    classic::State,
-    consumer::{GroupTimeouts, HeartbeatRequest, InvalidRegex, Topic},
+    classic::ClassicGroupState,
+    consumer::{GroupTimeouts, HeartbeatRequest, InvalidRegex, TopicSpec},
     ids::MemberEpoch,
 };
 use protocol::ids::{MetadataOffset, Offset, PartitionIndex, TopicId};
 
-fn clock(now: u64) -> Clock {
+fn clock(now: u64) -> CoordinatorTime {
     let wall = WallMillis(1_000_000 + now as i64);
-    Clock { now: MonotonicMillis(now), wall, expiry: wall }
+    CoordinatorTime { now: MonotonicMillis(now), wall, expiry: wall }
 }
 
 fn shard() -> GroupShard {
-    let config =
-        Config { offsets_retention_ms: 60_000, offsets_retention_check_interval_ms: 1_000, ..Config::default() };
+    let config = GroupCoordinatorConfig {
+        offsets_retention_ms: 60_000,
+        offsets_retention_check_interval_ms: 1_000,
+        ..GroupCoordinatorConfig::default()
+    };
     let mut shard = GroupShard::new(config);
     let effects = shard.loaded(clock(0));
     assert_eq!(effects, Effects::default());
     shard
 }
 
-fn commit(partition: i32, offset: i64) -> Commit {
-    Commit {
+fn commit(partition: i32, offset: i64) -> PartitionCommit {
+    PartitionCommit {
         topic: "orders".into(),
         topic_id: ORDERS,
         partition: PartitionIndex(partition),
@@ -33,14 +36,14 @@ fn commit(partition: i32, offset: i64) -> Commit {
     }
 }
 
-fn nobody() -> Committer {
+fn non_member() -> Committer {
     Committer { member: MemberId::default(), instance: None, generation_or_member_epoch: -1, api_version: 8 }
 }
 
 /// Commits for whoever assigns its partitions by itself, and applies what comes of it.
 fn committed(shard: &mut GroupShard, group: &str, now: u64) -> Vec<Record> {
-    let (told, effects) = shard.commit(&group.into(), &nobody(), vec![commit(0, 7)], None, &Orders, clock(now));
-    assert_eq!(told, Ok(vec![ErrorCode::None]));
+    let (result, effects) = shard.commit(&group.into(), &non_member(), vec![commit(0, 7)], None, &Orders, clock(now));
+    assert_eq!(result, Ok(vec![ErrorCode::None]));
     effects.records.iter().for_each(|record| shard.apply(record));
     effects.records
 }
@@ -61,45 +64,45 @@ fn join(member: &str) -> JoinRequest {
 }
 
 #[test]
-fn whoever_only_commits_has_a_group_until_its_offsets_are_too_old() {
+fn simple_group_exists_until_its_offsets_expire() {
     let mut shard = shard();
     committed(&mut shard, "g", 500);
     assert_eq!(shard.list().len(), 1);
-    assert_eq!(shard.describe("g").map(|described| described.state), Some(State::Empty));
-    let forgotten = |shard: &mut GroupShard, now| {
+    assert_eq!(shard.describe("g").map(|described| described.state), Some(ClassicGroupState::Empty));
+    let tombstones = |shard: &mut GroupShard, now| {
         let effects = shard.expire(clock(now), &Orders);
         effects.records.iter().for_each(|record| shard.apply(record));
         effects.records.len()
     };
-    assert_eq!(forgotten(&mut shard, 60_000), 0);
+    assert_eq!(tombstones(&mut shard, 60_000), 0);
     // The offset, and the group of which nothing is left.
-    assert_eq!(forgotten(&mut shard, 61_000), 2);
+    assert_eq!(tombstones(&mut shard, 61_000), 2);
     assert_eq!((shard.list(), shard.offsets_of("g")), (vec![], None));
 }
 
 #[test]
-fn a_group_that_is_not_there_takes_no_commit_of_a_member() {
+fn commit_with_generation_is_rejected_when_group_does_not_exist() {
     let mut shard = shard();
-    let claim = Committer { member: "m".into(), generation_or_member_epoch: 3, ..nobody() };
-    let (told, effects) = shard.commit(&"g".into(), &claim, vec![commit(0, 7)], None, &Orders, clock(0));
-    assert_eq!(told, Err(ErrorCode::IllegalGeneration));
+    let committer = Committer { member: "m".into(), generation_or_member_epoch: 3, ..non_member() };
+    let (result, effects) = shard.commit(&"g".into(), &committer, vec![commit(0, 7)], None, &Orders, clock(0));
+    assert_eq!(result, Err(ErrorCode::IllegalGeneration));
     assert_eq!((effects, shard.list()), (Effects::default(), vec![]));
 }
 
 #[test]
-fn a_text_that_is_too_long_is_refused_by_itself() {
+fn commit_rejects_only_partition_with_oversized_metadata() {
     let mut shard = shard();
-    let long = Commit { metadata: "x".repeat(4_097), ..commit(1, 8) };
-    let (told, effects) = shard.commit(&"g".into(), &nobody(), vec![commit(0, 7), long], None, &Orders, clock(0));
-    assert_eq!(told, Ok(vec![ErrorCode::None, ErrorCode::OffsetMetadataTooLarge]));
+    let long = PartitionCommit { metadata: "x".repeat(4_097), ..commit(1, 8) };
+    let (result, effects) = shard.commit(&"g".into(), &non_member(), vec![commit(0, 7), long], None, &Orders, clock(0));
+    assert_eq!(result, Ok(vec![ErrorCode::None, ErrorCode::OffsetMetadataTooLarge]));
     assert_eq!(effects.records.len(), 1);
 }
 
 #[test]
-fn what_was_recorded_is_loaded_in_any_order() {
+fn load_restores_offsets_and_ignores_orphan_tombstones() {
     let mut first = shard();
     let records = committed(&mut first, "g", 500);
-    let mut other = GroupShard::new(Config::default());
+    let mut other = GroupShard::new(GroupCoordinatorConfig::default());
     other.load(Record::Offset { group: "g".into(), topic: "orders".into(), partition: PartitionIndex(9), value: None });
     other.load(Record::ClassicGroup { group: "never".into(), value: None });
     records.into_iter().for_each(|record| other.load(record));
@@ -109,35 +112,39 @@ fn what_was_recorded_is_loaded_in_any_order() {
 }
 
 #[test]
-fn a_group_that_only_keeps_offsets_is_deleted_with_them() {
+fn delete_removes_simple_group_and_its_offsets() {
     let mut shard = shard();
     committed(&mut shard, "g", 500);
-    let (told, effects) = shard.delete("g", clock(600));
-    assert_eq!((told, effects.records.len()), (Ok(()), 2));
+    let (result, effects) = shard.delete("g", clock(600));
+    assert_eq!((result, effects.records.len()), (Ok(()), 2));
     effects.records.iter().for_each(|record| shard.apply(record));
     assert_eq!(shard.delete("g", clock(700)).0, Err(ErrorCode::GroupIdNotFound));
 }
 
 #[test]
-fn whoever_is_given_an_id_and_never_comes_back_leaves_nothing_behind() {
+fn group_is_dropped_when_its_only_pending_member_expires() {
     let mut shard = shard();
     for number in 0..50_u128 {
         let group = GroupId::from(format!("g{number}"));
         let effects = shard.join(&group, join(""), Ticket(number as u64), Uuid::from_u128(number), &Orders, clock(0));
-        assert!(matches!(&effects.answers[..], [(_, Answer::Join(told))] if told.error == ErrorCode::MemberIdRequired));
+        assert!(
+            matches!(&effects.responses[..], [(_, DelayedResponse::Join(result))] if result.error == ErrorCode::MemberIdRequired)
+        );
     }
     assert_eq!(shard.groups.len(), 50);
     let _ = shard.expire(clock(10_001), &Orders);
-    assert_eq!((shard.groups.len(), shard.due.len(), shard.due_of.len()), (0, 0, 0));
+    assert_eq!((shard.groups.len(), shard.due.len(), shard.due_by_group.len()), (0, 0, 0));
 }
 
 #[test]
-fn a_member_of_nothing_is_unknown() {
+fn classic_requests_return_unknown_member_id_when_group_does_not_exist() {
     let mut shard = shard();
     let effects = shard.join(&"g".into(), join("somebody"), Ticket(1), Uuid::nil(), &Orders, clock(0));
-    assert!(matches!(&effects.answers[..], [(_, Answer::Join(told))] if told.error == ErrorCode::UnknownMemberId));
-    let beat = shard.heartbeat(&"g".into(), &"somebody".into(), None, Generation(1), clock(0));
-    assert_eq!(beat, Err(ErrorCode::UnknownMemberId));
+    assert!(
+        matches!(&effects.responses[..], [(_, DelayedResponse::Join(result))] if result.error == ErrorCode::UnknownMemberId)
+    );
+    let heartbeat = shard.heartbeat(&"g".into(), &"somebody".into(), None, Generation(1), clock(0));
+    assert_eq!(heartbeat, Err(ErrorCode::UnknownMemberId));
     assert_eq!(shard.leave(&"g".into(), vec![], &Orders, clock(0)).0, Err(ErrorCode::UnknownMemberId));
     assert!(shard.list().is_empty());
 }
@@ -148,8 +155,8 @@ struct Orders;
 const ORDERS: TopicId = TopicId(Uuid::from_u128(7));
 
 impl Topics for Orders {
-    fn topic(&self, name: &TopicName) -> Option<Topic> {
-        (&**name == "orders").then_some(Topic { id: ORDERS, partitions: 3 })
+    fn topic(&self, name: &TopicName) -> Option<TopicSpec> {
+        (&**name == "orders").then_some(TopicSpec { id: ORDERS, partitions: 3 })
     }
 
     fn name(&self, id: TopicId) -> Option<TopicName> {
@@ -169,7 +176,7 @@ impl Topics for Orders {
     }
 }
 
-fn beat(member: &str, epoch: i32) -> HeartbeatRequest {
+fn heartbeat(member: &str, epoch: i32) -> HeartbeatRequest {
     HeartbeatRequest {
         api_version: 1,
         member: member.into(),
@@ -187,17 +194,17 @@ fn beat(member: &str, epoch: i32) -> HeartbeatRequest {
 }
 
 /// Decides a heartbeat as the coordinator does: records are applied before clocks start.
-fn heard(shard: &mut GroupShard, request: &HeartbeatRequest, now: u64) -> (Result<i32, ErrorCode>, Vec<Record>) {
-    let (told, effects) = shard.consumer_heartbeat(&"g".into(), request, &Orders, Uuid::nil(), clock(now));
+fn send(shard: &mut GroupShard, request: &HeartbeatRequest, now: u64) -> (Result<i32, ErrorCode>, Vec<Record>) {
+    let (result, effects) = shard.consumer_heartbeat(&"g".into(), request, &Orders, Uuid::nil(), clock(now));
     effects.records.iter().for_each(|record| shard.apply(record));
-    shard.decided(clock(now));
-    (told.map(|answer| answer.member_epoch.0).map_err(|error| error.code()), effects.records)
+    shard.on_applied(clock(now));
+    (result.map(|response| response.member_epoch.0).map_err(|error| error.code()), effects.records)
 }
 
 #[test]
-fn a_consumer_group_is_joined_listed_missed_and_deleted() {
+fn consumer_group_is_listed_and_deleted_after_its_member_expires() {
     let mut shard = shard();
-    let (epoch, records) = heard(&mut shard, &beat("m", 0), 0);
+    let (epoch, records) = send(&mut shard, &heartbeat("m", 0), 0);
     assert_eq!(epoch, Ok(1));
     assert!(records.len() >= 4, "{records:?}");
     let listed = &shard.list()[0];
@@ -210,20 +217,20 @@ fn a_consumer_group_is_joined_listed_missed_and_deleted() {
     let effects = shard.expire(clock(45_000), &Orders);
     effects.records.iter().for_each(|record| shard.apply(record));
     assert_eq!(shard.list().first().map(|listed| listed.state), Some("Empty"));
-    let (told, effects) = shard.delete("g", clock(45_001));
-    assert_eq!(told, Ok(()));
+    let (result, effects) = shard.delete("g", clock(45_001));
+    assert_eq!(result, Ok(()));
     effects.records.iter().for_each(|record| shard.apply(record));
     assert!(shard.list().is_empty() && shard.due.is_empty());
 }
 
 #[test]
-fn member_expires_by_the_session_timeout_of_its_group_when_the_group_sets_one() {
+fn member_expires_by_group_session_timeout_when_overridden() {
     let timeouts =
         GroupTimeouts { session_timeout: Some(std::time::Duration::from_secs(10)), heartbeat_interval: None };
     for restarts_sessions in [false, true] {
         let mut shard = shard();
         shard.configure_group("g".into(), timeouts);
-        assert_eq!(heard(&mut shard, &beat("m", 0), 0).0, Ok(1));
+        assert_eq!(send(&mut shard, &heartbeat("m", 0), 0).0, Ok(1));
         if restarts_sessions {
             shard.restart_consumer_sessions(MonotonicMillis(0));
         }
@@ -233,12 +240,13 @@ fn member_expires_by_the_session_timeout_of_its_group_when_the_group_sets_one() 
 }
 
 #[test]
-fn a_commit_names_the_epoch_of_its_member() {
+fn offset_commit_and_fetch_validate_member_epoch() {
     let mut shard = shard();
-    assert_eq!(heard(&mut shard, &beat("m", 0), 0).0, Ok(1));
+    assert_eq!(send(&mut shard, &heartbeat("m", 0), 0).0, Ok(1));
     let commits = |shard: &mut GroupShard, epoch| {
-        let who = Committer { member: "m".into(), generation_or_member_epoch: epoch, api_version: 9, ..nobody() };
-        shard.commit(&"g".into(), &who, vec![commit(0, 7)], None, &Orders, clock(1)).0
+        let committer =
+            Committer { member: "m".into(), generation_or_member_epoch: epoch, api_version: 9, ..non_member() };
+        shard.commit(&"g".into(), &committer, vec![commit(0, 7)], None, &Orders, clock(1)).0
     };
     assert_eq!(commits(&mut shard, 1), Ok(vec![ErrorCode::None]));
     assert_eq!(commits(&mut shard, 0), Err(ErrorCode::StaleMemberEpoch));
@@ -248,62 +256,64 @@ fn a_commit_names_the_epoch_of_its_member() {
 }
 
 #[test]
-fn a_group_changes_its_protocol_while_it_is_empty() {
+fn empty_group_changes_protocol_and_keeps_offsets() {
     let mut shard = shard();
     committed(&mut shard, "g", 0);
-    assert_eq!(heard(&mut shard, &beat("m", 5), 1).0, Err(ErrorCode::GroupIdNotFound));
-    let (epoch, records) = heard(&mut shard, &beat("m", 0), 2);
+    assert_eq!(send(&mut shard, &heartbeat("m", 5), 1).0, Err(ErrorCode::GroupIdNotFound));
+    let (epoch, records) = send(&mut shard, &heartbeat("m", 0), 2);
     assert_eq!(epoch, Ok(1));
     assert!(matches!(records[0], Record::ClassicGroup { value: None, .. }));
     assert_eq!(shard.list()[0].group_type, GroupType::Consumer);
-    assert_eq!(heard(&mut shard, &HeartbeatRequest { topics: None, ..beat("m", -1) }, 4).0, Ok(-1));
+    assert_eq!(send(&mut shard, &HeartbeatRequest { topics: None, ..heartbeat("m", -1) }, 4).0, Ok(-1));
     let joined = shard.join(&"g".into(), join(""), Ticket(2), Uuid::from_u128(2), &Orders, clock(5));
     joined.records.iter().for_each(|record| shard.apply(record));
-    assert!(matches!(&joined.answers[..], [(_, Answer::Join(told))] if told.error == ErrorCode::MemberIdRequired));
+    assert!(
+        matches!(&joined.responses[..], [(_, DelayedResponse::Join(result))] if result.error == ErrorCode::MemberIdRequired)
+    );
     assert_eq!(shard.list()[0].group_type, GroupType::Classic);
     assert_eq!(shard.offsets_of("g").map(|topics| topics.len()), Some(1));
 }
 
 #[test]
-fn a_consumer_group_is_loaded_as_it_was() {
+fn load_restores_consumer_group_and_starts_timers() {
     let mut first = shard();
-    let mut records = heard(&mut first, &beat("m", 0), 0).1;
-    records.extend(heard(&mut first, &beat("n", 0), 1).1);
-    let mut other = GroupShard::new(Config::default());
+    let mut records = send(&mut first, &heartbeat("m", 0), 0).1;
+    records.extend(send(&mut first, &heartbeat("n", 0), 1).1);
+    let mut other = GroupShard::new(GroupCoordinatorConfig::default());
     records.into_iter().for_each(|record| other.load(record));
     let _ = other.loaded(clock(9));
     assert_eq!(other.list(), first.list());
     let state = |shard: &GroupShard| shard.groups["g"].consumer().map(|group| group.state().clone());
     assert_eq!(state(&other), state(&first));
-    assert!(other.due_of.contains_key("g"));
+    assert!(other.due_by_group.contains_key("g"));
 }
 
 #[test]
-fn consumer_group_refuses_a_classic_join_that_no_record_holds() {
+fn consumer_group_rejects_classic_join_that_exceeds_record_limit() {
     let mut shard = shard();
     shard.config.consumer.record_bytes_max = 10_000;
-    assert_eq!(heard(&mut shard, &beat("m", 0), 0).0, Ok(1));
+    assert_eq!(send(&mut shard, &heartbeat("m", 0), 0).0, Ok(1));
     let request = JoinRequest { protocols: vec![("range".into(), vec![0; 20_000].into())], ..join("n") };
     let joined = shard.join(&"g".into(), request, Ticket(1), Uuid::nil(), &Orders, clock(1));
     assert!(
-        matches!(&joined.answers[..], [(_, Answer::Join(response))] if response.error == ErrorCode::GroupMaxSizeReached)
+        matches!(&joined.responses[..], [(_, DelayedResponse::Join(response))] if response.error == ErrorCode::GroupMaxSizeReached)
     );
     assert_eq!(joined.records, []);
 }
 
 #[test]
-fn commit_is_refused_when_its_topic_was_recreated_meanwhile() {
-    let stale = Commit { topic_id: TopicId(Uuid::max()), ..commit(0, 7) };
-    let (codes, effects) = shard().commit(&"g".into(), &nobody(), vec![stale], None, &Orders, clock(0));
+fn commit_is_rejected_when_topic_was_recreated() {
+    let stale = PartitionCommit { topic_id: TopicId(Uuid::max()), ..commit(0, 7) };
+    let (codes, effects) = shard().commit(&"g".into(), &non_member(), vec![stale], None, &Orders, clock(0));
     assert_eq!((codes, effects.records), (Ok(vec![ErrorCode::UnknownTopicOrPartition]), vec![]));
 }
 
 #[test]
-fn offset_retention_of_a_consumer_group_starts_when_it_is_empty_and_survives_a_failover() {
+fn offset_retention_starts_when_consumer_group_is_empty_and_survives_failover() {
     let mut first = shard();
     let mut log = committed(&mut first, "g", 0);
-    log.extend(heard(&mut first, &beat("m", 0), 0).1);
-    log.extend(heard(&mut first, &HeartbeatRequest { topics: None, ..beat("m", -1) }, 100_000).1);
+    log.extend(send(&mut first, &heartbeat("m", 0), 0).1);
+    log.extend(send(&mut first, &HeartbeatRequest { topics: None, ..heartbeat("m", -1) }, 100_000).1);
     log.extend(first.expire(clock(101_000), &Orders).records);
     let mut second = GroupShard::new(first.config.clone());
     for (key, value) in log.iter().map(Record::encode) {

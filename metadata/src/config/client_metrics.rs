@@ -1,6 +1,6 @@
 //! Pure. Validates the settings of a client metrics subscription (KIP-714).
 
-use super::keys::{self, Scope};
+use super::keys::{self, ConfigScope};
 use super::values::{ConfigError, parse_list, parse_long};
 use protocol::error_code::ErrorCode;
 use regex_syntax::ast::{ErrorKind, parse::Parser};
@@ -47,17 +47,18 @@ impl SubscriptionError {
 ///
 /// # Errors
 /// See [`SubscriptionError`].
-pub fn validate(settings: &BTreeMap<String, String>) -> Result<(), SubscriptionError> {
-    for (name, value) in settings {
-        let key = keys::find(Scope::ClientMetrics, name).ok_or_else(|| SubscriptionError::UnknownKey(name.clone()))?;
+pub fn validate(configs: &BTreeMap<String, String>) -> Result<(), SubscriptionError> {
+    for (name, value) in configs {
+        let key =
+            keys::find(ConfigScope::ClientMetrics, name).ok_or_else(|| SubscriptionError::UnknownKey(name.clone()))?;
         key.check(value)?;
     }
-    if let Some(interval_ms) = settings.get("interval.ms").and_then(|value| parse_long(value))
+    if let Some(interval_ms) = configs.get("interval.ms").and_then(|value| parse_long(value))
         && !(100..=3_600_000).contains(&interval_ms)
     {
         return Err(SubscriptionError::Interval(interval_ms));
     }
-    let mut patterns = parse_list(settings.get("match").map_or("", String::as_str));
+    let mut patterns = parse_list(configs.get("match").map_or("", String::as_str));
     match patterns.find(|pattern| !is_pattern(pattern)) {
         Some(pattern) => Err(SubscriptionError::Pattern(pattern.to_owned())),
         None => Ok(()),
@@ -79,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn validation_returns_the_error_code_of_kafka_for_each_invalid_setting() {
+    fn validation_returns_kafka_error_code_for_each_invalid_config() {
         for (name, value, expected) in [
             ("metrics", "*", None),
             ("interval.ms", "100", None),
@@ -91,8 +92,8 @@ mod tests {
             ("match", "colour=red", Some(ErrorCode::InvalidConfig)),
             ("match", "client_id=(", Some(ErrorCode::InvalidConfig)),
         ] {
-            let settings = BTreeMap::from([(name.to_owned(), value.to_owned())]);
-            assert_eq!(validate(&settings).err().map(|error| error.error_code()), expected, "{name}={value}");
+            let configs = BTreeMap::from([(name.to_owned(), value.to_owned())]);
+            assert_eq!(validate(&configs).err().map(|error| error.error_code()), expected, "{name}={value}");
         }
     }
 }

@@ -2,14 +2,16 @@
 
 use super::Properties;
 use super::dynamic::is_dynamic;
-use super::effective::{Candidate, ConfigSource, Layers, broker_candidates, broker_synonyms, topic_candidates};
-use super::keys::{self, Key, Kind, Scope};
+use super::effective::{
+    ConfigCandidate, ConfigLayers, ConfigSource, broker_candidates, broker_synonyms, topic_candidates,
+};
+use super::keys::{self, ConfigKey, ConfigScope, ConfigType};
 use crate::{image::Image, record::ConfigResource};
 use protocol::ids::BrokerId;
 
 /// One setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Described {
+pub struct DescribedConfig {
     /// The key.
     pub name: &'static str,
     /// The value that holds; `None` where there is none, or where it is secret.
@@ -21,7 +23,7 @@ pub struct Described {
     /// Whether it is secret.
     pub sensitive: bool,
     /// The kind of its values.
-    pub kind: Kind,
+    pub kind: ConfigType,
     /// One sentence about it.
     pub documentation: Option<&'static str>,
     /// Every value that was given, the one that holds first.
@@ -41,29 +43,30 @@ pub struct DescribedSynonym {
 
 /// The settings of a topic, on the node whose static settings these are; internal keys only where they were given
 /// (`ConfigHelper.describeConfigs`).
-pub fn topic(image: &Image, properties: &Properties, name: &str) -> Vec<Described> {
-    let layers = Layers::of_topic(image, properties, name);
+pub fn topic(image: &Image, properties: &Properties, name: &str) -> Vec<DescribedConfig> {
+    let layers = ConfigLayers::for_topic(image, properties, name);
     let describe_key = |key| {
         let candidates = topic_candidates(&layers, key);
         (!key.internal || !candidates.is_empty()).then(|| describe(key, candidates.first().cloned(), candidates, false))
     };
-    keys::all(Scope::Topic).filter_map(describe_key).collect()
+    keys::all(ConfigScope::Topic).filter_map(describe_key).collect()
 }
 
 /// The settings of a broker, which must be the node whose static settings these are; with `None`, the dynamic settings
 /// of all brokers, and only those that were given.
-pub fn broker(image: &Image, properties: &Properties, broker: Option<BrokerId>) -> Vec<Described> {
-    let layers = Layers::of_broker(image, properties, broker);
-    let mut described: Vec<Described> = Vec::new();
-    for key in keys::all(Scope::Broker) {
+pub fn broker(image: &Image, properties: &Properties, broker: Option<BrokerId>) -> Vec<DescribedConfig> {
+    let layers = ConfigLayers::for_broker(image, properties, broker);
+    let mut described: Vec<DescribedConfig> = Vec::new();
+    for key in keys::all(ConfigScope::Broker) {
         let (mut candidates, mut synonyms) = (broker_candidates(&layers, key), broker_synonyms(&layers, key));
         if broker.is_none() {
-            let of_all = |candidate: &Candidate| candidate.source == ConfigSource::DynamicDefaultBroker;
-            candidates.retain(of_all);
-            synonyms.retain(of_all);
+            let is_cluster_default =
+                |candidate: &ConfigCandidate| candidate.source == ConfigSource::DynamicDefaultBroker;
+            candidates.retain(is_cluster_default);
+            synonyms.retain(is_cluster_default);
         }
-        let given = candidates.iter().any(|candidate| candidate.source != ConfigSource::Default);
-        if given || (broker.is_some() && !key.internal) {
+        let is_set = candidates.iter().any(|candidate| candidate.source != ConfigSource::Default);
+        if is_set || (broker.is_some() && !key.internal) {
             described.push(describe(key, candidates.into_iter().next(), synonyms, !is_dynamic(key)));
         }
     }
@@ -73,55 +76,60 @@ pub fn broker(image: &Image, properties: &Properties, broker: Option<BrokerId>) 
 
 /// The settings of a group, whether or not it exists: its own value, then the values of the broker key with the prefix
 /// `group.`, or the default where there is no such key (`ConfigHelper.createGroupConfigEntry`).
-pub fn group(image: &Image, properties: &Properties, name: &str) -> Vec<Described> {
-    let layers = Layers::of_broker(image, properties, properties.node_id());
+pub fn group(image: &Image, properties: &Properties, name: &str) -> Vec<DescribedConfig> {
+    let layers = ConfigLayers::for_broker(image, properties, properties.node_id());
     let resource = ConfigResource::Group(name.to_owned());
-    let describe_key = |key: &'static Key| {
-        let own = candidate(key, image.configs.get(&resource, key.name), ConfigSource::DynamicGroup);
-        let mut candidates: Vec<Candidate> = own.into_iter().collect();
-        match keys::find(Scope::Broker, &format!("group.{}", key.name)) {
+    let describe_key = |key: &'static ConfigKey| {
+        let overridden = candidate(key, image.configs.get(&resource, key.name), ConfigSource::DynamicGroup);
+        let mut candidates: Vec<ConfigCandidate> = overridden.into_iter().collect();
+        match keys::find(ConfigScope::Broker, &format!("group.{}", key.name)) {
             Some(broker_key) => candidates.extend(broker_candidates(&layers, broker_key)),
             None => candidates.extend(candidate(key, key.default, ConfigSource::Default)),
         }
         describe(key, candidates.first().cloned(), candidates, false)
     };
-    keys::all(Scope::Group).map(describe_key).collect()
+    keys::all(ConfigScope::Group).map(describe_key).collect()
 }
 
 /// The settings of a client metrics subscription, whether or not it exists. A default is not listed as a synonym
 /// (`ConfigHelper.createClientMetricsConfigEntry`).
-pub fn client_metrics(image: &Image, name: &str) -> Vec<Described> {
+pub fn client_metrics(image: &Image, name: &str) -> Vec<DescribedConfig> {
     let resource = ConfigResource::ClientMetrics(name.to_owned());
-    let describe_key = |key: &'static Key| {
-        let own = candidate(key, image.configs.get(&resource, key.name), ConfigSource::DynamicClientMetrics);
-        let holds = own.clone().or_else(|| candidate(key, key.default, ConfigSource::Default));
-        describe(key, holds, own.into_iter().collect(), false)
+    let describe_key = |key: &'static ConfigKey| {
+        let overridden = candidate(key, image.configs.get(&resource, key.name), ConfigSource::DynamicClientMetrics);
+        let effective = overridden.clone().or_else(|| candidate(key, key.default, ConfigSource::Default));
+        describe(key, effective, overridden.into_iter().collect(), false)
     };
-    keys::all(Scope::ClientMetrics).map(describe_key).collect()
+    keys::all(ConfigScope::ClientMetrics).map(describe_key).collect()
 }
 
-fn candidate(key: &'static Key, value: Option<&str>, source: ConfigSource) -> Option<Candidate> {
-    value.map(|value| Candidate { name: key.name, value: value.to_owned(), given: value.to_owned(), source })
+fn candidate(key: &'static ConfigKey, value: Option<&str>, source: ConfigSource) -> Option<ConfigCandidate> {
+    value.map(|value| ConfigCandidate { name: key.name, value: value.to_owned(), raw: value.to_owned(), source })
 }
 
 /// What is said of a key that Kafka knows and that has no sentence of its own.
-const WITHOUT_EFFECT: &str = "Known to Kafka; has no effect here.";
+const NO_EFFECT_DOC: &str = "Known to Kafka; has no effect here.";
 
-fn describe(key: &'static Key, holds: Option<Candidate>, synonyms: Vec<Candidate>, read_only: bool) -> Described {
+fn describe(
+    key: &'static ConfigKey,
+    effective: Option<ConfigCandidate>,
+    synonyms: Vec<ConfigCandidate>,
+    read_only: bool,
+) -> DescribedConfig {
     let show = |value: String| (!key.is_sensitive()).then_some(value);
-    let synonym = |candidate: Candidate| DescribedSynonym {
+    let synonym = |candidate: ConfigCandidate| DescribedSynonym {
         name: candidate.name,
-        value: show(candidate.given),
+        value: show(candidate.raw),
         source: candidate.source,
     };
-    Described {
+    DescribedConfig {
         name: key.name,
-        source: holds.as_ref().map_or(ConfigSource::Default, |candidate| candidate.source),
-        value: holds.and_then(|candidate| show(candidate.value)),
+        source: effective.as_ref().map_or(ConfigSource::Default, |candidate| candidate.source),
+        value: effective.and_then(|candidate| show(candidate.value)),
         read_only,
         sensitive: key.is_sensitive(),
         kind: key.kind,
-        documentation: Some(if key.documentation.is_empty() { WITHOUT_EFFECT } else { key.documentation }),
+        documentation: Some(if key.documentation.is_empty() { NO_EFFECT_DOC } else { key.documentation }),
         synonyms: synonyms.into_iter().map(synonym).collect(),
     }
 }

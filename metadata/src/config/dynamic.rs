@@ -3,13 +3,13 @@
 //! What Kafka can change and gregor reads only at its start (listeners, their certificates) is not here: to take such a
 //! setting would be to promise what does not happen.
 
-use super::keys::{self, Key, Scope};
-use super::values::{ConfigError, known};
+use super::keys::{self, ConfigKey, ConfigScope};
+use super::values::{ConfigError, lookup_key};
 use std::collections::BTreeMap;
 
 /// Beside the keys that topics fall back on, those that Kafka changes in a running broker and that either take effect
 /// here at once or have none to take (`DynamicBrokerConfig.AllDynamicConfigs`).
-const BEYOND_TOPICS: &[&str] = &[
+const OTHER_DYNAMIC_KEYS: &[&str] = &[
     "background.threads",
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",
@@ -34,9 +34,9 @@ const BEYOND_TOPICS: &[&str] = &[
 
 /// Whether a change of this broker key takes effect without a restart. Of several keys that stand in for one of a topic
 /// only the first may change, as in Kafka: `log.retention.ms`, and not `log.retention.hours`.
-pub fn is_dynamic(key: &Key) -> bool {
+pub fn is_dynamic(key: &ConfigKey) -> bool {
     let first = |topic_key| keys::synonyms(topic_key).first().is_some_and(|synonym| synonym.name == key.name);
-    keys::stands_in_for(key.name).any(first) || BEYOND_TOPICS.contains(&key.name)
+    keys::topic_keys_for(key.name).any(first) || OTHER_DYNAMIC_KEYS.contains(&key.name)
 }
 
 /// Judges the dynamic settings that a broker, or all brokers, are to have (`DynamicBrokerConfig.validateConfigs`).
@@ -44,36 +44,36 @@ pub fn is_dynamic(key: &Key) -> bool {
 /// # Errors
 /// A key that only a restart can change, an unknown key (which Kafka takes, and which could only be a mistake here), a
 /// value that its key does not take.
-pub fn validate(settings: &BTreeMap<String, String>) -> Result<(), ConfigError> {
-    let fixed = |name: &&String| keys::find(Scope::Broker, name).is_some_and(|key| !is_dynamic(key));
-    let read_only: Vec<String> = settings.keys().filter(fixed).cloned().collect();
+pub fn validate(configs: &BTreeMap<String, String>) -> Result<(), ConfigError> {
+    let is_read_only = |name: &&String| keys::find(ConfigScope::Broker, name).is_some_and(|key| !is_dynamic(key));
+    let read_only: Vec<String> = configs.keys().filter(is_read_only).cloned().collect();
     if !read_only.is_empty() {
         return Err(ConfigError::ReadOnly { keys: read_only });
     }
-    settings.iter().try_for_each(|(name, value)| known(Scope::Broker, name)?.check(value))
+    configs.iter().try_for_each(|(name, value)| lookup_key(ConfigScope::Broker, name)?.check(value))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn refusal(name: &str, value: &str) -> String {
-        let settings = BTreeMap::from([(name.to_owned(), value.to_owned())]);
-        validate(&settings).err().map_or_else(|| "taken".to_owned(), |error| error.to_string())
+    fn validation_result(name: &str, value: &str) -> String {
+        let configs = BTreeMap::from([(name.to_owned(), value.to_owned())]);
+        validate(&configs).err().map_or_else(|| "taken".to_owned(), |error| error.to_string())
     }
 
     #[test]
-    fn only_what_a_running_broker_can_change_is_taken() {
-        let refusals = [
-            refusal("log.retention.ms", "1000"),
-            refusal("log.retention.hours", "1"),
-            refusal("message.max.bytes", "many"),
-            refusal("node.id", "7"),
-            refusal("log.retenton.ms", "7"),
-            refusal("num.io.threads", "16"),
-            refusal("leader.replication.throttled.rate", "-1"),
+    fn validation_accepts_only_valid_dynamic_configs() {
+        let results = [
+            validation_result("log.retention.ms", "1000"),
+            validation_result("log.retention.hours", "1"),
+            validation_result("message.max.bytes", "many"),
+            validation_result("node.id", "7"),
+            validation_result("log.retenton.ms", "7"),
+            validation_result("num.io.threads", "16"),
+            validation_result("leader.replication.throttled.rate", "-1"),
         ];
-        insta::assert_snapshot!(refusals.join("\n"), @"
+        insta::assert_snapshot!(results.join("\n"), @"
         taken
         Cannot update these configs dynamically: Set(log.retention.hours)
         Invalid value many for configuration message.max.bytes: Not a number of type INT
@@ -85,9 +85,9 @@ mod tests {
     }
 
     #[test]
-    fn every_dynamic_key_is_a_broker_key() {
-        for name in BEYOND_TOPICS {
-            assert!(keys::find(Scope::Broker, name).is_some(), "{name}");
+    fn dynamic_keys_are_all_broker_keys() {
+        for name in OTHER_DYNAMIC_KEYS {
+            assert!(keys::find(ConfigScope::Broker, name).is_some(), "{name}");
         }
     }
 }

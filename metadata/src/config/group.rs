@@ -1,8 +1,8 @@
 //! Pure. Validates the dynamic settings of a group (KIP-848).
 
 use super::Properties;
-use super::keys::{GROUP_LIMITS, Scope};
-use super::values::{ConfigError, known, parse_long};
+use super::keys::{ConfigScope, GROUP_LIMITS};
+use super::values::{ConfigError, lookup_key, parse_long};
 use std::collections::BTreeMap;
 
 const AUTO_OFFSET_RESET: &str = "share.auto.offset.reset";
@@ -12,14 +12,14 @@ const AUTO_OFFSET_RESET: &str = "share.auto.offset.reset";
 /// # Errors
 /// An unknown key, an invalid value, a value outside the node's limits, or a session timeout that is not above the
 /// heartbeat interval. All are `INVALID_CONFIG`.
-pub fn validate(settings: &BTreeMap<String, String>, properties: &Properties) -> Result<(), ConfigError> {
-    settings.iter().try_for_each(|(name, value)| known(Scope::Group, name)?.check(value))?;
-    if let Some(value) = settings.get(AUTO_OFFSET_RESET) {
+pub fn validate(configs: &BTreeMap<String, String>, properties: &Properties) -> Result<(), ConfigError> {
+    configs.iter().try_for_each(|(name, value)| lookup_key(ConfigScope::Group, name)?.check(value))?;
+    if let Some(value) = configs.get(AUTO_OFFSET_RESET) {
         check_auto_offset_reset(value)?;
     }
-    let own = |name: &str| settings.get(name).and_then(|value| parse_long(value));
+    let overridden = |name: &str| configs.get(name).and_then(|value| parse_long(value));
     for &(name, min, max) in GROUP_LIMITS {
-        let Some(value) = own(name) else { continue };
+        let Some(value) = overridden(name) else { continue };
         if let Some(min) = min
             && value < properties.long(min)
         {
@@ -29,11 +29,11 @@ pub fn validate(settings: &BTreeMap<String, String>, properties: &Properties) ->
             return Err(ConfigError::Conflict(format!("{name} must be less than or equal to {max}")));
         }
     }
-    let effective = |name: &str| own(name).unwrap_or_else(|| properties.long(&format!("group.{name}")));
+    let effective = |name: &str| overridden(name).unwrap_or_else(|| properties.long(&format!("group.{name}")));
     for protocol in ["consumer", "share", "streams"] {
         let (session, heartbeat) =
             (format!("{protocol}.session.timeout.ms"), format!("{protocol}.heartbeat.interval.ms"));
-        let is_set = settings.contains_key(&session) || settings.contains_key(&heartbeat);
+        let is_set = configs.contains_key(&session) || configs.contains_key(&heartbeat);
         if is_set && effective(&session) <= effective(&heartbeat) {
             return Err(ConfigError::Conflict(format!("{session} must be greater than {heartbeat}")));
         }
@@ -84,19 +84,19 @@ mod tests {
     use crate::config::keys;
 
     fn error(properties: &Properties, name: &str, value: &str) -> String {
-        let settings = BTreeMap::from([(name.to_owned(), value.to_owned())]);
-        validate(&settings, properties).err().map(|error| error.to_string()).unwrap_or_default()
+        let configs = BTreeMap::from([(name.to_owned(), value.to_owned())]);
+        validate(&configs, properties).err().map(|error| error.to_string()).unwrap_or_default()
     }
 
     #[test]
-    fn validation_accepts_the_default_of_every_key() {
-        for key in keys::all(Scope::Group) {
+    fn validation_accepts_default_of_every_key() {
+        for key in keys::all(ConfigScope::Group) {
             assert_eq!(error(&Properties::new(), key.name, key.default.expect("a default")), "");
         }
     }
 
     #[test]
-    fn validation_rejects_a_timeout_outside_the_limits_of_the_node() {
+    fn validation_rejects_timeout_outside_node_limits() {
         let (name, defaults) = ("consumer.session.timeout.ms", Properties::new());
         assert_eq!(
             error(&defaults, name, "44999"),
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn auto_offset_reset_accepts_a_duration_when_it_is_iso_8601() {
+    fn auto_offset_reset_accepts_only_iso_8601_durations() {
         let is_valid = |duration: &str| check_auto_offset_reset(&format!("by_duration:{duration}")).is_ok();
         for valid in ["P1D", "PT1H", "p2dt3h4m5.5s", "PT0S"] {
             assert!(is_valid(valid), "{valid}");

@@ -10,13 +10,13 @@ mod quota;
 mod topic;
 
 pub(super) use group::LIMITS as GROUP_LIMITS;
-pub use topic::{Conversion, Synonym, alternatives, stands_in_for, synonyms};
+pub use topic::{ConfigSynonym, UnitConversion, broker_key_synonyms, synonyms, topic_keys_for};
 
 use std::fmt;
 
 /// What kind of thing a key belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Scope {
+pub enum ConfigScope {
     /// A node: `server.properties`, and dynamic broker settings.
     Broker,
     /// A topic.
@@ -27,7 +27,7 @@ pub enum Scope {
     ClientMetrics,
 }
 
-impl fmt::Display for Scope {
+impl fmt::Display for ConfigScope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Broker => "broker",
@@ -40,7 +40,7 @@ impl fmt::Display for Scope {
 
 /// The kind of a value (`ConfigDef.Type`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
+pub enum ConfigType {
     /// `true` or `false`, in any case.
     Boolean,
     /// Any text.
@@ -61,7 +61,7 @@ pub enum Kind {
     Password,
 }
 
-impl Kind {
+impl ConfigType {
     /// The number that stands for it in DescribeConfigs (`DescribeConfigsResponse.ConfigType`).
     pub fn code(self) -> i8 {
         match self {
@@ -95,7 +95,7 @@ impl Kind {
 
 /// What is asked of a value, beyond its kind.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Check {
+pub enum ConfigValidator {
     /// Nothing.
     Any,
     /// A number not below this.
@@ -118,7 +118,7 @@ pub enum Check {
 
 /// What gregor makes of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Treatment {
+pub enum KeyTreatment {
     /// It does what Kafka says.
     Honoured,
     /// It is taken, and has no effect or another form here; said once.
@@ -129,37 +129,37 @@ pub enum Treatment {
 
 /// One key.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Key {
+pub struct ConfigKey {
     /// Its name.
     pub name: &'static str,
     /// The kind of its values.
-    pub kind: Kind,
+    pub kind: ConfigType,
     /// Its value where nobody gives one; `None` where there is none.
     pub default: Option<&'static str>,
     /// What is asked of its values.
-    pub check: Check,
+    pub check: ConfigValidator,
     /// What gregor makes of it.
-    pub treatment: Treatment,
+    pub treatment: KeyTreatment,
     /// Whether Kafka keeps it out of its documentation.
     pub internal: bool,
     /// One sentence. It may be empty for a key without effect.
     pub documentation: &'static str,
 }
 
-impl Key {
+impl ConfigKey {
     /// Whether its values are never shown (`ConfigEntry.isSensitive`).
     pub fn is_sensitive(&self) -> bool {
-        self.kind == Kind::Password
+        self.kind == ConfigType::Password
     }
 
     /// Its default in Kafka, where gregor's differs: `None` where it is the same.
     pub fn kafka_default(&self) -> Option<&'static str> {
-        OWN_DEFAULTS.iter().find(|(name, _)| *name == self.name).map(|(_, default)| *default)
+        KAFKA_DEFAULTS.iter().find(|(name, _)| *name == self.name).map(|(_, default)| *default)
     }
 }
 
 /// Broker keys whose default is gregor's own, with Kafka's: a node that died is to be found sooner.
-const OWN_DEFAULTS: &[(&str, &str)] = &[
+const KAFKA_DEFAULTS: &[(&str, &str)] = &[
     ("broker.heartbeat.interval.ms", "2000"),
     ("broker.session.timeout.ms", "9000"),
     ("controller.quorum.election.timeout.ms", "1000"),
@@ -175,7 +175,7 @@ const TIMESTAMP: &[&str] = &["CreateTime", "LogAppendTime"];
 macro_rules! keys {
     ($table:ident $($visibility:ident $treatment:ident $name:literal, $kind:expr, $default:expr, $check:expr, $doc:literal;)*) => {
         /// The rows of this table, in the order of names.
-        pub(super) const $table: &[Key] = &[$(Key {
+        pub(super) const $table: &[ConfigKey] = &[$(ConfigKey {
             name: $name,
             kind: $kind,
             default: $default,
@@ -185,42 +185,43 @@ macro_rules! keys {
             documentation: $doc,
         }),*];
     };
-    (@honoured) => { Treatment::Honoured };
-    (@mapped) => { Treatment::Mapped };
-    (@ignored) => { Treatment::Ignored };
+    (@honoured) => { KeyTreatment::Honoured };
+    (@mapped) => { KeyTreatment::Mapped };
+    (@ignored) => { KeyTreatment::Ignored };
     (@public) => { false };
     (@internal) => { true };
 }
 use keys;
 
 /// The tables of a scope, each in the order of names.
-fn tables(scope: Scope) -> [&'static [Key]; 3] {
+fn tables(scope: ConfigScope) -> [&'static [ConfigKey]; 3] {
     match scope {
-        Scope::Broker => [broker::KEYS, ignored::KEYS, quota::KEYS],
-        Scope::Topic => [topic::KEYS, &[], &[]],
-        Scope::Group => [group::KEYS, &[], &[]],
-        Scope::ClientMetrics => [client_metrics::KEYS, &[], &[]],
+        ConfigScope::Broker => [broker::KEYS, ignored::KEYS, quota::KEYS],
+        ConfigScope::Topic => [topic::KEYS, &[], &[]],
+        ConfigScope::Group => [group::KEYS, &[], &[]],
+        ConfigScope::ClientMetrics => [client_metrics::KEYS, &[], &[]],
     }
 }
 
 /// Every key of a scope.
-pub fn all(scope: Scope) -> impl Iterator<Item = &'static Key> {
+pub fn all(scope: ConfigScope) -> impl Iterator<Item = &'static ConfigKey> {
     tables(scope).into_iter().flatten()
 }
 
 /// The key of that name.
-pub fn find(scope: Scope, name: &str) -> Option<&'static Key> {
-    let find_in = |table: &'static [Key]| table.binary_search_by_key(&name, |key| key.name).ok().map(|at| &table[at]);
+pub fn find(scope: ConfigScope, name: &str) -> Option<&'static ConfigKey> {
+    let find_in =
+        |table: &'static [ConfigKey]| table.binary_search_by_key(&name, |key| key.name).ok().map(|at| &table[at]);
     tables(scope).into_iter().find_map(find_in)
 }
 
 /// The known name that is nearest to a mistyped one, if one is near: at most a quarter of the letters are wrong, and
 /// never more than three.
-pub fn did_you_mean(scope: Scope, name: &str) -> Option<&'static str> {
+pub fn did_you_mean(scope: ConfigScope, name: &str) -> Option<&'static str> {
     let allowed = (name.chars().count() / 4).clamp(1, 3);
     all(scope)
         .filter(|key| !key.internal)
-        .map(|key| (distance(key.name, name), key.name))
+        .map(|key| (edit_distance(key.name, name), key.name))
         .filter(|(distance, _)| *distance <= allowed)
         .min()
         .map(|(_, name)| name)
@@ -228,7 +229,7 @@ pub fn did_you_mean(scope: Scope, name: &str) -> Option<&'static str> {
 
 /// How many letters must be put in, taken out, replaced, or swapped with their neighbour to turn one text into the other
 /// (the restricted Damerau-Levenshtein distance).
-fn distance(from: &str, to: &str) -> usize {
+fn edit_distance(from: &str, to: &str) -> usize {
     let (from, to): (Vec<char>, Vec<char>) = (from.chars().collect(), to.chars().collect());
     let mut before: Vec<usize> = Vec::new();
     let mut last: Vec<usize> = (0..=to.len()).collect();

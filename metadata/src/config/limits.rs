@@ -4,9 +4,9 @@
 //! where a value enters: when a server starts, and when a request sets it. A value that is already in the metadata log keeps its
 //! effect. `gregor.config.limits=relaxed` turns them off, for tests that need small segments and short timeouts.
 
-use super::keys::{self, Scope};
+use super::keys::{self, ConfigScope};
 use super::values::{ConfigError, parse_list, parse_long};
-use super::{Origin, Properties};
+use super::{Properties, PropertyOrigin};
 use std::collections::BTreeMap;
 
 /// The smallest segment (KIP-1030), and the size that a cleaner thread's buffer must exceed.
@@ -71,11 +71,11 @@ pub fn check_broker_change(
     if !controller.has_kafka_limits() {
         return Ok(());
     }
-    let violations = |settings: &BTreeMap<String, String>| {
+    let violations = |configs: &BTreeMap<String, String>| {
         let mut properties = Properties::new();
-        for (name, value) in settings {
+        for (name, value) in configs {
             // An unusable value has no effect, and `dynamic::validate` reports it.
-            let _ = properties.set(name, value, Origin::File);
+            let _ = properties.set(name, value, PropertyOrigin::File);
         }
         broker_violations(&properties)
     };
@@ -101,7 +101,7 @@ pub fn check_topic_change(
 }
 
 fn broker_violations(properties: &Properties) -> Vec<ConfigError> {
-    let known = properties.iter().filter(|(name, _)| keys::find(Scope::Broker, name).is_some());
+    let known = properties.iter().filter(|(name, _)| keys::find(ConfigScope::Broker, name).is_some());
     let mut violations: Vec<ConfigError> =
         known.filter_map(|(name, property)| value_violation(name, &property.value)).collect();
     violations.extend(retention_violation(properties));
@@ -126,9 +126,9 @@ fn value_violation(name: &str, value: &str) -> Option<ConfigError> {
     if value.split(',').any(|entry| entry.trim().is_empty()) {
         return Some(invalid(name, value, "An entry is empty: remove the extra comma"));
     }
-    let lacks_classic =
+    let omits_classic =
         name == "group.coordinator.rebalance.protocols" && !parse_list(value).any(|entry| entry == "classic");
-    lacks_classic.then(|| invalid(name, value, "Disabling the classic protocol is not supported: add classic"))
+    omits_classic.then(|| invalid(name, value, "Disabling the classic protocol is not supported: add classic"))
 }
 
 /// A topic may have a retention time of 0, and a broker may not. Only the unit that takes effect counts.

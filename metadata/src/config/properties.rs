@@ -3,14 +3,14 @@
 //! A value is judged when it is set, so that what is in here can always be read: the typed getters never fail. Whoever
 //! starts a node fills this, the lower precedence first.
 
-use super::keys::{self, Key, Kind, Scope, Treatment};
+use super::keys::{self, ConfigKey, ConfigScope, ConfigType, KeyTreatment};
 use super::values::{ConfigError, parse_boolean, parse_double, parse_list, parse_long};
 use protocol::ids::BrokerId;
 use std::{collections::BTreeMap, fmt};
 
 /// Where a static setting comes from; a later one beats an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Origin {
+pub enum PropertyOrigin {
     /// What development mode chooses.
     DevelopmentMode,
     /// `server.properties`.
@@ -21,7 +21,7 @@ pub enum Origin {
     CommandLine,
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for PropertyOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::DevelopmentMode => "development mode",
@@ -38,7 +38,7 @@ pub struct Property {
     /// The text of its value.
     pub value: String,
     /// Where it comes from.
-    pub origin: Origin,
+    pub origin: PropertyOrigin,
     /// The environment variable that set it, as the user wrote it.
     pub variable: Option<String>,
 }
@@ -80,7 +80,7 @@ impl Properties {
     ///
     /// # Errors
     /// A value that the key does not take; a key that Kafka 4 no longer has.
-    pub fn set(&mut self, name: &str, value: &str, origin: Origin) -> Result<(), ConfigError> {
+    pub fn set(&mut self, name: &str, value: &str, origin: PropertyOrigin) -> Result<(), ConfigError> {
         self.insert(name, Property { value: value.trim().to_owned(), origin, variable: None })
     }
 
@@ -90,14 +90,14 @@ impl Properties {
     /// As [`Properties::set`].
     pub fn set_from_variable(&mut self, name: &str, value: &str, variable: &str) -> Result<(), ConfigError> {
         let variable = Some(variable.to_owned());
-        self.insert(name, Property { value: value.trim().to_owned(), origin: Origin::Environment, variable })
+        self.insert(name, Property { value: value.trim().to_owned(), origin: PropertyOrigin::Environment, variable })
     }
 
     fn insert(&mut self, name: &str, property: Property) -> Result<(), ConfigError> {
         if let Some((_, advice)) = REMOVED.iter().find(|(removed, _)| name.starts_with(removed)) {
             return Err(ConfigError::Removed { key: name.to_owned(), advice });
         }
-        if let Some(key) = keys::find(Scope::Broker, name) {
+        if let Some(key) = keys::find(ConfigScope::Broker, name) {
             key.check(&property.value)?;
         }
         if self.values.get(name).is_none_or(|before| before.origin <= property.origin) {
@@ -111,7 +111,7 @@ impl Properties {
     /// # Errors
     /// As [`Properties::set`].
     pub fn with(mut self, name: &str, value: &str) -> Result<Self, ConfigError> {
-        self.set(name, value, Origin::CommandLine)?;
+        self.set(name, value, PropertyOrigin::CommandLine)?;
         Ok(self)
     }
 
@@ -128,7 +128,7 @@ impl Properties {
     /// Prefixes an error message with the environment variables that set the keys which it mentions.
     pub fn name_variables(&self, message: &str) -> String {
         let words = message.split(|symbol: char| !symbol.is_alphanumeric() && symbol != '.');
-        let known = words.filter_map(|word| keys::find(Scope::Broker, word.trim_end_matches('.')));
+        let known = words.filter_map(|word| keys::find(ConfigScope::Broker, word.trim_end_matches('.')));
         let mut variables: Vec<&str> = Vec::new();
         for variable in known.filter_map(|key| self.variable(key.name)) {
             if !variables.contains(&variable) {
@@ -156,22 +156,24 @@ impl Properties {
         let outside = |name: &str| {
             OUTSIDE_CONFIG_DEF.contains(&name) || OUTSIDE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         };
-        let unknown = |name: &&String| keys::find(Scope::Broker, name).is_none() && !outside(name);
-        let describe =
-            |name: &String| UnknownKey { name: name.clone(), suggestion: keys::did_you_mean(Scope::Broker, name) };
+        let unknown = |name: &&String| keys::find(ConfigScope::Broker, name).is_none() && !outside(name);
+        let describe = |name: &String| UnknownKey {
+            name: name.clone(),
+            suggestion: keys::did_you_mean(ConfigScope::Broker, name),
+        };
         self.values.keys().filter(unknown).map(describe).collect()
     }
 
     /// The keys that were set, that Kafka knows, and that are not honoured here.
-    pub fn without_effect(&self) -> Vec<&'static Key> {
-        let found = self.values.keys().filter_map(|name| keys::find(Scope::Broker, name));
-        found.filter(|key| key.treatment != Treatment::Honoured).collect()
+    pub fn without_effect(&self) -> Vec<&'static ConfigKey> {
+        let found = self.values.keys().filter_map(|name| keys::find(ConfigScope::Broker, name));
+        found.filter(|key| key.treatment != KeyTreatment::Honoured).collect()
     }
 
     /// The node's id: `node.id`, or else `broker.id`.
     pub fn node_id(&self) -> Option<BrokerId> {
-        let given = |name| self.values.get(name).and_then(|property| property.value.parse::<i32>().ok());
-        given("node.id").or_else(|| given("broker.id")).and_then(BrokerId::from_wire)
+        let parse_id = |name| self.values.get(name).and_then(|property| property.value.parse::<i32>().ok());
+        parse_id("node.id").or_else(|| parse_id("broker.id")).and_then(BrokerId::from_wire)
     }
 
     /// The value of a key, its default where nobody gave one; `None` where there is no default either.
@@ -183,7 +185,7 @@ impl Properties {
     /// The value of a key of kind int, short or long, if it has one.
     pub fn optional_long(&self, name: &str) -> Option<i64> {
         let kind = self.key(name).kind;
-        assert!(matches!(kind, Kind::Int | Kind::Short | Kind::Long), "{name} is of kind {kind:?}");
+        assert!(matches!(kind, ConfigType::Int | ConfigType::Short | ConfigType::Long), "{name} is of kind {kind:?}");
         self.text(name).map(|text| parse_long(text).expect("a value is judged when it is set"))
     }
 
@@ -223,8 +225,8 @@ impl Properties {
     ///
     /// # Panics
     /// When there is none: the names that are asked for stand in gregor's own code.
-    fn key(&self, name: &str) -> &'static Key {
-        keys::find(Scope::Broker, name).unwrap_or_else(|| panic!("{name} is not a broker key"))
+    fn key(&self, name: &str) -> &'static ConfigKey {
+        keys::find(ConfigScope::Broker, name).unwrap_or_else(|| panic!("{name} is not a broker key"))
     }
 }
 

@@ -1,9 +1,9 @@
 //! Pure. What a topic's settings come to, typed: the topic's own, or a stand-in of the broker's, or the default.
 
 use super::Properties;
-use super::effective::{self, Layers};
-use super::keys::{self, Scope};
-use super::values::{ConfigError, known, parse_boolean, parse_double, parse_list, parse_long};
+use super::effective::{self, ConfigLayers};
+use super::keys::{self, ConfigScope};
+use super::values::{ConfigError, lookup_key, parse_boolean, parse_double, parse_list, parse_long};
 use crate::image::Image;
 use protocol::ids::{BrokerId, PartitionIndex};
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,7 +49,7 @@ pub enum ThrottledReplicas {
     /// Every one.
     All,
     /// These; most often none.
-    Of(BTreeSet<(PartitionIndex, BrokerId)>),
+    Listed(BTreeSet<(PartitionIndex, BrokerId)>),
 }
 
 /// The settings of one topic. Times are in milliseconds, sizes in bytes; `None` is "without limit".
@@ -138,7 +138,7 @@ pub struct ElectionConfig {
 impl ElectionConfig {
     /// As [`TopicConfig::resolve`], without the rest.
     pub fn resolve(image: &Image, properties: &Properties, topic: &str) -> Self {
-        Self::of(&Reader { layers: &Layers::of_topic(image, properties, topic) })
+        Self::from_reader(&Reader { layers: &ConfigLayers::for_topic(image, properties, topic) })
     }
 
     /// How many replicas must be in sync, given how many there are: `min(min.insync.replicas, replicas)`
@@ -147,7 +147,7 @@ impl ElectionConfig {
         self.min_insync_replicas.min(replicas)
     }
 
-    fn of(value: &Reader<'_>) -> Self {
+    fn from_reader(value: &Reader<'_>) -> Self {
         Self {
             min_insync_replicas: value.unsigned("min.insync.replicas") as usize,
             unclean_recovery_strategy: match &*value.text("unclean.recovery.strategy").to_ascii_lowercase() {
@@ -164,7 +164,7 @@ impl TopicConfig {
     /// The settings of a topic, on the node whose static settings these are. A topic that does not exist has the
     /// broker's.
     pub fn resolve(image: &Image, properties: &Properties, topic: &str) -> Self {
-        Self::of(&Layers::of_topic(image, properties, topic))
+        Self::from_layers(&ConfigLayers::for_topic(image, properties, topic))
     }
 
     /// As [`ElectionConfig::effective_min_isr`].
@@ -172,10 +172,10 @@ impl TopicConfig {
         self.min_insync_replicas.min(replicas)
     }
 
-    fn of(layers: &Layers<'_>) -> Self {
+    fn from_layers(layers: &ConfigLayers<'_>) -> Self {
         let value = Reader { layers };
         let policies = value.text("cleanup.policy");
-        let ElectionConfig { min_insync_replicas, unclean_recovery_strategy } = ElectionConfig::of(&value);
+        let ElectionConfig { min_insync_replicas, unclean_recovery_strategy } = ElectionConfig::from_reader(&value);
         let has = |policy: &str| parse_list(&policies).any(|item| item == policy);
         Self {
             cleanup_policy: CleanupPolicy { delete: has("delete"), compact: has("compact") },
@@ -195,7 +195,7 @@ impl TopicConfig {
             message_timestamp_after_max_ms: value.unsigned("message.timestamp.after.max.ms"),
             message_timestamp_before_max_ms: value.unsigned("message.timestamp.before.max.ms"),
             message_timestamp_type: timestamp_type(&value.text("message.timestamp.type")),
-            min_cleanable_dirty_ratio: parse_double(&value.text("min.cleanable.dirty.ratio")).expect(JUDGED),
+            min_cleanable_dirty_ratio: parse_double(&value.text("min.cleanable.dirty.ratio")).expect(VALIDATED),
             min_compaction_lag_ms: value.unsigned("min.compaction.lag.ms"),
             min_insync_replicas,
             preallocate: value.boolean("preallocate"),
@@ -212,11 +212,11 @@ impl TopicConfig {
 }
 
 /// Why a value that stands in a layer can be read.
-const JUDGED: &str = "a value is judged before it is set, and one that no longer fits is passed over";
+const VALIDATED: &str = "a value is judged before it is set, and one that no longer fits is passed over";
 
 /// Reads typed values of topic keys.
 struct Reader<'a> {
-    layers: &'a Layers<'a>,
+    layers: &'a ConfigLayers<'a>,
 }
 
 impl Reader<'_> {
@@ -225,24 +225,24 @@ impl Reader<'_> {
     }
 
     fn long(&self, name: &'static str) -> i64 {
-        parse_long(&self.text(name)).expect(JUDGED)
+        parse_long(&self.text(name)).expect(VALIDATED)
     }
 
     fn int(&self, name: &'static str) -> i32 {
-        i32::try_from(self.long(name)).expect(JUDGED)
+        i32::try_from(self.long(name)).expect(VALIDATED)
     }
 
     fn unsigned(&self, name: &'static str) -> u64 {
-        u64::try_from(self.long(name)).expect(JUDGED)
+        u64::try_from(self.long(name)).expect(VALIDATED)
     }
 
     fn optional(&self, name: &'static str) -> Option<u64> {
         let value = effective::topic_value(self.layers, name)?;
-        Some(u64::try_from(parse_long(&value.value).expect(JUDGED)).expect(JUDGED))
+        Some(u64::try_from(parse_long(&value.value).expect(VALIDATED)).expect(VALIDATED))
     }
 
     fn boolean(&self, name: &'static str) -> bool {
-        parse_boolean(&self.text(name)).expect(JUDGED)
+        parse_boolean(&self.text(name)).expect(VALIDATED)
     }
 }
 
@@ -254,7 +254,7 @@ fn compression_type(text: &str) -> CompressionType {
         "snappy" => CompressionType::Snappy,
         "lz4" => CompressionType::Lz4,
         "zstd" => CompressionType::Zstd,
-        _ => unreachable!("{JUDGED}: {text}"),
+        _ => unreachable!("{VALIDATED}: {text}"),
     }
 }
 
@@ -263,7 +263,7 @@ impl ThrottledReplicas {
     pub fn contains(&self, partition: PartitionIndex, broker_id: BrokerId) -> bool {
         match self {
             Self::All => true,
-            Self::Of(replicas) => replicas.contains(&(partition, broker_id)),
+            Self::Listed(replicas) => replicas.contains(&(partition, broker_id)),
         }
     }
 }
@@ -273,18 +273,18 @@ fn throttled_replicas(text: &str) -> ThrottledReplicas {
         return ThrottledReplicas::All;
     }
     let pair = |item: &str| {
-        let (partition, broker_id) = item.split_once(':').expect(JUDGED);
+        let (partition, broker_id) = item.split_once(':').expect(VALIDATED);
         // A number that is too large for one names no replica.
         Some((PartitionIndex(partition.parse().ok()?), BrokerId(broker_id.parse().ok()?)))
     };
-    ThrottledReplicas::Of(parse_list(text).filter_map(pair).collect())
+    ThrottledReplicas::Listed(parse_list(text).filter_map(pair).collect())
 }
 
 fn timestamp_type(text: &str) -> TimestampType {
     match text {
         "CreateTime" => TimestampType::CreateTime,
         "LogAppendTime" => TimestampType::LogAppendTime,
-        _ => unreachable!("{JUDGED}: {text}"),
+        _ => unreachable!("{VALIDATED}: {text}"),
     }
 }
 
@@ -292,13 +292,13 @@ fn timestamp_type(text: &str) -> TimestampType {
 ///
 /// # Errors
 /// An unknown key, a value that its key does not take, two values that cannot both hold.
-pub fn validate(settings: &BTreeMap<String, String>) -> Result<(), ConfigError> {
-    for (name, value) in settings {
-        known(Scope::Topic, name)?.check(value)?;
+pub fn validate(configs: &BTreeMap<String, String>) -> Result<(), ConfigError> {
+    for (name, value) in configs {
+        lookup_key(ConfigScope::Topic, name)?.check(value)?;
     }
     let long = |name: &str| {
-        let default = keys::find(Scope::Topic, name).and_then(|key| key.default);
-        settings.get(name).map(String::as_str).or(default).and_then(parse_long).expect("checked above, or a default")
+        let default = keys::find(ConfigScope::Topic, name).and_then(|key| key.default);
+        configs.get(name).map(String::as_str).or(default).and_then(parse_long).expect("checked above, or a default")
     };
     let (min_lag, max_lag) = (long("min.compaction.lag.ms"), long("max.compaction.lag.ms"));
     if min_lag > max_lag {
@@ -306,7 +306,7 @@ pub fn validate(settings: &BTreeMap<String, String>) -> Result<(), ConfigError> 
             "conflict topic config setting min.compaction.lag.ms ({min_lag}) > max.compaction.lag.ms ({max_lag})"
         )));
     }
-    if settings.get("remote.storage.enable").and_then(|value| parse_boolean(value)) == Some(true) {
+    if configs.get("remote.storage.enable").and_then(|value| parse_boolean(value)) == Some(true) {
         return Err(ConfigError::Conflict(
             "Tiered Storage functionality is disabled in the broker. \
              Topic cannot be configured with remote log storage."

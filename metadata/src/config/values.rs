@@ -3,7 +3,7 @@
 //! What a bad value is told is what Kafka tells it (`ConfigException`, `ConfigDef.parseType`): the value, the key, the
 //! reason. A password is never repeated.
 
-use super::keys::{self, Check, Key, Kind, Scope};
+use super::keys::{self, ConfigKey, ConfigScope, ConfigType, ConfigValidator};
 
 /// Why a setting is not taken.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -22,7 +22,7 @@ pub enum ConfigError {
     #[error("Unknown {scope} config name: {key}{}", suggest(.suggestion))]
     Unknown {
         /// What the key was meant to belong to.
-        scope: Scope,
+        scope: ConfigScope,
         /// The key.
         key: String,
         /// The key that was probably meant.
@@ -55,7 +55,7 @@ fn suggest(suggestion: &Option<&'static str>) -> String {
 ///
 /// # Errors
 /// [`ConfigError::Unknown`], with the nearest name.
-pub fn known(scope: Scope, name: &str) -> Result<&'static Key, ConfigError> {
+pub fn lookup_key(scope: ConfigScope, name: &str) -> Result<&'static ConfigKey, ConfigError> {
     keys::find(scope, name).ok_or_else(|| ConfigError::Unknown {
         scope,
         key: name.to_owned(),
@@ -63,47 +63,49 @@ pub fn known(scope: Scope, name: &str) -> Result<&'static Key, ConfigError> {
     })
 }
 
-impl Key {
+impl ConfigKey {
     /// Whether the key takes this value.
     ///
     /// # Errors
     /// [`ConfigError::Invalid`], which names the key.
     pub fn check(&self, value: &str) -> Result<(), ConfigError> {
-        self.judge(value).map_err(|reason| ConfigError::Invalid {
+        self.validate(value).map_err(|reason| ConfigError::Invalid {
             key: self.name.to_owned(),
             value: if self.is_sensitive() { "[hidden]".to_owned() } else { value.to_owned() },
             reason,
         })
     }
 
-    fn judge(&self, value: &str) -> Result<(), String> {
+    fn validate(&self, value: &str) -> Result<(), String> {
         let not_a_number = || format!("Not a number of type {}", self.kind.name());
         let number = match self.kind {
-            Kind::Boolean => {
+            ConfigType::Boolean => {
                 parse_boolean(value).ok_or("Expected value to be either true or false")?;
                 None
             }
-            Kind::Int => Some(i64::from(value.trim().parse::<i32>().map_err(|_| not_a_number())?)),
-            Kind::Short => Some(i64::from(value.trim().parse::<i16>().map_err(|_| not_a_number())?)),
-            Kind::Long => Some(parse_long(value).ok_or_else(not_a_number)?),
-            Kind::Double => {
+            ConfigType::Int => Some(i64::from(value.trim().parse::<i32>().map_err(|_| not_a_number())?)),
+            ConfigType::Short => Some(i64::from(value.trim().parse::<i16>().map_err(|_| not_a_number())?)),
+            ConfigType::Long => Some(parse_long(value).ok_or_else(not_a_number)?),
+            ConfigType::Double => {
                 parse_double(value).ok_or_else(not_a_number)?;
                 None
             }
-            Kind::Text | Kind::List | Kind::Class | Kind::Password => None,
+            ConfigType::Text | ConfigType::List | ConfigType::Class | ConfigType::Password => None,
         };
         match (self.check, number) {
-            (Check::Any, _) => Ok(()),
-            (Check::AtLeast(min), Some(number)) => at_least(number, min),
-            (Check::Between(min, max), Some(number)) => between(number, min, max),
-            (Check::Level(min, max), Some(number)) if number != -1 => between(number, min, max),
-            (Check::Level(..), _) => Ok(()),
-            (Check::Ratio, _) => ratio(value),
-            (Check::OneOf(allowed), _) => one_of(value, allowed),
-            (Check::OneOfAnyCase(allowed), _) => one_of_any_case(value, allowed),
-            (Check::EachOf(allowed), _) => parse_list(value).try_for_each(|item| one_of(item, allowed)),
-            (Check::Throttled, _) => throttled(value),
-            (Check::AtLeast(_) | Check::Between(..), None) => unreachable!("{} bounds what is no number", self.name),
+            (ConfigValidator::Any, _) => Ok(()),
+            (ConfigValidator::AtLeast(min), Some(number)) => at_least(number, min),
+            (ConfigValidator::Between(min, max), Some(number)) => between(number, min, max),
+            (ConfigValidator::Level(min, max), Some(number)) if number != -1 => between(number, min, max),
+            (ConfigValidator::Level(..), _) => Ok(()),
+            (ConfigValidator::Ratio, _) => ratio(value),
+            (ConfigValidator::OneOf(allowed), _) => one_of(value, allowed),
+            (ConfigValidator::OneOfAnyCase(allowed), _) => one_of_any_case(value, allowed),
+            (ConfigValidator::EachOf(allowed), _) => parse_list(value).try_for_each(|item| one_of(item, allowed)),
+            (ConfigValidator::Throttled, _) => throttled(value),
+            (ConfigValidator::AtLeast(_) | ConfigValidator::Between(..), None) => {
+                unreachable!("{} bounds what is no number", self.name)
+            }
         }
     }
 }

@@ -17,7 +17,7 @@ impl ConfigsImage {
     }
 
     /// The dynamic settings of a resource, in the order of keys.
-    pub fn of(&self, resource: &ConfigResource) -> impl Iterator<Item = (&str, &str)> {
+    pub fn for_resource(&self, resource: &ConfigResource) -> impl Iterator<Item = (&str, &str)> {
         self.by_resource.get(resource).into_iter().flatten().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
@@ -31,9 +31,9 @@ impl ConfigsImage {
     }
 
     pub(crate) fn unset(&mut self, resource: &ConfigResource, name: &str) {
-        if let Some(settings) = self.by_resource.get_mut(resource) {
-            settings.remove(name);
-            if settings.is_empty() {
+        if let Some(configs) = self.by_resource.get_mut(resource) {
+            configs.remove(name);
+            if configs.is_empty() {
                 self.by_resource.remove(resource);
             }
         }
@@ -44,8 +44,8 @@ impl ConfigsImage {
         self.by_resource.remove(resource).is_some()
     }
 
-    pub(crate) fn insert(&mut self, resource: ConfigResource, settings: BTreeMap<String, String>) {
-        self.by_resource.insert(resource, settings);
+    pub(crate) fn insert(&mut self, resource: ConfigResource, configs: BTreeMap<String, String>) {
+        self.by_resource.insert(resource, configs);
     }
 
     /// The resources whose settings differ.

@@ -14,14 +14,14 @@ const TERMS_MAX: usize = 1_024;
 
 /// The terms of the active controllers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Terms {
+pub(crate) struct ControllerTerms {
     /// The first one ever.
     quorum_id: Option<TermId>,
     /// The newest ones with their first offsets, in order.
     starts: Vec<(MetadataOffset, TermId)>,
 }
 
-impl Terms {
+impl ControllerTerms {
     pub(crate) fn push(&mut self, start: MetadataOffset, term_id: TermId) {
         self.quorum_id.get_or_insert(term_id);
         let starts = &mut self.starts;
@@ -43,12 +43,12 @@ impl Terms {
 
 /// What identifies the records that a node has applied.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct History {
+pub struct MetadataHistory {
     end: MetadataOffset,
-    terms: Terms,
+    terms: ControllerTerms,
 }
 
-impl History {
+impl MetadataHistory {
     /// Where it ends.
     pub fn position(&self) -> MetadataPosition {
         MetadataPosition { offset: self.end, term_id: self.terms.before(self.end) }
@@ -77,8 +77,8 @@ impl History {
 
 impl Image {
     /// The history that led to this image.
-    pub fn history(&self) -> History {
-        History { end: self.offset, terms: Terms::clone(&self.terms) }
+    pub fn history(&self) -> MetadataHistory {
+        MetadataHistory { end: self.offset, terms: ControllerTerms::clone(&self.terms) }
     }
 
     /// What a broker keeps of this image across a restart. Visits every partition.
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn restored_history_contains_the_backup_and_no_lost_record_however_long_it_grows() {
+    fn restored_history_contains_backup_and_diverges_from_lost_records() {
         let (backup, lost) = (term(&Image::default(), 1, 5), term(&Image::default(), 1, 6));
         assert!(!backup.history().diverges_from(&lost.history()), "it only lags");
         for records in [0, 1, 50] {

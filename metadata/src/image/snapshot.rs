@@ -7,7 +7,7 @@
 //! layout, and may hold settings of groups and client metrics subscriptions, which exist from `metadata.version` 30 on.
 //! What is not needed is not written, so that older nodes read it.
 
-use super::{BrokerImage, Image, PartitionImage, ProducerIdsImage, TopicImage, history::Terms};
+use super::{BrokerImage, Image, PartitionImage, ProducerIdsImage, TopicImage, history::ControllerTerms};
 use crate::record::ConfigResource;
 use bytes::Bytes;
 use protocol::ids::{BrokerId, LeaderEpoch, MetadataOffset, PartitionIndex, TopicId, TopicPartition};
@@ -42,7 +42,7 @@ pub enum SnapshotError {
     },
     /// Bytes follow the image.
     #[error("metadata snapshot version {version} is followed by {extra} bytes that belong to nothing")]
-    LeftOver {
+    TrailingBytes {
         /// The version as read.
         version: u16,
         /// How many.
@@ -54,7 +54,7 @@ pub enum SnapshotError {
 type Topic<Name, Partition> = (TopicId, Name, Vec<(PartitionIndex, Partition)>);
 
 /// A partition that is being moved: who comes, who leaves.
-type Move<Brokers> = (TopicId, PartitionIndex, Brokers, Brokers);
+type Reassignment<Brokers> = (TopicId, PartitionIndex, Brokers, Brokers);
 
 /// Version 0, as it is read.
 #[derive(Deserialize)]
@@ -89,17 +89,17 @@ impl Image {
             features: self.features.iter().collect(),
             producer_ids: &self.producer_ids,
         };
-        let moving = self.partitions().filter(|(_, state)| state.is_reassigning());
-        let moves: Vec<Move<&[BrokerId]>> = moving
-            .map(|(of, state)| (of.topic_id, of.partition, &*state.adding_replicas, &*state.removing_replicas))
+        let reassigning = self.partitions().filter(|(_, state)| state.is_reassigning());
+        let reassignments: Vec<Reassignment<&[BrokerId]>> = reassigning
+            .map(|(tp, state)| (tp.topic_id, tp.partition, &*state.adding_replicas, &*state.removing_replicas))
             .collect();
         let unclean: Vec<(TopicPartition, LeaderEpoch)> =
-            self.partitions().filter_map(|(of, state)| Some((of, state.unclean_epoch?))).collect();
+            self.partitions().filter_map(|(tp, state)| Some((tp, state.unclean_epoch?))).collect();
         let needs_version_5 = self
             .configs
             .iter()
             .any(|(resource, _)| matches!(resource, ConfigResource::Group(_) | ConfigResource::ClientMetrics(_)));
-        let version: u16 = match (moves.is_empty(), unclean.is_empty()) {
+        let version: u16 = match (reassignments.is_empty(), unclean.is_empty()) {
             _ if needs_version_5 => 5,
             _ if self.features.keeps_legacy_group_hash => 4,
             _ if !self.terms.is_empty() => 3,
@@ -109,7 +109,7 @@ impl Image {
         };
         let mut bytes = postcard::to_extend(&body, version.to_be_bytes().to_vec());
         if version > 0 {
-            bytes = bytes.and_then(|bytes| postcard::to_extend(&moves, bytes));
+            bytes = bytes.and_then(|bytes| postcard::to_extend(&reassignments, bytes));
         }
         if version > 1 {
             bytes = bytes.and_then(|bytes| postcard::to_extend(&unclean, bytes));
@@ -137,16 +137,16 @@ impl Image {
         }
         let malformed = |cause| SnapshotError::Malformed { version, cause };
         let (body, rest) = postcard::take_from_bytes::<Body>(body).map_err(malformed)?;
-        let (moves, rest) = match version {
+        let (reassignments, rest) = match version {
             0 => (Vec::new(), rest),
-            _ => postcard::take_from_bytes::<Vec<Move<Vec<BrokerId>>>>(rest).map_err(malformed)?,
+            _ => postcard::take_from_bytes::<Vec<Reassignment<Vec<BrokerId>>>>(rest).map_err(malformed)?,
         };
         let (unclean, rest) = match version {
             0 | 1 => (Vec::new(), rest),
             _ => postcard::take_from_bytes::<Vec<(TopicPartition, LeaderEpoch)>>(rest).map_err(malformed)?,
         };
         let (terms, rest) = match version {
-            0..=2 => (Terms::default(), rest),
+            0..=2 => (ControllerTerms::default(), rest),
             _ => postcard::take_from_bytes(rest).map_err(malformed)?,
         };
         let (keeps_legacy_group_hash, rest) = match version {
@@ -154,25 +154,25 @@ impl Image {
             _ => postcard::take_from_bytes(rest).map_err(malformed)?,
         };
         if !rest.is_empty() {
-            return Err(SnapshotError::LeftOver { version, extra: rest.len() });
+            return Err(SnapshotError::TrailingBytes { version, extra: rest.len() });
         }
         let mut image = Image { terms: Arc::new(terms), ..body.into_image() };
         image.features.keeps_legacy_group_hash = keeps_legacy_group_hash;
-        for (topic_id, partition, adding_replicas, removing_replicas) in moves {
-            let state = image.named_partition(TopicPartition { topic_id, partition }).map_err(malformed)?;
+        for (topic_id, partition, adding_replicas, removing_replicas) in reassignments {
+            let state = image.partition_mut(TopicPartition { topic_id, partition }).map_err(malformed)?;
             state.adding_replicas = adding_replicas;
             state.removing_replicas = removing_replicas;
         }
-        for (of, leader_epoch) in unclean {
-            image.named_partition(of).map_err(malformed)?.unclean_epoch = Some(leader_epoch);
+        for (tp, leader_epoch) in unclean {
+            image.partition_mut(tp).map_err(malformed)?.unclean_epoch = Some(leader_epoch);
         }
         Ok(image)
     }
 
     /// A partition that a later part of a snapshot names.
-    fn named_partition(&mut self, of: TopicPartition) -> Result<&mut PartitionImage, postcard::Error> {
-        let topic = self.topics.get_mut(of.topic_id);
-        let state = topic.and_then(|topic| topic.partitions.get_mut(&of.partition));
+    fn partition_mut(&mut self, tp: TopicPartition) -> Result<&mut PartitionImage, postcard::Error> {
+        let topic = self.topics.get_mut(tp.topic_id);
+        let state = topic.and_then(|topic| topic.partitions.get_mut(&tp.partition));
         state.map(Arc::make_mut).ok_or(postcard::Error::SerdeDeCustom)
     }
 
@@ -193,8 +193,8 @@ impl Body {
             topic.partitions = partitions.into_iter().map(|(index, state)| (index, Arc::new(state))).collect();
             image.topics.insert(topic);
         }
-        for (resource, settings) in self.configs {
-            image.configs.insert(resource, settings);
+        for (resource, configs) in self.configs {
+            image.configs.insert(resource, configs);
         }
         for (name, level) in self.features {
             image.features.set(&name, level);

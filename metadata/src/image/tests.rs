@@ -9,9 +9,9 @@ use uuid::Uuid;
 
 /// An image to which records are applied in turn.
 #[derive(Default)]
-pub(crate) struct Story(pub Image);
+pub(crate) struct Fixture(pub Image);
 
-impl Story {
+impl Fixture {
     pub fn record(mut self, record: Record) -> Self {
         let offset = self.0.offset();
         apply(&mut self.0, offset, &record);
@@ -26,7 +26,7 @@ impl Story {
         let topic_id = topic_id(id);
         let created = self.record(Record::Topic { name: name.into(), topic_id });
         (0..partitions)
-            .fold(created, |story, partition| story.record(partition_record(topic_id, partition, &[1, 2, 3])))
+            .fold(created, |fixture, partition| fixture.record(partition_record(topic_id, partition, &[1, 2, 3])))
     }
 }
 
@@ -64,8 +64,8 @@ pub(crate) fn partition_record(topic_id: TopicId, partition: i32, replicas: &[i3
     }
 }
 
-fn whole() -> Image {
-    Story::default()
+fn sample_image() -> Image {
+    Fixture::default()
         .record(Record::FeatureLevel { name: METADATA_VERSION.into(), level: METADATA_VERSION_RANGE.min })
         .broker(1, 11)
         .broker(2, 12)
@@ -86,8 +86,8 @@ fn whole() -> Image {
 }
 
 #[test]
-fn a_snapshot_holds_the_whole_image() {
-    let image = whole();
+fn snapshot_round_trips_image() {
+    let image = sample_image();
     let read = Image::decode(&image.encode()).expect("its own bytes");
     assert_eq!(read, image);
     assert_eq!(read.digest(), image.digest());
@@ -95,25 +95,25 @@ fn a_snapshot_holds_the_whole_image() {
 }
 
 #[test]
-fn a_record_more_is_another_digest_even_if_it_says_nothing() {
-    let image = whole();
+fn digest_changes_after_no_op_record() {
+    let image = sample_image();
     let mut next = image.clone();
     apply(&mut next, image.offset(), &Record::NoOp);
     assert_ne!(next.digest(), image.digest());
 }
 
 #[test]
-fn a_clone_does_not_see_later_records() {
-    let image = whole();
+fn cloned_image_is_unaffected_by_later_records() {
+    let image = sample_image();
     let kept = image.clone();
-    let after = Story(image).record(Record::RemoveTopic { topic_id: topic_id(7) }).0;
+    let after = Fixture(image).record(Record::RemoveTopic { topic_id: topic_id(7) }).0;
     assert!(after.topic_by_name("orders").is_none());
-    assert_eq!(kept, whole());
+    assert_eq!(kept, sample_image());
 }
 
 #[test]
-fn topics_are_found_by_name_by_id_and_in_both_orders() {
-    let image = whole();
+fn image_looks_up_and_orders_topics_by_name_and_id() {
+    let image = sample_image();
     let names =
         |topics: &mut dyn Iterator<Item = &TopicImage>| topics.map(|topic| topic.name.to_string()).collect::<Vec<_>>();
     assert_eq!(names(&mut image.topics_by_name()), ["audit", "orders"]);
@@ -125,25 +125,25 @@ fn topics_are_found_by_name_by_id_and_in_both_orders() {
 }
 
 #[test]
-fn a_deleted_topic_leaves_no_settings_for_its_next_life() {
-    let image = Story(whole()).record(Record::RemoveTopic { topic_id: topic_id(7) }).topic("orders", 8, 1).0;
+fn recreated_topic_does_not_inherit_configs() {
+    let image = Fixture(sample_image()).record(Record::RemoveTopic { topic_id: topic_id(7) }).topic("orders", 8, 1).0;
     assert_eq!(image.configs.get(&ConfigResource::Topic("orders".into()), "retention.ms"), None);
 }
 
 #[test]
-fn a_setting_that_is_taken_back_leaves_nothing() {
+fn image_drops_resource_when_last_config_is_deleted() {
     let set = |value: Option<&str>| Record::Config {
         resource: ConfigResource::Broker(None),
         name: "log.retention.ms".into(),
         value: value.map(str::to_owned),
     };
-    let image = Story::default().record(set(Some("5"))).record(set(None)).0;
+    let image = Fixture::default().record(set(Some("5"))).record(set(None)).0;
     assert_eq!(image.configs, ConfigsImage::default());
 }
 
 #[test]
-fn what_is_being_moved_is_in_the_snapshot_and_costs_nothing_where_nothing_moves() {
-    let moved = |adding: &[i32], removing: &[i32]| Record::PartitionChange {
+fn snapshot_uses_version_1_only_during_reassignment() {
+    let reassign = |adding: &[i32], removing: &[i32]| Record::PartitionChange {
         topic_id: topic_id(7),
         partition: PartitionIndex(1),
         isr: None,
@@ -155,16 +155,16 @@ fn what_is_being_moved_is_in_the_snapshot_and_costs_nothing_where_nothing_moves(
         adding_replicas: Some(adding.iter().copied().map(BrokerId).collect()),
         removing_replicas: Some(removing.iter().copied().map(BrokerId).collect()),
     };
-    let image = Story(whole()).record(moved(&[2], &[1])).0;
+    let image = Fixture(sample_image()).record(reassign(&[2], &[1])).0;
     assert_eq!(image.encode()[..2], [0, 1]);
     assert_eq!(Image::decode(&image.encode()).expect("its own bytes"), image);
-    let image = Story(image).record(moved(&[], &[])).0;
+    let image = Fixture(image).record(reassign(&[], &[])).0;
     assert_eq!(image.encode()[..2], [0, 0], "every node reads it");
     assert_eq!(Image::decode(&image.encode()).expect("its own bytes"), image);
 }
 
 #[test]
-fn an_unclean_election_is_remembered_by_its_leader_epoch() {
+fn image_records_leader_epoch_of_unclean_election() {
     let change = |isr: &[i32], leader: Option<i32>| Record::PartitionChange {
         topic_id: topic_id(7),
         partition: PartitionIndex(1),
@@ -177,13 +177,13 @@ fn an_unclean_election_is_remembered_by_its_leader_epoch() {
         adding_replicas: None,
         removing_replicas: None,
     };
-    let of = TopicPartition { topic_id: topic_id(7), partition: PartitionIndex(1) };
+    let tp = TopicPartition { topic_id: topic_id(7), partition: PartitionIndex(1) };
     let unclean_epoch = |image: &Image| {
         let decoded = Image::decode(&image.encode()).expect("its own bytes");
         assert_eq!(decoded, *image);
-        decoded.partition(of).expect("it exists").unclean_epoch
+        decoded.partition(tp).expect("it exists").unclean_epoch
     };
-    let replicas: Vec<i32> = whole()
+    let replicas: Vec<i32> = sample_image()
         .partition(TopicPartition { topic_id: topic_id(7), partition: PartitionIndex(1) })
         .expect("it exists")
         .replicas
@@ -192,43 +192,43 @@ fn an_unclean_election_is_remembered_by_its_leader_epoch() {
         .collect();
     assert!(replicas.len() > 1);
     let elected = |leader: i32| change(&[leader], Some(leader));
-    let clean = Story(whole()).record(elected(replicas[0]));
+    let clean = Fixture(sample_image()).record(elected(replicas[0]));
     assert_eq!(unclean_epoch(&clean.0), None);
     let unclean = clean.record(elected(replicas[1]));
-    let epoch = unclean.0.partition(of).map(|state| state.leader_epoch);
+    let epoch = unclean.0.partition(tp).map(|state| state.leader_epoch);
     assert_eq!((unclean_epoch(&unclean.0), &unclean.0.encode()[..2]), (epoch, &[0, 2][..]));
     let again = unclean.record(elected(replicas[1])).record(change(&replicas, None));
     assert_eq!(unclean_epoch(&again.0), epoch, "a clean election changes nothing");
 }
 
 #[test]
-fn an_unknown_snapshot_version_is_an_error_that_names_it() {
+fn snapshot_decode_reports_unknown_version() {
     let error = Image::decode(&[0, 9]).expect_err("no such version");
     insta::assert_snapshot!(error, @"metadata snapshot of unknown version 9, the newest known is 5");
 }
 
 proptest! {
     #[test]
-    fn any_bytes_are_an_image_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..128)) {
+    fn snapshot_decode_never_panics_on_arbitrary_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..128)) {
         let _ = Image::decode(&[&[0, 0], &bytes[..]].concat());
         let _ = Image::decode(&[&[0, 1], &bytes[..]].concat());
     }
 
     #[test]
-    fn a_cut_snapshot_is_refused(cut in any::<prop::sample::Index>()) {
-        let bytes = whole().encode();
-        prop_assert!(Image::decode(&bytes[..cut.index(bytes.len())]).is_err());
+    fn snapshot_decode_rejects_truncated_input(length in any::<prop::sample::Index>()) {
+        let bytes = sample_image().encode();
+        prop_assert!(Image::decode(&bytes[..length.index(bytes.len())]).is_err());
     }
 }
 
 #[test]
-fn snapshot_has_version_5_only_with_settings_that_older_nodes_cannot_read() {
+fn snapshot_uses_version_5_only_with_group_or_client_metrics_configs() {
     let resources =
         [ConfigResource::Broker(None), ConfigResource::Group("g".into()), ConfigResource::ClientMetrics("m".into())];
     for (resource, expected) in resources.into_iter().zip([(27, 0), (30, 5), (30, 5)]) {
         let record = Record::Config { resource, name: "key".into(), value: Some("value".into()) };
         let level = record.metadata_version();
-        let image = Story::default().record(record).0;
+        let image = Fixture::default().record(record).0;
         let bytes = image.encode();
         assert_eq!((level, bytes[1]), expected);
         assert_eq!(Image::decode(&bytes).expect("its own bytes").configs, image.configs);

@@ -121,13 +121,14 @@ fn config() -> impl Strategy<Value = Record> {
 
 /// Any record at all.
 fn record() -> impl Strategy<Value = Record> {
-    let life = || (broker_id(), broker_epoch());
+    let id_and_epoch = || (broker_id(), broker_epoch());
     prop_oneof![
         registration(),
-        life().prop_map(|(broker_id, broker_epoch)| Record::FenceBroker { broker_id, broker_epoch }),
-        life().prop_map(|(broker_id, broker_epoch)| Record::UnfenceBroker { broker_id, broker_epoch }),
-        life().prop_map(|(broker_id, broker_epoch)| Record::BrokerControlledShutdown { broker_id, broker_epoch }),
-        life().prop_map(|(broker_id, broker_epoch)| Record::UnregisterBroker { broker_id, broker_epoch }),
+        id_and_epoch().prop_map(|(broker_id, broker_epoch)| Record::FenceBroker { broker_id, broker_epoch }),
+        id_and_epoch().prop_map(|(broker_id, broker_epoch)| Record::UnfenceBroker { broker_id, broker_epoch }),
+        id_and_epoch()
+            .prop_map(|(broker_id, broker_epoch)| Record::BrokerControlledShutdown { broker_id, broker_epoch }),
+        id_and_epoch().prop_map(|(broker_id, broker_epoch)| Record::UnregisterBroker { broker_id, broker_epoch }),
         (".{0,9}", topic_id()).prop_map(|(name, topic_id)| Record::Topic { name, topic_id }),
         topic_id().prop_map(|topic_id| Record::RemoveTopic { topic_id }),
         partition(),
@@ -137,7 +138,7 @@ fn record() -> impl Strategy<Value = Record> {
             Record::ReplicaDirectory { topic_id, partition, broker_id, directory }
         }),
         config(),
-        (life(), any::<i64>()).prop_map(|((broker_id, broker_epoch), next)| Record::ProducerIds {
+        (id_and_epoch(), any::<i64>()).prop_map(|((broker_id, broker_epoch), next)| Record::ProducerIds {
             broker_id,
             broker_epoch,
             next_producer_id: ProducerId(next)
@@ -149,44 +150,44 @@ fn record() -> impl Strategy<Value = Record> {
 
 proptest! {
     #[test]
-    fn what_is_written_is_read_back(record in record()) {
+    fn record_round_trips_through_encoding(record in record()) {
         let bytes = record.encode();
         prop_assert_eq!(Record::decode(&bytes).expect("its own bytes"), record);
     }
 
     #[test]
-    fn a_cut_record_is_refused(record in record(), cut in any::<prop::sample::Index>()) {
+    fn decode_rejects_truncated_record(record in record(), length in any::<prop::sample::Index>()) {
         let bytes = record.encode();
-        let cut = cut.index(bytes.len());
-        prop_assert!(Record::decode(&bytes[..cut]).is_err(), "{} of {} bytes", cut, bytes.len());
+        let length = length.index(bytes.len());
+        prop_assert!(Record::decode(&bytes[..length]).is_err(), "{} of {} bytes", length, bytes.len());
     }
 
     #[test]
-    fn any_bytes_are_read_or_refused_and_never_panic(bytes in vec(any::<u8>(), 0..64)) {
+    fn decode_never_panics_on_arbitrary_bytes(bytes in vec(any::<u8>(), 0..64)) {
         let _ = Record::decode(&bytes);
     }
 
     #[test]
-    fn a_known_type_with_any_body_is_read_or_refused(record_type in 0..14_u16, body in vec(any::<u8>(), 0..64)) {
+    fn decode_never_panics_on_known_type_with_arbitrary_body(record_type in 0..14_u16, body in vec(any::<u8>(), 0..64)) {
         let bytes = [&record_type.to_be_bytes()[..], &[0, 0], &body].concat();
         let _ = Record::decode(&bytes);
     }
 }
 
 #[test]
-fn an_unknown_type_is_an_error_that_names_type_and_version() {
+fn decode_reports_unknown_type() {
     let error = Record::decode(&[0x7f, 0xff, 0, 3, 1, 2]).expect_err("no such type");
     insta::assert_snapshot!(error, @"metadata record of unknown type 32767 version 3");
 }
 
 #[test]
-fn an_unknown_version_is_an_error_that_names_type_and_version() {
+fn decode_reports_unknown_version() {
     let error = Record::decode(&[0, 6, 0, 9]).expect_err("no such version");
     insta::assert_snapshot!(error, @"metadata record RemoveTopic (type 6) has unknown version 9, the newest known is 0");
 }
 
 #[test]
-fn bytes_left_over_are_an_error() {
+fn decode_rejects_trailing_bytes() {
     let mut bytes = Record::NoOp.encode().to_vec();
     bytes.push(1);
     let error = Record::decode(&bytes).expect_err("one byte too many");
@@ -194,7 +195,7 @@ fn bytes_left_over_are_an_error() {
 }
 
 #[test]
-fn a_count_beyond_the_bytes_allocates_nothing_and_is_refused() {
+fn decode_rejects_list_length_beyond_input() {
     // A partition record whose list of replicas announces 2^32 - 1 members.
     let mut bytes = vec![0, 7, 0, 0, 16];
     bytes.extend([0; 16]);
@@ -204,7 +205,7 @@ fn a_count_beyond_the_bytes_allocates_nothing_and_is_refused() {
 }
 
 #[test]
-fn the_bytes_of_a_record_do_not_change_from_build_to_build() {
+fn record_encoding_is_stable_across_builds() {
     let hex = |record: Record| record.encode().iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let topic_id = TopicId(Uuid::from_u128(7));
     let change = Record::PartitionChange {
@@ -220,7 +221,7 @@ fn the_bytes_of_a_record_do_not_change_from_build_to_build() {
         removing_replicas: None,
     };
     insta::assert_snapshot!(hex(change), @"00080000100000000000000000000000000000000706010202040000010000");
-    let moved = Record::PartitionChange {
+    let reassignment = Record::PartitionChange {
         topic_id,
         partition: PartitionIndex(3),
         isr: None,
@@ -232,7 +233,7 @@ fn the_bytes_of_a_record_do_not_change_from_build_to_build() {
         adding_replicas: Some(vec![BrokerId(2)]),
         removing_replicas: Some(vec![]),
     };
-    insta::assert_snapshot!(hex(moved), @"000800011000000000000000000000000000000007060000000000010204020101040100");
+    insta::assert_snapshot!(hex(reassignment), @"000800011000000000000000000000000000000007060000000000010204020101040100");
     insta::assert_snapshot!(hex(Record::Topic { name: "orders".into(), topic_id }), @"00050000066f72646572731000000000000000000000000000000007");
     insta::assert_snapshot!(hex(Record::NoOp), @"000c0000");
     insta::assert_snapshot!(hex(Record::LeaderChange { term_id: TermId(300) }), @"00150000ac02");

@@ -2,7 +2,7 @@ use super::*;
 use crate::messages::Request as _;
 
 #[test]
-fn the_table_is_in_the_order_of_its_keys_and_found_by_them() {
+fn api_table_is_sorted_and_searchable_by_key() {
     assert!(API_TABLE.is_sorted_by(|one, other| one.key < other.key));
     for api in API_TABLE {
         assert_eq!(find(api.key).unwrap().name, api.name);
@@ -13,7 +13,7 @@ fn the_table_is_in_the_order_of_its_keys_and_found_by_them() {
 }
 
 #[test]
-fn keys_of_our_own_and_of_the_controller_do_not_exist_for_clients() {
+fn client_listener_excludes_internal_and_controller_apis() {
     for api in API_TABLE.iter().filter(|api| api.is_on(Plane::Client)) {
         assert!(api.key.0 < 20_000, "{}", api.name);
         assert!(![52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 82].contains(&api.key.0), "{}", api.name);
@@ -21,7 +21,7 @@ fn keys_of_our_own_and_of_the_controller_do_not_exist_for_clients() {
 }
 
 #[test]
-fn what_a_client_is_told_is_what_kafka_4_3_advertises_or_less() {
+fn advertised_versions_are_subset_of_kafka_4_3() {
     // From a real broker: key, minimum, maximum.
     let kafka = [
         (0, 0, 13),
@@ -70,19 +70,19 @@ fn what_a_client_is_told_is_what_kafka_4_3_advertises_or_less() {
         (74, 0, 1),
         (75, 0, 0),
     ];
-    let answer = api_versions_response(4, Plane::Client, &FinalizedFeatures::default(), &[]);
+    let response = api_versions_response(4, Plane::Client, &FinalizedFeatures::default(), &[]);
     let ours: Vec<_> =
-        answer.api_keys.iter().map(|range| (range.api_key, range.min_version, range.max_version)).collect();
+        response.api_keys.iter().map(|range| (range.api_key, range.min_version, range.max_version)).collect();
     assert_eq!(ours.len(), kafka.len());
     for (key, min, max) in ours {
-        let theirs = kafka.iter().find(|theirs| theirs.0 == key).unwrap();
-        assert_eq!(min, theirs.1, "a minimum is never raised: {key}");
-        assert!(max <= theirs.2, "{key}");
+        let expected = kafka.iter().find(|expected| expected.0 == key).unwrap();
+        assert_eq!(min, expected.1, "a minimum is never raised: {key}");
+        assert!(max <= expected.2, "{key}");
     }
 }
 
 #[test]
-fn the_codec_covers_every_version_that_is_served() {
+fn codec_covers_every_supported_version() {
     fn covers<T: crate::messages::Request>() {
         let api = find(ApiKey(T::KEY)).unwrap();
         assert!(T::VERSIONS.min <= api.min && api.max <= T::VERSIONS.max, "{}", api.name);
@@ -154,7 +154,7 @@ fn the_codec_covers_every_version_that_is_served() {
 }
 
 #[test]
-fn features_are_told_from_version_3_on_and_level_zero_is_not_told() {
+fn api_versions_lists_features_from_v3_and_omits_level_zero() {
     let finalized = FinalizedFeatures {
         epoch: 7,
         levels: vec![("metadata.version".to_owned(), 29), ("group.version".to_owned(), 0)],
@@ -177,7 +177,7 @@ fn features_are_told_from_version_3_on_and_level_zero_is_not_told() {
 }
 
 #[test]
-fn a_client_must_name_its_software_from_version_3_on() {
+fn api_versions_requires_valid_client_software_from_v3() {
     let named = |name: &str, version: &str| {
         ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_string(name.to_owned()))
@@ -187,8 +187,8 @@ fn a_client_must_name_its_software_from_version_3_on() {
     assert_eq!(validate_client_software(3, &named("a", "1")), Ok(()));
     for (name, version) in [("", "1"), ("a", ""), ("-a", "1"), ("a.", "1"), ("a b", "1"), ("a", "1_2"), ("\u{e9}", "1")]
     {
-        let refused = validate_client_software(3, &named(name, version));
-        assert_eq!(refused, Err(ErrorCode::InvalidRequest), "{name:?} {version:?}");
+        let rejected = validate_client_software(3, &named(name, version));
+        assert_eq!(rejected, Err(ErrorCode::InvalidRequest), "{name:?} {version:?}");
         assert_eq!(validate_client_software(2, &named(name, version)), Ok(()));
     }
     assert_eq!(ApiVersionsRequest::KEY, API_VERSIONS.0);

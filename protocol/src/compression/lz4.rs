@@ -51,16 +51,16 @@ pub(super) fn decompress_frame(mut rest: &[u8], out: &mut Vec<u8>, budget: usize
 
 /// A block does not state its size, so the room for it grows until it fits.
 fn decompress_block(block: &[u8], out: &mut Vec<u8>, bytes_max: usize) -> Result<(), CompressionError> {
-    let (start, mut room) = (out.len(), block.len());
+    let (start, mut capacity) = (out.len(), block.len());
     loop {
-        room = (room * 16).min(bytes_max);
-        out.resize(start + room, 0);
+        capacity = (capacity * 16).min(bytes_max);
+        out.resize(start + capacity, 0);
         match decompress_into(block, &mut out[start..]) {
             Ok(length) => {
                 out.truncate(start + length);
                 return Ok(());
             }
-            Err(DecompressError::OutputTooSmall { .. }) if room < bytes_max => {}
+            Err(DecompressError::OutputTooSmall { .. }) if capacity < bytes_max => {}
             Err(_) => return Err(Corrupt),
         }
     }
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_with_any_options_decompress() {
+    fn decoder_accepts_all_checksum_and_size_options() {
         for content in [b"stored".to_vec(), vec![0; 200_000]] {
             for options in 0..16 {
                 let info = FrameInfo::new()
@@ -112,10 +112,10 @@ mod tests {
     }
 
     #[test]
-    fn frames_that_java_cannot_read_are_corrupt() {
-        let whole = frame(FrameInfo::new(), &[7; 100]);
-        (0..whole.len()).for_each(|length| assert_eq!(read(&whole[..length], 100), Err(Corrupt), "{length}"));
-        assert_eq!(read(&whole.repeat(2), 200), Err(Corrupt));
+    fn decoder_rejects_frames_that_java_cannot_read() {
+        let valid = frame(FrameInfo::new(), &[7; 100]);
+        (0..valid.len()).for_each(|length| assert_eq!(read(&valid[..length], 100), Err(Corrupt), "{length}"));
+        assert_eq!(read(&valid.repeat(2), 200), Err(Corrupt));
         assert_eq!(read(&frame(FrameInfo::new().block_mode(BlockMode::Linked), &[7; 100]), 100), Err(Corrupt));
     }
 }

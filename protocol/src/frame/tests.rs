@@ -2,20 +2,20 @@ use super::*;
 use crate::messages::{MetadataRequest, MetadataResponse, ProduceRequest};
 use proptest::prelude::*;
 
-fn fed(bytes: &[u8]) -> BytesMut {
+fn buffer_of(bytes: &[u8]) -> BytesMut {
     BytesMut::from(bytes)
 }
 
 #[test]
-fn a_frame_comes_out_once_all_of_it_is_there() {
+fn reader_returns_frame_only_when_complete() {
     let reader = FrameReader::new(100);
     let mut buffer = BytesMut::new();
-    assert_eq!(reader.missing(&buffer).unwrap(), 4);
+    assert_eq!(reader.bytes_needed(&buffer).unwrap(), 4);
     for byte in [0, 0, 0, 3, b'a', b'b'] {
         buffer.extend_from_slice(&[byte]);
         assert!(reader.next(&mut buffer).unwrap().is_none());
     }
-    assert_eq!(reader.missing(&buffer).unwrap(), 1);
+    assert_eq!(reader.bytes_needed(&buffer).unwrap(), 1);
     buffer.extend_from_slice(b"c\x00\x00");
     assert_eq!(reader.next(&mut buffer).unwrap().unwrap(), &b"abc"[..]);
     assert!(reader.next(&mut buffer).unwrap().is_none());
@@ -23,13 +23,13 @@ fn a_frame_comes_out_once_all_of_it_is_there() {
 }
 
 #[test]
-fn a_length_out_of_bounds_is_refused_before_its_bytes_arrive() {
+fn reader_rejects_invalid_length_before_body_arrives() {
     let reader = FrameReader::new(100);
-    for announced in [-1, i32::MIN, 101, i32::MAX] {
-        let refused = reader.next(&mut fed(&announced.to_be_bytes()));
-        assert!(matches!(refused, Err(FrameError::BadLength { limit: 100, .. })), "{announced}");
+    for declared in [-1, i32::MIN, 101, i32::MAX] {
+        let rejected = reader.next(&mut buffer_of(&declared.to_be_bytes()));
+        assert!(matches!(rejected, Err(FrameError::BadLength { limit: 100, .. })), "{declared}");
     }
-    assert!(reader.next(&mut fed(&100i32.to_be_bytes())).unwrap().is_none());
+    assert!(reader.next(&mut buffer_of(&100i32.to_be_bytes())).unwrap().is_none());
 }
 
 /// A request's header of version 1, then whatever follows.
@@ -45,19 +45,19 @@ fn request(key: i16, version: i16, rest: &[u8]) -> Bytes {
 }
 
 #[test]
-fn what_is_not_served_here_closes_the_connection() {
-    let refused = |key, version, plane| parse_request_head(request(key, version, &[0]), plane).unwrap_err();
-    assert!(matches!(refused(24, 0, Plane::Client), FrameError::UnknownApi(ApiKey(24))));
-    assert!(matches!(refused(56, 3, Plane::Client), FrameError::UnknownApi(ApiKey(56))));
-    assert!(matches!(refused(20_000, 0, Plane::InterBroker), FrameError::UnknownApi(_)));
-    assert!(matches!(refused(0, 9, Plane::Controller), FrameError::UnknownApi(_)));
+fn header_parsing_rejects_unsupported_key_or_version() {
+    let rejected = |key, version, plane| parse_request_head(request(key, version, &[0]), plane).unwrap_err();
+    assert!(matches!(rejected(24, 0, Plane::Client), FrameError::UnknownApi(ApiKey(24))));
+    assert!(matches!(rejected(56, 3, Plane::Client), FrameError::UnknownApi(ApiKey(56))));
+    assert!(matches!(rejected(20_000, 0, Plane::InterBroker), FrameError::UnknownApi(_)));
+    assert!(matches!(rejected(0, 9, Plane::Controller), FrameError::UnknownApi(_)));
     for version in [-1, 0, 2, 14] {
-        assert!(matches!(refused(0, version, Plane::Client), FrameError::UnsupportedVersion { .. }), "{version}");
+        assert!(matches!(rejected(0, version, Plane::Client), FrameError::UnsupportedVersion { .. }), "{version}");
     }
 }
 
 #[test]
-fn api_versions_of_any_version_has_a_head() {
+fn header_parsing_accepts_api_versions_of_any_version() {
     for version in [-5, 5, i16::MAX] {
         let head = parse_request_head(request(18, version, b"whatever"), Plane::Client).unwrap();
         assert!(head.is_unsupported_api_versions());
@@ -70,19 +70,19 @@ fn api_versions_of_any_version_has_a_head() {
 }
 
 #[test]
-fn a_header_that_is_cut_off_or_no_text_is_refused() {
-    let whole = request(3, 9, &[0]);
-    for length in 0..whole.len() {
-        assert!(parse_request_head(whole.slice(..length), Plane::Client).is_err(), "{length}");
+fn header_parsing_rejects_truncation_and_replaces_invalid_utf8() {
+    let valid = request(3, 9, &[0]);
+    for length in 0..valid.len() {
+        assert!(parse_request_head(valid.slice(..length), Plane::Client).is_err(), "{length}");
     }
-    let mut not_text = BytesMut::from(&whole[..]);
-    not_text[10] = 0xff;
-    let client_id = parse_request_head(not_text.freeze(), Plane::Client).unwrap().client_id.unwrap();
+    let mut invalid_utf8 = BytesMut::from(&valid[..]);
+    invalid_utf8[10] = 0xff;
+    let client_id = parse_request_head(invalid_utf8.freeze(), Plane::Client).unwrap().client_id.unwrap();
     assert!(client_id.starts_with(char::REPLACEMENT_CHARACTER));
 }
 
 #[test]
-fn tagged_fields_of_a_header_are_skipped() {
+fn header_parsing_skips_tagged_fields() {
     // One tag, 5, of two bytes; then MetadataRequest version 9 for all topics, creating none.
     let frame = request(3, 9, &[1, 5, 2, 0xaa, 0xbb, 0, 0, 0, 0, 0]);
     let head = parse_request_head(frame, Plane::Client).unwrap();
@@ -91,7 +91,7 @@ fn tagged_fields_of_a_header_are_skipped() {
 }
 
 #[test]
-fn what_follows_the_message_of_a_request_is_not_read() {
+fn request_decoding_ignores_trailing_bytes() {
     // What librdkafka 2.16.0 sends to list all topics: no topics, no creation, and three bytes of a count that it took back.
     let head = parse_request_head(request(3, 13, &[0, 0, 0, 0, 0, 1, 0, 0]), Plane::Client).unwrap();
     let request: MetadataRequest = decode_body(&head).unwrap();
@@ -99,15 +99,18 @@ fn what_follows_the_message_of_a_request_is_not_read() {
 }
 
 #[test]
-fn a_response_with_bytes_left_over_is_refused() {
+fn response_decoding_rejects_trailing_bytes() {
     let mut frame = encode_response(1, 7, &MetadataResponse::default()).unwrap();
     frame.put_u8(0);
-    let refused = decode_response::<MetadataRequest>(7, frame.freeze().slice(LENGTH_BYTES..)).unwrap_err();
-    assert!(matches!(refused, FrameError::Refused { cause: GuardError::LeftOver { count: 1 }, .. }), "{refused}");
+    let rejected = decode_response::<MetadataRequest>(7, frame.freeze().slice(LENGTH_BYTES..)).unwrap_err();
+    assert!(
+        matches!(rejected, FrameError::Rejected { cause: GuardError::TrailingBytes { count: 1 }, .. }),
+        "{rejected}"
+    );
 }
 
 #[test]
-fn records_of_a_produce_request_are_not_copied() {
+fn produce_decoding_does_not_copy_records() {
     let records = Bytes::from(vec![7; 10_000]);
     let mut request = ProduceRequest::default();
     let mut topic = crate::messages::produce_request::TopicProduceData::default();
@@ -124,56 +127,56 @@ fn records_of_a_produce_request_are_not_copied() {
 }
 
 #[test]
-fn a_response_with_a_field_that_its_version_lacks_is_an_error_and_no_panic() {
-    let answer = MetadataResponse::default().with_error_code(41);
-    assert!(encode_response(1, 13, &answer).is_ok());
+fn response_encoding_returns_error_when_string_is_too_long() {
+    let response = MetadataResponse::default().with_error_code(41);
+    assert!(encode_response(1, 13, &response).is_ok());
     let too_long = StrBytes::from_string("x".repeat(40_000));
-    let answer = MetadataResponse::default().with_cluster_id(Some(too_long));
-    assert!(matches!(encode_response(1, 2, &answer), Err(FrameError::Unencodable { version: 2, .. })));
+    let response = MetadataResponse::default().with_cluster_id(Some(too_long));
+    assert!(matches!(encode_response(1, 2, &response), Err(FrameError::Unencodable { version: 2, .. })));
 }
 
 #[test]
-fn an_answer_to_a_version_too_new_is_read_in_the_layout_of_version_0() {
+fn unsupported_api_versions_response_decodes_as_version_0() {
     let frame = encode_unsupported_api_versions(5).freeze();
-    let answer = decode_response::<ApiVersionsRequest>(4, frame.slice(LENGTH_BYTES..)).unwrap();
-    assert_eq!(answer.error_code, ErrorCode::UnsupportedVersion.code());
-    assert_eq!(answer.api_keys.len(), 1);
+    let response = decode_response::<ApiVersionsRequest>(4, frame.slice(LENGTH_BYTES..)).unwrap();
+    assert_eq!(response.error_code, ErrorCode::UnsupportedVersion.code());
+    assert_eq!(response.api_keys.len(), 1);
     let api = api::find(api::API_VERSIONS).unwrap();
-    assert_eq!(common_version(api, &answer), Some(4));
+    assert_eq!(common_version(api, &response), Some(4));
 }
 
 #[test]
-fn the_highest_version_that_both_sides_speak_is_taken() {
-    let answer = |min, max| {
+fn common_version_is_highest_supported_by_both_sides() {
+    let response = |min, max| {
         let range = crate::messages::api_versions_response::ApiVersion::default();
         ApiVersionsResponse::default()
             .with_api_keys(vec![range.with_api_key(api::FETCH.0).with_min_version(min).with_max_version(max)])
     };
     let fetch = api::find(api::FETCH).unwrap();
-    assert_eq!(common_version(fetch, &answer(0, 30)), Some(18));
-    assert_eq!(common_version(fetch, &answer(4, 11)), Some(11));
-    assert_eq!(common_version(fetch, &answer(0, 3)), None);
-    assert_eq!(common_version(fetch, &answer(19, 30)), None);
-    assert_eq!(common_version(api::find(api::PRODUCE).unwrap(), &answer(0, 9)), None);
+    assert_eq!(common_version(fetch, &response(0, 30)), Some(18));
+    assert_eq!(common_version(fetch, &response(4, 11)), Some(11));
+    assert_eq!(common_version(fetch, &response(0, 3)), None);
+    assert_eq!(common_version(fetch, &response(19, 30)), None);
+    assert_eq!(common_version(api::find(api::PRODUCE).unwrap(), &response(0, 9)), None);
 }
 
 #[test]
-fn a_count_of_billions_in_a_response_allocates_nothing() {
+fn response_decoding_rejects_array_count_beyond_frame_size() {
     // Correlation id, throttle time, brokers: 2^31 - 1 of them.
     let mut frame = BytesMut::new();
     frame.put_i32(1);
     frame.put_i32(0);
     frame.put_i32(i32::MAX);
-    let refused = decode_response::<MetadataRequest>(4, frame.freeze()).unwrap_err();
+    let rejected = decode_response::<MetadataRequest>(4, frame.freeze()).unwrap_err();
     assert!(
-        matches!(refused, FrameError::Refused { cause: GuardError::Truncated { field: "brokers" }, .. }),
-        "{refused}"
+        matches!(rejected, FrameError::Rejected { cause: GuardError::Truncated { field: "brokers" }, .. }),
+        "{rejected}"
     );
 }
 
 proptest! {
     #[test]
-    fn frames_come_out_as_they_went_in_however_they_arrive(
+    fn reader_reassembles_frames_from_any_read_size(
         bodies in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..50), 0..10),
         step in 1usize..40,
     ) {

@@ -44,7 +44,7 @@ pub struct Field {
     /// Kafka's name of it, for errors.
     pub name: &'static str,
     /// What stands there.
-    pub kind: Kind,
+    pub kind: FieldType,
     /// First version that has it.
     pub since: i16,
     /// Last version that has it.
@@ -57,7 +57,7 @@ pub struct Field {
 
 /// What stands on the wire for a field or an element.
 #[derive(Clone, Copy, Debug)]
-pub enum Kind {
+pub enum FieldType {
     /// One byte, 0 or 1.
     Bool,
     /// One byte.
@@ -77,7 +77,7 @@ pub enum Kind {
     /// A length and bytes.
     Bytes,
     /// A count and elements of something simple.
-    Array(&'static Kind),
+    Array(&'static FieldType),
     /// A count and structs.
     Structs(&'static [Field]),
     /// Fields one after another. As a nullable field, a byte before it says whether it is there.
@@ -85,7 +85,7 @@ pub enum Kind {
 }
 
 impl Field {
-    const fn new(name: &'static str, kind: Kind) -> Self {
+    const fn new(name: &'static str, kind: FieldType) -> Self {
         Self { name, kind, since: 0, until: NEVER, nullable_since: NEVER, tag: None }
     }
 
@@ -130,7 +130,7 @@ macro_rules! constructors {
         $(
             #[doc = $doc]
             pub const fn $name(name: &'static str) -> Field {
-                Field::new(name, Kind::$kind)
+                Field::new(name, FieldType::$kind)
             }
         )*
     };
@@ -150,16 +150,16 @@ constructors! {
 }
 
 /// A field that is an array of something simple.
-pub const fn array(name: &'static str, element: &'static Kind) -> Field {
-    Field::new(name, Kind::Array(element))
+pub const fn array(name: &'static str, element: &'static FieldType) -> Field {
+    Field::new(name, FieldType::Array(element))
 }
 
 /// A field that is an array of structs.
 pub const fn structs(name: &'static str, element: &'static [Field]) -> Field {
-    Field::new(name, Kind::Structs(element))
+    Field::new(name, FieldType::Structs(element))
 }
 
 /// A field that is one struct.
-pub const fn one(name: &'static str, fields: &'static [Field]) -> Field {
-    Field::new(name, Kind::Struct(fields))
+pub const fn nested(name: &'static str, fields: &'static [Field]) -> Field {
+    Field::new(name, FieldType::Struct(fields))
 }

@@ -1,7 +1,7 @@
 use super::*;
 use bytes::{BufMut, BytesMut};
 
-const CAPS: Caps = Caps { total_elements_max: 8, tagged_fields_max: 2 };
+const LIMITS: MessageLimits = MessageLimits { total_elements_max: 8, tagged_fields_max: 2 };
 
 /// A struct with one of everything: flexible from version 1.
 const EXAMPLE: Schema = Schema {
@@ -9,48 +9,48 @@ const EXAMPLE: Schema = Schema {
     fields: &[
         schema::string("name").nullable_since(1),
         schema::bytes("blob").nullable(),
-        schema::array("numbers", &Kind::Int32),
-        schema::structs("parts", &[schema::int16("id"), schema::array("names", &Kind::String)]).since(1),
-        schema::one("cursor", &[schema::int8("at")]).since(1).nullable(),
+        schema::array("numbers", &FieldType::Int32),
+        schema::structs("parts", &[schema::int16("id"), schema::array("names", &FieldType::String)]).since(1),
+        schema::nested("cursor", &[schema::int8("at")]).since(1).nullable(),
         schema::int64("tagged").since(1).tagged(3),
     ],
 };
 
-fn walk(version: i16, bytes: &[u8]) -> Result<usize, GuardError> {
-    check(&EXAMPLE, version, bytes, &CAPS)
+fn validate(version: i16, bytes: &[u8]) -> Result<usize, GuardError> {
+    check(&EXAMPLE, version, bytes, &LIMITS)
 }
 
 #[test]
-fn a_sound_message_passes_in_both_layouts() {
-    assert_eq!(walk(0, &[0, 1, b'n', 255, 255, 255, 255, 0, 0, 0, 1, 0, 0, 0, 9]), Ok(15));
+fn guard_accepts_valid_message_in_flexible_and_fixed_layouts() {
+    assert_eq!(validate(0, &[0, 1, b'n', 255, 255, 255, 255, 0, 0, 0, 1, 0, 0, 0, 9]), Ok(15));
     // Name null, blob empty, no numbers, one part with the name "x", no cursor, the tagged number.
     let flexible = [0, 1, 1, 2, 0, 7, 2, 2, b'x', 0, 255, 1, 3, 8, 0, 0, 0, 0, 0, 0, 0, 1];
-    assert_eq!(walk(1, &flexible), Ok(flexible.len()));
+    assert_eq!(validate(1, &flexible), Ok(flexible.len()));
     for length in 0..flexible.len() {
-        assert!(walk(1, &flexible[..length]).is_err(), "{length}");
+        assert!(validate(1, &flexible[..length]).is_err(), "{length}");
     }
-    assert_eq!(walk(1, &[&flexible[..], &[0]].concat()), Ok(flexible.len()), "and ends before what follows");
+    assert_eq!(validate(1, &[&flexible[..], &[0]].concat()), Ok(flexible.len()), "and ends before what follows");
 }
 
 #[test]
-fn null_is_refused_where_the_version_does_not_allow_it() {
-    assert_eq!(walk(0, &[255, 255, 0, 0]), Err(GuardError::Null { field: "name" }));
-    assert_eq!(walk(0, &[255, 254, 0, 0]), Err(GuardError::BadLength { field: "name" }));
-    assert_eq!(walk(1, &[0, 0, 0]), Err(GuardError::Null { field: "numbers" }));
-    assert_eq!(walk(1, &[0, 0, 1, 1, 9, 0]), Err(GuardError::BadLength { field: "cursor" }));
+fn guard_rejects_null_when_field_is_not_nullable() {
+    assert_eq!(validate(0, &[255, 255, 0, 0]), Err(GuardError::Null { field: "name" }));
+    assert_eq!(validate(0, &[255, 254, 0, 0]), Err(GuardError::BadLength { field: "name" }));
+    assert_eq!(validate(1, &[0, 0, 0]), Err(GuardError::Null { field: "numbers" }));
+    assert_eq!(validate(1, &[0, 0, 1, 1, 9, 0]), Err(GuardError::BadLength { field: "cursor" }));
 }
 
 #[test]
-fn text_is_utf_8_or_refused() {
-    assert_eq!(walk(0, &[0, 1, 0xc3, 0, 0, 0, 0, 0, 0, 0, 0]), Err(GuardError::NotUtf8 { field: "name" }));
+fn guard_rejects_invalid_utf8() {
+    assert_eq!(validate(0, &[0, 1, 0xc3, 0, 0, 0, 0, 0, 0, 0, 0]), Err(GuardError::NotUtf8 { field: "name" }));
 }
 
 #[test]
-fn an_announced_count_is_measured_against_what_remains_and_against_the_caps() {
+fn guard_checks_array_count_against_remaining_bytes_and_limit() {
     let billions = [0, 0, 0, 0, 0, 0, 127, 255, 255, 255, 1, 2, 3];
-    assert_eq!(walk(0, &billions), Err(GuardError::Truncated { field: "numbers" }));
+    assert_eq!(validate(0, &billions), Err(GuardError::Truncated { field: "numbers" }));
     let long = [&[0, 0, 0, 0, 0, 0, 0, 0, 0, 9][..], &[0; 36]].concat();
-    assert_eq!(walk(0, &long), Err(GuardError::TooMany { field: "numbers", count: 9 }));
+    assert_eq!(validate(0, &long), Err(GuardError::TooManyElements { field: "numbers", count: 9 }));
     // Five numbers, then three parts of one name each: one element too many in all.
     let mut nine = BytesMut::from(&[0, 0, 6][..]);
     nine.put_bytes(0, 20);
@@ -59,13 +59,13 @@ fn an_announced_count_is_measured_against_what_remains_and_against_the_caps() {
         nine.put_slice(&[0, 1, 2, 1, 0]);
     }
     nine.put_slice(&[255, 0]);
-    assert_eq!(walk(1, &nine), Err(GuardError::TooMany { field: "names", count: 1 }));
+    assert_eq!(validate(1, &nine), Err(GuardError::TooManyElements { field: "names", count: 1 }));
 }
 
 #[test]
-fn tagged_fields_are_counted_and_measured() {
+fn guard_checks_count_and_length_of_tagged_fields() {
     let until_tags = [0, 0, 1, 1, 255];
-    let with = |tags: &[u8]| walk(1, &[&until_tags[..], tags].concat());
+    let with = |tags: &[u8]| validate(1, &[&until_tags[..], tags].concat());
     assert!(with(&[2, 9, 1, 0, 8, 0]).is_ok(), "tags that are not known are skipped");
     assert_eq!(with(&[3, 9, 0, 9, 0, 9, 0]), Err(GuardError::TooManyTags { count: 3 }));
     assert_eq!(with(&[1, 3, 7, 0, 0, 0, 0, 0, 0, 0]), Err(GuardError::Truncated { field: "tagged" }));
@@ -75,7 +75,7 @@ fn tagged_fields_are_counted_and_measured() {
 }
 
 #[test]
-fn every_schema_is_flexible_as_kafkas_table_says() {
+fn first_flexible_versions_match_kafka() {
     // Of the fixtures' `message-schemas.tsv`: key and first flexible version.
     let kafka = [
         (0, 9),
@@ -104,13 +104,13 @@ fn every_schema_is_flexible_as_kafkas_table_says() {
 }
 
 #[test]
-fn a_string_is_no_longer_than_one_that_is_not_compact_could_be() {
+fn guard_rejects_compact_string_over_32767_bytes() {
     let compact = |length: usize| {
         let length_and_one = u32::try_from(length + 1).expect("small");
         let varint = [length_and_one as u8 | 0x80, (length_and_one >> 7) as u8 | 0x80, (length_and_one >> 14) as u8];
         // No blob, no numbers, no parts, no cursor, no tags.
         [&varint[..], &vec![b'n'; length], &[0, 1, 1, 255, 0]].concat()
     };
-    assert_eq!(walk(1, &compact(32_767)), Ok(3 + 32_767 + 5));
-    assert_eq!(walk(1, &compact(32_768)), Err(GuardError::BadLength { field: "name" }));
+    assert_eq!(validate(1, &compact(32_767)), Ok(3 + 32_767 + 5));
+    assert_eq!(validate(1, &compact(32_768)), Err(GuardError::BadLength { field: "name" }));
 }

@@ -14,21 +14,21 @@ pub struct CleanShutdownProof {
     /// Under which registration it shut down.
     pub broker_epoch: BrokerEpoch,
     /// By topic and partition: the logs that lack records.
-    pub damaged: Vec<(String, PartitionIndex)>,
+    pub corrupt_logs: Vec<(String, PartitionIndex)>,
 }
 
 impl CleanShutdownProof {
     /// Puts it into a registration. Where logs are damaged, `previous_broker_epoch` stays unknown: a controller that does not
     /// know the tagged field would believe in all of them.
-    pub fn put_into(&self, request: &mut BrokerRegistrationRequest) {
-        if self.damaged.is_empty() {
+    pub fn add_to(&self, request: &mut BrokerRegistrationRequest) {
+        if self.corrupt_logs.is_empty() {
             request.previous_broker_epoch = self.broker_epoch.0;
             return;
         }
         let mut field = BytesMut::new();
         field.put_i64(self.broker_epoch.0);
-        put_count(&mut field, self.damaged.len());
-        for (topic, partition) in &self.damaged {
+        put_count(&mut field, self.corrupt_logs.len());
+        for (topic, partition) in &self.corrupt_logs {
             put_string(&mut field, topic);
             field.put_i32(partition.0);
         }
@@ -36,21 +36,22 @@ impl CleanShutdownProof {
     }
 
     /// What a registration says. Nothing where the shutdown was not clean, or where the field cannot be read.
-    pub fn of(request: &BrokerRegistrationRequest) -> Option<Self> {
+    pub fn from_request(request: &BrokerRegistrationRequest) -> Option<Self> {
         let Some(field) = request.unknown_tagged_fields.get(&TAG) else {
             let broker_epoch = BrokerEpoch(request.previous_broker_epoch);
-            return Some(Self { broker_epoch, damaged: Vec::new() }).filter(|_| broker_epoch != BrokerEpoch::UNKNOWN);
+            return Some(Self { broker_epoch, corrupt_logs: Vec::new() })
+                .filter(|_| broker_epoch != BrokerEpoch::UNKNOWN);
         };
         Self::parse(&mut field.clone()).ok()
     }
 
     fn parse(field: &mut Bytes) -> anyhow::Result<Self> {
         let broker_epoch = BrokerEpoch(field.try_get_i64()?);
-        let mut damaged = Vec::new();
+        let mut corrupt_logs = Vec::new();
         for _ in 0..take_count(field)? {
-            damaged.push((take_string(field)?, PartitionIndex(field.try_get_i32()?)));
+            corrupt_logs.push((take_string(field)?, PartitionIndex(field.try_get_i32()?)));
         }
-        Ok(Self { broker_epoch, damaged })
+        Ok(Self { broker_epoch, corrupt_logs })
     }
 }
 
@@ -59,34 +60,34 @@ mod tests {
     use super::*;
     use crate::messages::{Decodable, Encodable};
 
-    fn sent(proof: &CleanShutdownProof) -> BrokerRegistrationRequest {
+    fn round_trip(proof: &CleanShutdownProof) -> BrokerRegistrationRequest {
         let mut request = BrokerRegistrationRequest::default();
-        proof.put_into(&mut request);
+        proof.add_to(&mut request);
         let mut bytes = BytesMut::new();
         request.encode(&mut bytes, 4).expect("it can be encoded");
         BrokerRegistrationRequest::decode(&mut bytes.freeze(), 4).expect("it can be decoded")
     }
 
     #[test]
-    fn proof_of_a_clean_shutdown_survives_the_wire_with_and_without_damaged_logs() {
-        let damaged = vec![("orders".to_owned(), PartitionIndex(3)), ("payments".to_owned(), PartitionIndex(0))];
-        for damaged in [Vec::new(), damaged] {
-            let proof = CleanShutdownProof { broker_epoch: BrokerEpoch(42), damaged };
-            let request = sent(&proof);
+    fn proof_round_trips_with_and_without_corrupt_logs() {
+        let corrupt_logs = vec![("orders".to_owned(), PartitionIndex(3)), ("payments".to_owned(), PartitionIndex(0))];
+        for corrupt_logs in [Vec::new(), corrupt_logs] {
+            let proof = CleanShutdownProof { broker_epoch: BrokerEpoch(42), corrupt_logs };
+            let request = round_trip(&proof);
             assert_eq!(
                 request.previous_broker_epoch == 42,
-                proof.damaged.is_empty(),
+                proof.corrupt_logs.is_empty(),
                 "others must not believe in all logs"
             );
-            assert_eq!(CleanShutdownProof::of(&request), Some(proof));
+            assert_eq!(CleanShutdownProof::from_request(&request), Some(proof));
         }
-        assert_eq!(CleanShutdownProof::of(&BrokerRegistrationRequest::default()), None);
+        assert_eq!(CleanShutdownProof::from_request(&BrokerRegistrationRequest::default()), None);
     }
 
     #[test]
-    fn malformed_proof_proves_nothing() {
+    fn proof_is_ignored_when_malformed() {
         let mut request = BrokerRegistrationRequest::default();
         request.unknown_tagged_fields.insert(TAG, Bytes::from_static(&[0; 5]));
-        assert_eq!(CleanShutdownProof::of(&request), None);
+        assert_eq!(CleanShutdownProof::from_request(&request), None);
     }
 }

@@ -26,19 +26,19 @@ impl LogExtent {
     /// leader epoch: then the ends say it.
     pub fn is_more_complete_than(&self, other: &Self) -> bool {
         match (self.last_epoch, other.last_epoch) {
-            (Some(own), Some(others)) if own > others => self.missing <= self.added_to(other) + other.missing,
-            (Some(own), Some(others)) if own < others => other.missing > other.added_to(self) + self.missing,
-            _ => self.held() > other.held(),
+            (Some(own), Some(others)) if own > others => self.missing <= self.offsets_beyond(other) + other.missing,
+            (Some(own), Some(others)) if own < others => other.missing > other.offsets_beyond(self) + self.missing,
+            _ => self.effective_end() > other.effective_end(),
         }
     }
 
     /// Up to where a log would go that has as many offsets, and none missing.
-    fn held(&self) -> i64 {
+    fn effective_end(&self) -> i64 {
         self.end.0.saturating_sub(self.missing)
     }
 
     /// How many offsets it has beyond the prefix that it shares with a log of an older leader epoch.
-    fn added_to(&self, older: &Self) -> i64 {
+    fn offsets_beyond(&self, older: &Self) -> i64 {
         let first_newer = self.epochs.iter().find(|(epoch, _)| Some(*epoch) > older.last_epoch);
         let shared = first_newer.map_or(self.end, |(_, start)| *start).min(older.end);
         self.end.0.saturating_sub(shared.0)
@@ -55,29 +55,29 @@ mod tests {
     }
 
     #[test]
-    fn a_later_leader_epoch_counts_more_than_a_longer_log() {
+    fn higher_leader_epoch_wins_over_longer_log() {
         let (newer, longer) = (log(&[(0, 0), (3, 100)], 101, 0), log(&[(0, 0), (2, 90)], 500, 0));
         assert!(newer.is_more_complete_than(&longer) && !longer.is_more_complete_than(&newer));
     }
 
     #[test]
-    fn a_few_newer_records_do_not_make_up_for_many_that_are_missing() {
-        let whole = log(&[(2, 0)], 1_000, 0);
+    fn higher_leader_epoch_loses_when_missing_more_records_than_it_adds() {
+        let intact = log(&[(2, 0)], 1_000, 0);
         let adds = |count: i64, missing| log(&[(2, 0), (3, 1_000)], 1_000 + count, missing);
-        assert!(whole.is_more_complete_than(&adds(10, 900)) && !adds(10, 900).is_more_complete_than(&whole));
-        assert!(adds(10, 5).is_more_complete_than(&whole) && !whole.is_more_complete_than(&adds(10, 5)));
-        let also_lacks = log(&[(2, 0)], 1_000, 950);
-        assert!(adds(10, 900).is_more_complete_than(&also_lacks));
+        assert!(intact.is_more_complete_than(&adds(10, 900)) && !adds(10, 900).is_more_complete_than(&intact));
+        assert!(adds(10, 5).is_more_complete_than(&intact) && !intact.is_more_complete_than(&adds(10, 5)));
+        let also_incomplete = log(&[(2, 0)], 1_000, 950);
+        assert!(adds(10, 900).is_more_complete_than(&also_incomplete));
     }
 
     #[test]
-    fn log_that_ends_early_in_an_old_epoch_loses_to_a_long_one_with_a_small_gap() {
+    fn short_stale_log_loses_to_long_log_with_small_gap() {
         let (stale, long) = (log(&[(2, 0)], 5, 0), log(&[(2, 0), (3, 1_000)], 1_010, 11));
         assert!(long.is_more_complete_than(&stale) && !stale.is_more_complete_than(&long));
     }
 
     #[test]
-    fn of_equal_leader_epochs_the_log_with_more_records_is_more_complete() {
+    fn log_with_more_records_wins_when_leader_epochs_are_equal() {
         assert!(log(&[(1, 0)], 900, 5).is_more_complete_than(&log(&[(1, 0)], 894, 0)));
         assert!(!log(&[(1, 0)], 900, 5).is_more_complete_than(&log(&[(1, 0)], 895, 0)));
         assert!(log(&[], 30, 0).is_more_complete_than(&log(&[(0, 0)], 10, 0)), "its records have expired");

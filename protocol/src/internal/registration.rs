@@ -72,12 +72,12 @@ impl MetadataCheckpoint {
     }
 
     /// Adds the checkpoint to a registration.
-    pub fn put_into(&self, request: &mut BrokerRegistrationRequest) {
+    pub fn add_to(&self, request: &mut BrokerRegistrationRequest) {
         request.unknown_tagged_fields.insert(CHECKPOINT_TAG, self.encode());
     }
 
     /// The checkpoint of a registration, if it has one.
-    pub fn of(request: &BrokerRegistrationRequest) -> Option<Self> {
+    pub fn from_request(request: &BrokerRegistrationRequest) -> Option<Self> {
         Self::decode(request.unknown_tagged_fields.get(&CHECKPOINT_TAG)?)
     }
 }
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn checkpoint_is_read_back_unless_a_bit_flipped() {
+    fn checkpoint_round_trips_and_rejects_corruption() {
         let checkpoint = MetadataCheckpoint {
             position: MetadataPosition { offset: MetadataOffset(77), term_id: Some(TermId(5)) },
             quorum_id: None,

@@ -4,7 +4,7 @@ use crate::frame::{LENGTH_BYTES, decode_body, decode_response, encode_request, e
 use proptest::prelude::*;
 use std::fmt::Debug;
 
-fn request_survives<T: Request + PartialEq + Debug>(plane: Plane, request: &T) {
+fn assert_request_round_trips<T: Request + PartialEq + Debug>(plane: Plane, request: &T) {
     let frame = encode_request(3, Some("b1"), 0, request).unwrap().freeze();
     let head = parse_request_head(frame.slice(LENGTH_BYTES..), plane).unwrap();
     assert_eq!(&decode_body::<T>(&head).unwrap(), request);
@@ -13,7 +13,7 @@ fn request_survives<T: Request + PartialEq + Debug>(plane: Plane, request: &T) {
     assert_eq!(request.compute_size(0).unwrap(), body.len());
 }
 
-fn response_survives<T: Request>(response: &T::Response)
+fn assert_response_round_trips<T: Request>(response: &T::Response)
 where
     T::Response: PartialEq + Debug,
 {
@@ -25,27 +25,27 @@ where
 }
 
 #[test]
-fn a_kind_leads_back_to_itself() {
+fn raft_message_type_round_trips() {
     for wire in i8::MIN..=i8::MAX {
-        if let Some(kind) = RaftKind::from_wire(wire) {
+        if let Some(kind) = RaftMessageType::from_wire(wire) {
             assert_eq!(kind as i8, wire);
         }
     }
-    assert_eq!(RaftKind::from_wire(1), Some(RaftKind::PreVote));
+    assert_eq!(RaftMessageType::from_wire(1), Some(RaftMessageType::PreVote));
 }
 
 #[test]
-fn an_unknown_kind_is_refused() {
+fn raft_request_is_rejected_when_message_type_is_unknown() {
     let known = RaftRequest {
         principal: "User:c1".to_owned(),
         cluster_id: "c".to_owned(),
-        kind: RaftKind::Vote,
+        kind: RaftMessageType::Vote,
         target: BrokerId(1),
         body: Bytes::new(),
     };
     let mut frame = encode_request(3, None, 0, &known).unwrap();
     let at = LENGTH_BYTES + 10 + 1 + 8 + 2;
-    assert_eq!(frame[at], RaftKind::Vote as u8);
+    assert_eq!(frame[at], RaftMessageType::Vote as u8);
     frame[at] = 99;
     let head = parse_request_head(frame.freeze().slice(LENGTH_BYTES..), Plane::Controller).unwrap();
     assert!(decode_body::<RaftRequest>(&head).is_err());
@@ -57,23 +57,23 @@ fn some_bytes() -> impl Strategy<Value = Bytes> {
 
 proptest! {
     #[test]
-    fn consensus_calls_survive_the_wire(
+    fn raft_messages_round_trip(
         principal: String, cluster_id: String, wire in 0i8..4, target: i32, body in some_bytes(), error_code: i16,
     ) {
-        let kind = RaftKind::from_wire(wire).unwrap();
+        let kind = RaftMessageType::from_wire(wire).unwrap();
         let request = RaftRequest { principal, cluster_id, kind, target: BrokerId(target), body: body.clone() };
-        request_survives(Plane::Controller, &request);
-        response_survives::<RaftRequest>(&RaftResponse { error_code, body });
+        assert_request_round_trips(Plane::Controller, &request);
+        assert_response_round_trips::<RaftRequest>(&RaftResponse { error_code, body });
     }
 
     #[test]
-    fn metadata_fetches_survive_the_wire(
+    fn metadata_fetch_messages_round_trip(
         names: (String, String), ids: (i32, i64), limits: (i32, i32),
         error_code: i16, leader: i32, end: i64,
         snapshot in proptest::option::of((any::<i64>(), some_bytes())),
         first: i64, records in proptest::collection::vec(some_bytes(), 0..200),
     ) {
-        request_survives(Plane::Controller, &MetadataFetchRequest {
+        assert_request_round_trips(Plane::Controller, &MetadataFetchRequest {
             term_id: Some(TermId(u64::MAX - 7)),
             principal: names.0,
             cluster_id: names.1,
@@ -82,7 +82,7 @@ proptest! {
             max_wait_ms: limits.0,
             max_bytes: limits.1,
         });
-        response_survives::<MetadataFetchRequest>(&MetadataFetchResponse {
+        assert_response_round_trips::<MetadataFetchRequest>(&MetadataFetchResponse {
             error_code,
             leader_id: BrokerId(leader),
             end: MetadataOffset(end),
@@ -93,13 +93,13 @@ proptest! {
     }
 
     #[test]
-    fn probes_survive_the_wire(names: (String, String), id: i32, error_code: i16, epoch: i64, incarnation: u128) {
-        request_survives(Plane::InterBroker, &BrokerProbeRequest {
+    fn broker_probe_messages_round_trip(names: (String, String), id: i32, error_code: i16, epoch: i64, incarnation: u128) {
+        assert_request_round_trips(Plane::InterBroker, &BrokerProbeRequest {
             principal: names.0,
             cluster_id: names.1,
             controller_id: BrokerId(id),
         });
-        response_survives::<BrokerProbeRequest>(&BrokerProbeResponse {
+        assert_response_round_trips::<BrokerProbeRequest>(&BrokerProbeResponse {
             error_code,
             broker_id: BrokerId(id),
             broker_epoch: BrokerEpoch(epoch),
@@ -108,19 +108,19 @@ proptest! {
     }
 
     #[test]
-    fn producer_snapshot_call_round_trips(principal: String, ids: (u128, i32, i32, i64), error_code: i16, snapshot: Vec<u8>) {
+    fn producer_snapshot_messages_round_trip(principal: String, ids: (u128, i32, i32, i64), error_code: i16, snapshot: Vec<u8>) {
         let topic_id = TopicId(uuid::Uuid::from_u128(ids.0));
-        request_survives(Plane::InterBroker, &ProducerSnapshotRequest {
+        assert_request_round_trips(Plane::InterBroker, &ProducerSnapshotRequest {
             principal,
             partition: TopicPartition { topic_id, partition: PartitionIndex(ids.1) },
             current_leader_epoch: LeaderEpoch(ids.2),
             offset: Offset(ids.3),
         });
-        response_survives::<ProducerSnapshotRequest>(&ProducerSnapshotResponse { error_code, snapshot: snapshot.into() });
+        assert_response_round_trips::<ProducerSnapshotRequest>(&ProducerSnapshotResponse { error_code, snapshot: snapshot.into() });
     }
 
     #[test]
-    fn ends_of_logs_survive_the_wire(
+    fn replica_log_info_messages_round_trip(
         names: (String, String), ids: (i32, i64), error_code: i16,
         ends in proptest::collection::vec((any::<u128>(), any::<i32>(), any::<(i32, i32)>(), any::<i64>()), 0..200),
     ) {
@@ -136,15 +136,15 @@ proptest! {
                 missing: end / 2,
                 epochs: (0..epochs.0 % 4).map(|epoch| (LeaderEpoch(epoch), Offset(i64::from(epoch)))).collect(),
             }),
-            is_damaged: end % 2 == 0,
+            is_corrupt: end % 2 == 0,
         };
-        request_survives(Plane::Controller, &ReplicaLogInfoRequest {
+        assert_request_round_trips(Plane::Controller, &ReplicaLogInfoRequest {
             principal: names.0,
             cluster_id: names.1,
             broker_id: BrokerId(ids.0),
             broker_epoch: BrokerEpoch(ids.1),
             replicas: ends.into_iter().map(replica).collect(),
         });
-        response_survives::<ReplicaLogInfoRequest>(&ReplicaLogInfoResponse { error_code });
+        assert_response_round_trips::<ReplicaLogInfoRequest>(&ReplicaLogInfoResponse { error_code });
     }
 }

@@ -1,7 +1,7 @@
 //! Pure. Builds a batch out of records, as a producer does.
 
 use super::varint::{i32_len, i64_len, put_i32, put_i64};
-use super::{BatchHeader, HEADER_BYTES, Header, LOG_OVERHEAD, MAGIC, TRANSACTIONAL_BIT, crc32c};
+use super::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD, MAGIC, RecordHeader, TRANSACTIONAL_BIT, crc32c};
 use crate::compression::{self, Compression};
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMillis};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -42,7 +42,7 @@ impl BatchBuilder {
     }
 
     /// Appends a record; its offset in the batch is the number of records before it.
-    pub fn push(&mut self, timestamp: WallMillis, key: Option<&[u8]>, value: Option<&[u8]>, headers: &[Header]) {
+    pub fn push(&mut self, timestamp: WallMillis, key: Option<&[u8]>, value: Option<&[u8]>, headers: &[RecordHeader]) {
         if self.record_count == 0 {
             self.base_timestamp = timestamp;
         }
@@ -79,7 +79,7 @@ impl BatchBuilder {
     }
 
     /// The most bytes that a record adds to a batch, whatever its place in it.
-    pub fn record_bytes_max(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[Header]) -> usize {
+    pub fn record_bytes_max(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[RecordHeader]) -> usize {
         let body = body_len(i64::MIN, i32::MAX, key, value, headers);
         body + i32_len(body as i32)
     }
@@ -95,10 +95,10 @@ impl BatchBuilder {
         let mut bytes = match self.compression {
             Compression::None => self.bytes,
             codec => {
-                let packed = compression::compress(codec, &self.bytes[HEADER_BYTES..]);
-                let mut bytes = BytesMut::with_capacity(HEADER_BYTES + packed.len());
+                let compressed = compression::compress(codec, &self.bytes[HEADER_BYTES..]);
+                let mut bytes = BytesMut::with_capacity(HEADER_BYTES + compressed.len());
                 bytes.put_bytes(0, HEADER_BYTES);
-                bytes.put_slice(&packed);
+                bytes.put_slice(&compressed);
                 bytes
             }
         };
@@ -129,16 +129,16 @@ fn body_len(
     offset_delta: i32,
     key: Option<&[u8]>,
     value: Option<&[u8]>,
-    headers: &[Header],
+    headers: &[RecordHeader],
 ) -> usize {
-    let of_headers =
-        |header: &Header| nullable_len(Some(header.key.as_bytes())) + nullable_len(header.value.as_deref());
+    let header_len =
+        |header: &RecordHeader| nullable_len(Some(header.key.as_bytes())) + nullable_len(header.value.as_deref());
     1 + i64_len(timestamp_delta)
         + i32_len(offset_delta)
         + nullable_len(key)
         + nullable_len(value)
         + i32_len(headers.len() as i32)
-        + headers.iter().map(of_headers).sum::<usize>()
+        + headers.iter().map(header_len).sum::<usize>()
 }
 
 fn nullable_len(bytes: Option<&[u8]>) -> usize {

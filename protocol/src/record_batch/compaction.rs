@@ -16,18 +16,18 @@ use std::borrow::Cow;
 
 /// One whole batch with its records decompressed.
 #[derive(Clone, Debug)]
-pub struct Unpacked<'a> {
+pub struct DecompressedBatch<'a> {
     header: BatchHeader,
     payload: Cow<'a, [u8]>,
 }
 
-impl<'a> Unpacked<'a> {
+impl<'a> DecompressedBatch<'a> {
     /// Decompresses the one whole batch in `batch` into at most `budget` bytes. The CRC is not checked: see
     /// [`super::check_crc`].
     ///
     /// # Errors
     /// What is wrong with it; `OverBudget` if it would need more than `budget`.
-    pub fn of(batch: &'a [u8], budget: usize) -> Result<Self, BatchError> {
+    pub fn decompress(batch: &'a [u8], budget: usize) -> Result<Self, BatchError> {
         let header = BatchHeader::parse(batch)?;
         Ok(Self { header, payload: payload(&header, batch, budget)? })
     }
@@ -36,10 +36,10 @@ impl<'a> Unpacked<'a> {
     ///
     /// # Errors
     /// As there, or the first malformed record.
-    pub fn checked(batch: &'a [u8], budget: usize) -> Result<Self, BatchError> {
-        let unpacked = Self::of(batch, budget)?;
-        unpacked.records().try_for_each(|record| record.map(drop))?;
-        Ok(unpacked)
+    pub fn decompress_and_validate(batch: &'a [u8], budget: usize) -> Result<Self, BatchError> {
+        let decompressed = Self::decompress(batch, budget)?;
+        decompressed.records().try_for_each(|record| record.map(drop))?;
+        Ok(decompressed)
     }
 
     /// The records, one after another.
@@ -55,7 +55,7 @@ impl<'a> Unpacked<'a> {
     ///
     /// # Panics
     /// If no record is kept: then see [`emptied`].
-    pub fn retaining(&self, delete_horizon: Option<WallMillis>, kept: &[bool]) -> Result<BytesMut, BatchError> {
+    pub fn retain(&self, delete_horizon: Option<WallMillis>, kept: &[bool]) -> Result<BytesMut, BatchError> {
         let horizon = self.header.delete_horizon().or(delete_horizon);
         let (mut base_timestamp, mut newest, mut record_count) = (horizon, WallMillis(-1), 0);
         let mut records = BytesMut::with_capacity(self.payload.len());
@@ -68,7 +68,7 @@ impl<'a> Unpacked<'a> {
             record_count += 1;
         }
         assert!(record_count > 0, "a record is kept");
-        let packed = match self.header.compression().unwrap_or_default() {
+        let compressed = match self.header.compression().unwrap_or_default() {
             Compression::None => records.to_vec(),
             codec => compression::compress(codec, &records),
         };
@@ -80,7 +80,7 @@ impl<'a> Unpacked<'a> {
         let base_timestamp = base_timestamp.expect("a record is kept");
         Ok(with_records(
             BatchHeader { attributes, base_timestamp, max_timestamp, record_count, ..self.header },
-            &packed,
+            &compressed,
         ))
     }
 
@@ -94,15 +94,15 @@ impl<'a> Unpacked<'a> {
 
 /// A batch without records: what it says of its producer, its leader epoch and its offsets
 /// (`DefaultRecordBatch.writeEmptyHeader`).
-pub fn emptied(header: &BatchHeader) -> BytesMut {
+pub fn empty_batch(header: &BatchHeader) -> BytesMut {
     let attributes = header.attributes & !(COMPRESSION_BITS | DELETE_HORIZON_BIT);
     with_records(BatchHeader { attributes, base_timestamp: WallMillis(-1), record_count: 0, ..*header }, &[])
 }
 
-fn with_records(mut header: BatchHeader, packed: &[u8]) -> BytesMut {
-    let mut bytes = BytesMut::with_capacity(HEADER_BYTES + packed.len());
+fn with_records(mut header: BatchHeader, compressed: &[u8]) -> BytesMut {
+    let mut bytes = BytesMut::with_capacity(HEADER_BYTES + compressed.len());
     bytes.put_bytes(0, HEADER_BYTES);
-    bytes.put_slice(packed);
+    bytes.put_slice(compressed);
     header.batch_length = (bytes.len() - LOG_OVERHEAD) as i32;
     header.write(&mut bytes);
     header.crc = crc32c(&bytes[ATTRIBUTES_AT..]);
@@ -139,7 +139,7 @@ fn put_record(out: &mut BytesMut, record: &RecordView<'_>, timestamp_delta: i64)
 
 #[cfg(test)]
 mod tests {
-    use super::super::{BatchBuilder, Header, check_crc, patch, patch_log_append_time, records};
+    use super::super::{BatchBuilder, RecordHeader, check_crc, patch, patch_log_append_time, records};
     use super::*;
     use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
     use bytes::Bytes;
@@ -151,7 +151,10 @@ mod tests {
         let mut builder = BatchBuilder::new(codec).transactional();
         for (at, timestamp) in timestamps.iter().enumerate() {
             let headers =
-                vec![Header { key: "h".to_owned(), value: (at % 2 == 0).then(|| Bytes::from_static(b"v")) }; at % 3];
+                vec![
+                    RecordHeader { key: "h".to_owned(), value: (at % 2 == 0).then(|| Bytes::from_static(b"v")) };
+                    at % 3
+                ];
             let value = (at % 4 != 3).then(|| "value ".repeat(at));
             let value = value.as_ref().map(String::as_bytes);
             builder.push(WallMillis(*timestamp), Some(format!("key {at}").as_bytes()), value, &headers);
@@ -170,7 +173,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_kept_is_as_it_was_and_the_batch_spans_what_it_did(
+        fn retain_preserves_records_and_offset_range(
             codec in prop::sample::select(Compression::ALL.to_vec()),
             timestamps in prop::collection::vec(-1..1_000_000i64, 1..20),
             kept in any::<u32>(),
@@ -184,45 +187,45 @@ mod tests {
             let before = header(&original);
             let keeps = |offset_delta: i32| kept >> offset_delta & 1 == 1;
             let marks: Vec<bool> = (0..timestamps.len() as i32).map(keeps).collect();
-            let wanted: Vec<_> = records(&original, LARGE).expect("sound").into_iter()
+            let expected: Vec<_> = records(&original, LARGE).expect("sound").into_iter()
                 .filter(|record| keeps((record.offset.0 - 1000) as i32)).collect();
-            prop_assume!(!wanted.is_empty());
-            let unpacked = Unpacked::of(&original, LARGE).expect("sound");
-            let bytes = unpacked.retaining(horizon.map(WallMillis), &marks).expect("sound");
+            prop_assume!(!expected.is_empty());
+            let decompressed = DecompressedBatch::decompress(&original, LARGE).expect("sound");
+            let bytes = decompressed.retain(horizon.map(WallMillis), &marks).expect("sound");
             let after = header(&bytes);
-            prop_assert_eq!(records(&bytes, LARGE).expect("sound"), wanted.clone());
+            prop_assert_eq!(records(&bytes, LARGE).expect("sound"), expected.clone());
             prop_assert_eq!((after.base_offset, after.last_offset()), (before.base_offset, before.last_offset()));
             prop_assert_eq!(after.last_sequence(), before.last_sequence());
             prop_assert_eq!(after.leader_epoch, before.leader_epoch);
-            prop_assert_eq!(after.record_count as usize, wanted.len());
+            prop_assert_eq!(after.record_count as usize, expected.len());
             prop_assert_eq!((after.compression(), after.is_transactional()), (before.compression(), true));
             prop_assert_eq!(after.delete_horizon(), horizon.map(WallMillis));
             // A horizon that is there stays.
-            let again = Unpacked::of(&bytes, LARGE).expect("sound").retaining(Some(WallMillis(1)), &[true; 20]).expect("sound");
+            let again = DecompressedBatch::decompress(&bytes, LARGE).expect("sound").retain(Some(WallMillis(1)), &[true; 20]).expect("sound");
             prop_assert_eq!(header(&again).delete_horizon(), Some(WallMillis(horizon.unwrap_or(1))));
-            prop_assert_eq!(records(&again, LARGE).expect("sound"), wanted);
+            prop_assert_eq!(records(&again, LARGE).expect("sound"), expected);
         }
     }
 
     #[test]
-    fn an_emptied_batch_says_what_its_header_said() {
+    fn empty_batch_preserves_offsets_and_producer_state() {
         for codec in Compression::ALL {
             let original = batch(codec, &[5, 9, 7]);
             let before = header(&original);
-            let bytes = emptied(&before);
+            let bytes = empty_batch(&before);
             let after = header(&bytes);
             assert_eq!(bytes.len(), HEADER_BYTES);
             assert_eq!(records(&bytes, LARGE), Ok(Vec::new()));
             assert_eq!((after.base_offset, after.last_offset()), (before.base_offset, before.last_offset()));
             assert_eq!((after.producer_id, after.last_sequence()), (before.producer_id, before.last_sequence()));
             assert_eq!((after.max_timestamp, after.is_transactional()), (WallMillis(9), true));
-            assert_eq!(emptied(&after), bytes, "and once more");
+            assert_eq!(empty_batch(&after), bytes, "and once more");
         }
     }
 
     #[test]
-    fn a_batch_that_unpacks_to_more_than_the_budget_is_refused() {
+    fn decompress_fails_when_records_exceed_budget() {
         let original = batch(Compression::Zstd, &[1; 20]);
-        assert_eq!(Unpacked::of(&original, 100).err(), Some(BatchError::OverBudget { budget: 100 }));
+        assert_eq!(DecompressedBatch::decompress(&original, 100).err(), Some(BatchError::OverBudget { budget: 100 }));
     }
 }

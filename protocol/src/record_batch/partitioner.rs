@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hashes_are_those_of_kafkas_own_test() {
+    fn murmur2_matches_kafka_test_vectors() {
         let cases: [(&[u8], i32); 6] = [
             (b"21", -973_932_308),
             (b"foobar", -790_332_482),
@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn a_negative_hash_still_names_a_partition() {
+    fn partition_is_in_range_when_hash_is_negative() {
         assert_eq!(partition_for_key(b"21", 12), PartitionIndex((-973_932_308i32 & 0x7fff_ffff) % 12));
         assert_eq!(partition_for_key(b"21", 1), PartitionIndex(0));
     }

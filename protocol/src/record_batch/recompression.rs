@@ -25,14 +25,14 @@ pub fn recompress(
     for record in RecordViews::new(&header, &records) {
         record?;
     }
-    let packed = compress_at(codec, level, &records);
-    let size = HEADER_BYTES + packed.len();
+    let compressed = compress_at(codec, level, &records);
+    let size = HEADER_BYTES + compressed.len();
     if size > max_message_bytes {
         return Err(BatchError::TooLarge { size, limit: max_message_bytes });
     }
     let mut bytes = BytesMut::with_capacity(size);
     bytes.put_bytes(0, HEADER_BYTES);
-    bytes.put_slice(&packed);
+    bytes.put_slice(&compressed);
     header.batch_length = (size - LOG_OVERHEAD) as i32;
     header.attributes = (header.attributes & !COMPRESSION_BITS) | i16::from(codec.code());
     header.write(&mut bytes);
@@ -58,40 +58,40 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_the_same_in_every_codec_and_level() {
+    fn recompress_preserves_records_for_every_codec_and_level() {
         for from in Compression::ALL {
             let original = batch(from);
             for (to, level) in Compression::ALL.into_iter().flat_map(|to| [(to, None), (to, Some(1))]) {
-                let kept = recompress(&original, to, level, LARGE).expect("it is sound");
-                let header = BatchHeader::parse(&kept).expect("it has a header");
-                assert_eq!((header.compression(), header.size()), (Some(to), kept.len()));
-                check_crc(&header, &kept).expect("its CRC is right");
-                assert_eq!(records(&kept, LARGE), records(&original, LARGE));
+                let recompressed = recompress(&original, to, level, LARGE).expect("it is sound");
+                let header = BatchHeader::parse(&recompressed).expect("it has a header");
+                assert_eq!((header.compression(), header.size()), (Some(to), recompressed.len()));
+                check_crc(&header, &recompressed).expect("its CRC is right");
+                assert_eq!(records(&recompressed, LARGE), records(&original, LARGE));
                 let before = BatchHeader::parse(&original).expect("it has a header");
                 let same = BatchHeader { crc: 0, batch_length: 0, attributes: 0, ..header };
                 assert_eq!(same, BatchHeader { crc: 0, batch_length: 0, attributes: 0, ..before });
                 let timestamps = TimestampRule::LogAppendTime;
                 let limits =
                     ProduceLimits { max_message_bytes: LARGE, produce_version: 9, keys_required: true, timestamps };
-                assert_eq!(validate_produced(&kept, &limits), Ok(header));
+                assert_eq!(validate_produced(&recompressed, &limits), Ok(header));
             }
         }
     }
 
     #[test]
-    fn what_does_not_fit_uncompressed_is_refused() {
-        let packed = batch(Compression::Zstd);
-        let refused = recompress(&packed, Compression::None, None, packed.len() + 100);
-        assert!(matches!(refused, Err(BatchError::TooLarge { .. })), "{refused:?}");
-        let refused = recompress(&packed, Compression::Gzip, None, 1);
-        assert_eq!(refused, Err(BatchError::OverBudget { budget: 64 }));
+    fn recompress_fails_when_size_limit_is_exceeded() {
+        let compressed = batch(Compression::Zstd);
+        let rejected = recompress(&compressed, Compression::None, None, compressed.len() + 100);
+        assert!(matches!(rejected, Err(BatchError::TooLarge { .. })), "{rejected:?}");
+        let rejected = recompress(&compressed, Compression::Gzip, None, 1);
+        assert_eq!(rejected, Err(BatchError::OverBudget { budget: 64 }));
     }
 
     #[test]
-    fn records_that_are_none_are_refused() {
-        let mut broken = batch(Compression::None);
-        broken[HEADER_BYTES] ^= 0x55;
-        assert!(recompress(&broken, Compression::Lz4, None, LARGE).is_err());
+    fn recompress_rejects_malformed_records() {
+        let mut corrupt = batch(Compression::None);
+        corrupt[HEADER_BYTES] ^= 0x55;
+        assert!(recompress(&corrupt, Compression::Lz4, None, LARGE).is_err());
         let mut short = BatchHeader::parse(&batch(Compression::None)).expect("it has a header");
         short.record_count -= 1;
         let mut bytes = batch(Compression::None);

@@ -13,7 +13,7 @@ use std::mem::size_of;
 
 /// A header of a record: a name that may come twice, and a value that may be null.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Header {
+pub struct RecordHeader {
     /// Its name. Bytes that are not UTF-8 are replaced, as Java does.
     pub key: String,
     /// Its value.
@@ -32,7 +32,7 @@ pub struct Record {
     /// Its value; null is a tombstone in a compacted topic.
     pub value: Option<Bytes>,
     /// Its headers, in the producer's order.
-    pub headers: Vec<Header>,
+    pub headers: Vec<RecordHeader>,
 }
 
 /// A record whose bytes still lie in the batch.
@@ -236,12 +236,12 @@ fn take_header<'a>(bytes: &mut &'a [u8]) -> Result<(&'a [u8], Option<&'a [u8]>),
 }
 
 #[inline]
-fn take_nullable<'a>(bytes: &mut &'a [u8], cut: &'static str) -> Result<Option<&'a [u8]>, &'static str> {
-    match take_i32(bytes).ok_or(cut)? {
+fn take_nullable<'a>(bytes: &mut &'a [u8], truncated: &'static str) -> Result<Option<&'a [u8]>, &'static str> {
+    match take_i32(bytes).ok_or(truncated)? {
         -1 => Ok(None),
         length => {
             let length = usize::try_from(length).map_err(|_| "a length is negative")?;
-            let (taken, rest) = bytes.split_at_checked(length).ok_or(cut)?;
+            let (taken, rest) = bytes.split_at_checked(length).ok_or(truncated)?;
             *bytes = rest;
             Ok(Some(taken))
         }
@@ -283,9 +283,9 @@ pub fn records(batch: &[u8], budget: usize) -> Result<Vec<Record>, BatchError> {
         Cow::Borrowed(stored) => Bytes::copy_from_slice(stored),
         Cow::Owned(decompressed) => Bytes::from(decompressed),
     };
-    let mut held = bytes.len();
-    let room = bytes.len() / RECORD_BYTES_MIN;
-    if usize::try_from(header.record_count).is_ok_and(|count| count > room) || header.record_count < 0 {
+    let mut used_bytes = bytes.len();
+    let records_max = bytes.len() / RECORD_BYTES_MIN;
+    if usize::try_from(header.record_count).is_ok_and(|count| count > records_max) || header.record_count < 0 {
         return Err(BatchError::BadCount {
             record_count: header.record_count,
             last_offset_delta: header.last_offset_delta,
@@ -294,8 +294,9 @@ pub fn records(batch: &[u8], budget: usize) -> Result<Vec<Record>, BatchError> {
     let mut records = Vec::new();
     for view in RecordViews::new(&header, &bytes) {
         let view = view?;
-        held = held.saturating_add(size_of::<Record>() + view.header_count.saturating_mul(size_of::<Header>()));
-        if held > budget {
+        used_bytes = used_bytes
+            .saturating_add(size_of::<Record>() + view.header_count.saturating_mul(size_of::<RecordHeader>()));
+        if used_bytes > budget {
             return Err(BatchError::OverBudget { budget });
         }
         records.push(owned(&header, &bytes, &view));
@@ -315,7 +316,7 @@ fn owned(header: &BatchHeader, bytes: &Bytes, view: &RecordView<'_>) -> Record {
         value: view.value.map(|value| bytes.slice_ref(value)),
         headers: view
             .headers()
-            .map(|(key, value)| Header {
+            .map(|(key, value)| RecordHeader {
                 key: String::from_utf8_lossy(key).into_owned(),
                 value: value.map(|value| bytes.slice_ref(value)),
             })
@@ -330,7 +331,7 @@ mod tests {
     use crate::record_batch::BatchBuilder;
 
     #[test]
-    fn skipping_agrees_with_parsing_when_any_byte_changes() {
+    fn fast_path_agrees_with_parser_when_any_byte_changes() {
         let mut builder = BatchBuilder::new(Compression::None);
         for (timestamp, key, size) in
             [(0, Some(&[0u8; 3][..]), 5), (100, None, 70), (1, Some(&[2; 64]), 0), (2, None, 9)]
@@ -350,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn skipping_agrees_with_parsing_when_records_repeat_their_layout() {
+    fn fast_path_agrees_with_parser_when_records_repeat_layout() {
         for (key, size) in [(None, 100), (Some(&[1u8; 3][..]), 5)] {
             let mut builder = BatchBuilder::new(Compression::None);
             (0..68).for_each(|_| builder.push(WallMillis(0), key, Some(&vec![0; size]), &[]));

@@ -20,7 +20,7 @@ fn batch_of(values: &[&str]) -> Vec<u8> {
 }
 
 /// Changes the header and sums the batch again, so that only the change itself is wrong.
-fn changed(mut batch: Vec<u8>, change: impl FnOnce(&mut BatchHeader)) -> Vec<u8> {
+fn with_header(mut batch: Vec<u8>, change: impl FnOnce(&mut BatchHeader)) -> Vec<u8> {
     let mut header = BatchHeader::parse(&batch).unwrap();
     change(&mut header);
     header.write(&mut batch);
@@ -29,17 +29,17 @@ fn changed(mut batch: Vec<u8>, change: impl FnOnce(&mut BatchHeader)) -> Vec<u8>
     batch
 }
 
-fn refusal(batch: &[u8], limits: &ProduceLimits) -> ErrorCode {
+fn rejection_code(batch: &[u8], limits: &ProduceLimits) -> ErrorCode {
     validate_produced(batch, limits).unwrap_err().error_code()
 }
 
 #[test]
-fn the_checksum_is_castagnolis() {
+fn crc32c_matches_castagnoli_check_value() {
     assert_eq!(crc32c(b"123456789"), 0xe306_9283);
 }
 
 #[test]
-fn a_sound_batch_is_accepted_with_its_fields() {
+fn validation_returns_header_of_valid_batch() {
     let batch = batch_of(&["a", "b", "c"]);
     let header = validate_produced(&batch, &limits()).unwrap();
     assert_eq!(header.size(), batch.len());
@@ -51,59 +51,59 @@ fn a_sound_batch_is_accepted_with_its_fields() {
 }
 
 #[test]
-fn each_fault_of_a_produced_batch_has_kafkas_error_code() {
-    let good = || batch_of(&["a", "b"]);
+fn validation_returns_kafka_error_code_for_each_defect() {
+    let valid = || batch_of(&["a", "b"]);
     let limits = limits();
-    let case = |batch: Vec<u8>, code: ErrorCode| assert_eq!(refusal(&batch, &limits), code);
+    let case = |batch: Vec<u8>, code: ErrorCode| assert_eq!(rejection_code(&batch, &limits), code);
 
     case(Vec::new(), ErrorCode::InvalidRecord);
-    case(good()[..60].to_vec(), ErrorCode::InvalidRecord);
-    case(good()[..good().len() - 1].to_vec(), ErrorCode::InvalidRecord);
-    case([good(), good()].concat(), ErrorCode::InvalidRecord);
-    case(changed(good(), |header| header.magic = 1), ErrorCode::InvalidRecord);
-    case(changed(good(), |header| header.magic = 3), ErrorCode::CorruptMessage);
-    case(changed(good(), |header| header.batch_length = 48), ErrorCode::CorruptMessage);
-    case(changed(good(), |header| header.batch_length = -1), ErrorCode::CorruptMessage);
-    case(changed(good(), |header| header.base_offset = Offset(5)), ErrorCode::InvalidRecord);
-    case(changed(good(), |header| header.attributes |= CONTROL_BIT), ErrorCode::InvalidRecord);
-    case(changed(good(), |header| header.attributes |= LOG_APPEND_TIME_BIT), ErrorCode::InvalidTimestamp);
-    case(changed(good(), |header| header.attributes |= 5), ErrorCode::UnsupportedCompressionType);
-    case(changed(good(), |header| header.record_count = 1), ErrorCode::InvalidRecord);
-    case(changed(good(), |header| header.last_offset_delta = -1), ErrorCode::InvalidRecord);
-    case(changed(good(), |header| header.base_sequence = Sequence(-1)), ErrorCode::InvalidRecord);
+    case(valid()[..60].to_vec(), ErrorCode::InvalidRecord);
+    case(valid()[..valid().len() - 1].to_vec(), ErrorCode::InvalidRecord);
+    case([valid(), valid()].concat(), ErrorCode::InvalidRecord);
+    case(with_header(valid(), |header| header.magic = 1), ErrorCode::InvalidRecord);
+    case(with_header(valid(), |header| header.magic = 3), ErrorCode::CorruptMessage);
+    case(with_header(valid(), |header| header.batch_length = 48), ErrorCode::CorruptMessage);
+    case(with_header(valid(), |header| header.batch_length = -1), ErrorCode::CorruptMessage);
+    case(with_header(valid(), |header| header.base_offset = Offset(5)), ErrorCode::InvalidRecord);
+    case(with_header(valid(), |header| header.attributes |= CONTROL_BIT), ErrorCode::InvalidRecord);
+    case(with_header(valid(), |header| header.attributes |= LOG_APPEND_TIME_BIT), ErrorCode::InvalidTimestamp);
+    case(with_header(valid(), |header| header.attributes |= 5), ErrorCode::UnsupportedCompressionType);
+    case(with_header(valid(), |header| header.record_count = 1), ErrorCode::InvalidRecord);
+    case(with_header(valid(), |header| header.last_offset_delta = -1), ErrorCode::InvalidRecord);
+    case(with_header(valid(), |header| header.base_sequence = Sequence(-1)), ErrorCode::InvalidRecord);
     let billions = |header: &mut BatchHeader| {
         header.record_count = i32::MAX;
         header.last_offset_delta = i32::MAX - 1;
     };
-    case(changed(good(), billions), ErrorCode::InvalidRecord);
+    case(with_header(valid(), billions), ErrorCode::InvalidRecord);
 
-    let mut flipped = good();
+    let mut flipped = valid();
     *flipped.last_mut().unwrap() ^= 1;
     case(flipped, ErrorCode::CorruptMessage);
 }
 
 #[test]
-fn a_batch_above_the_limit_is_too_large() {
+fn validation_rejects_batch_above_max_message_bytes() {
     let batch = batch_of(&["a"]);
     let small = ProduceLimits { max_message_bytes: batch.len() - 1, ..limits() };
-    assert_eq!(refusal(&batch, &small), ErrorCode::MessageTooLarge);
+    assert_eq!(rejection_code(&batch, &small), ErrorCode::MessageTooLarge);
     let exact = ProduceLimits { max_message_bytes: batch.len(), ..limits() };
     assert!(validate_produced(&batch, &exact).is_ok());
 }
 
 #[test]
-fn zstd_needs_produce_version_7() {
+fn validation_rejects_zstd_below_produce_version_7() {
     let mut builder = BatchBuilder::new(Compression::Zstd);
     builder.push(WallMillis(0), None, Some(b"v"), &[]);
     let batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
     let old = ProduceLimits { produce_version: 6, ..limits() };
-    assert_eq!(refusal(&batch, &old), ErrorCode::UnsupportedCompressionType);
+    assert_eq!(rejection_code(&batch, &old), ErrorCode::UnsupportedCompressionType);
     let new = ProduceLimits { produce_version: 7, ..limits() };
     assert!(validate_produced(&batch, &new).is_ok());
 }
 
 #[test]
-fn a_compacted_topic_wants_keys() {
+fn validation_requires_keys_for_compacted_topic() {
     let compacted = ProduceLimits { keys_required: true, ..limits() };
     for codec in Compression::ALL {
         let mut builder = BatchBuilder::new(codec);
@@ -117,7 +117,7 @@ fn a_compacted_topic_wants_keys() {
 }
 
 #[test]
-fn timestamps_outside_the_topics_bounds_are_refused() {
+fn validation_rejects_timestamps_outside_topic_bounds() {
     let batch = batch_of(&["a"]);
     let at = |now: i64, before_ms_max: i64, after_ms_max: i64| {
         let timestamps = TimestampRule::CreateTime { now: WallMillis(now), before_ms_max, after_ms_max };
@@ -132,7 +132,7 @@ fn timestamps_outside_the_topics_bounds_are_refused() {
 }
 
 #[test]
-fn patching_a_place_in_the_log_keeps_the_checksum() {
+fn patching_offset_and_leader_epoch_keeps_crc_valid() {
     let mut batch = batch_of(&["a", "b"]);
     patch(&mut batch, Offset(40), LeaderEpoch(3));
     let header = BatchHeader::parse(&batch).unwrap();
@@ -142,7 +142,7 @@ fn patching_a_place_in_the_log_keeps_the_checksum() {
 }
 
 #[test]
-fn log_append_time_reaches_every_record() {
+fn log_append_time_applies_to_every_record() {
     let mut batch = batch_of(&["a", "b"]);
     patch_log_append_time(&mut batch, WallMillis(77));
     let header = BatchHeader::parse(&batch).unwrap();
@@ -153,7 +153,7 @@ fn log_append_time_reaches_every_record() {
 }
 
 #[test]
-fn a_follower_accepts_whole_batches_in_order() {
+fn follower_validation_accepts_only_complete_batches_in_order() {
     let mut bytes = Vec::new();
     for base in [10, 12, 14] {
         let mut batch = batch_of(&["a", "b"]);
@@ -163,8 +163,8 @@ fn a_follower_accepts_whole_batches_in_order() {
     let headers = validate_replicated(&bytes, Offset(10)).unwrap();
     assert_eq!(headers.iter().map(|header| header.size()).sum::<usize>(), bytes.len());
 
-    let cut = &bytes[..bytes.len() - 1];
-    assert_eq!(validate_replicated(cut, Offset(10)).unwrap().len(), 2);
+    let truncated = &bytes[..bytes.len() - 1];
+    assert_eq!(validate_replicated(truncated, Offset(10)).unwrap().len(), 2);
 
     let wrong = validate_replicated(&bytes, Offset(11));
     assert_eq!(wrong, Err(BatchError::OutOfOrderOffset { expected: Offset(11), got: Offset(10) }));
@@ -179,29 +179,29 @@ fn a_follower_accepts_whole_batches_in_order() {
 }
 
 #[test]
-fn iteration_ends_before_a_cut_batch_and_at_a_broken_one() {
+fn batch_iterator_stops_at_partial_or_malformed_batch() {
     let batch = batch_of(&["a"]);
     let two = [batch.clone(), batch.clone()].concat();
     assert_eq!(batches(&two).filter(Result::is_ok).count(), 2);
     assert_eq!(batches(&two[..two.len() - 3]).count(), 1);
-    let mut broken = two;
-    broken[batch.len() + MAGIC_AT] = 9;
-    let found: Vec<_> = batches(&broken).map(|item| item.map(|_| ())).collect();
+    let mut corrupt = two;
+    corrupt[batch.len() + MAGIC_AT] = 9;
+    let found: Vec<_> = batches(&corrupt).map(|item| item.map(|_| ())).collect();
     assert_eq!(found, [Ok(()), Err(BatchError::BadMagic { magic: 9 })]);
 }
 
 #[test]
-fn an_announced_count_reserves_nothing() {
-    let billions = changed(batch_of(&["a"]), |header| header.record_count = i32::MAX);
+fn decoding_rejects_incorrect_record_count() {
+    let billions = with_header(batch_of(&["a"]), |header| header.record_count = i32::MAX);
     assert!(matches!(records(&billions, usize::MAX), Err(BatchError::BadCount { .. })));
-    let negative = changed(batch_of(&["a"]), |header| header.record_count = -1);
+    let negative = with_header(batch_of(&["a"]), |header| header.record_count = -1);
     assert!(matches!(records(&negative, usize::MAX), Err(BatchError::BadCount { .. })));
-    let more = changed(batch_of(&["some longer value"]), |header| header.record_count = 2);
+    let more = with_header(batch_of(&["some longer value"]), |header| header.record_count = 2);
     assert!(matches!(records(&more, usize::MAX), Err(BatchError::BadRecord { index: 1, .. })));
 }
 
 #[test]
-fn the_budget_bounds_what_records_hold() {
+fn decoding_fails_when_records_exceed_budget() {
     let mut builder = BatchBuilder::new(Compression::Zstd);
     for _ in 0..10_000 {
         builder.push(WallMillis(0), None, None, &[]);
@@ -213,9 +213,9 @@ fn the_budget_bounds_what_records_hold() {
 }
 
 #[test]
-fn a_batch_compacted_to_its_header_has_no_records() {
+fn decoding_returns_no_records_for_empty_compacted_batch() {
     for code in 0..5 {
-        let empty = changed(batch_of(&["a"])[..HEADER_BYTES].to_vec(), |header| {
+        let empty = with_header(batch_of(&["a"])[..HEADER_BYTES].to_vec(), |header| {
             header.batch_length = (HEADER_BYTES - LOG_OVERHEAD) as i32;
             header.attributes = code;
             header.record_count = 0;
@@ -225,12 +225,12 @@ fn a_batch_compacted_to_its_header_has_no_records() {
 }
 
 prop_compose! {
-    fn any_header()(key in "[a-z]{0,5}", value in proptest::option::of(any::<Vec<u8>>())) -> Header {
-        Header { key, value: value.map(Bytes::from) }
+    fn any_header()(key in "[a-z]{0,5}", value in proptest::option::of(any::<Vec<u8>>())) -> RecordHeader {
+        RecordHeader { key, value: value.map(Bytes::from) }
     }
 }
 
-type Pushed = (i64, Option<Vec<u8>>, Option<Vec<u8>>, Vec<Header>);
+type Pushed = (i64, Option<Vec<u8>>, Option<Vec<u8>>, Vec<RecordHeader>);
 
 fn any_record() -> impl Strategy<Value = Pushed> {
     let bytes = || proptest::option::of(proptest::collection::vec(any::<u8>(), 0..200));
@@ -239,7 +239,7 @@ fn any_record() -> impl Strategy<Value = Pushed> {
 
 proptest! {
     #[test]
-    fn what_is_built_is_read_back(pushed in proptest::collection::vec(any_record(), 1..20), code in 0u8..5) {
+    fn records_round_trip_through_builder(pushed in proptest::collection::vec(any_record(), 1..20), code in 0u8..5) {
         let mut builder = BatchBuilder::new(Compression::from_code(code).unwrap());
         for (timestamp, key, value, headers) in &pushed {
             let before = builder.size_estimate();
@@ -261,7 +261,7 @@ proptest! {
     }
 
     #[test]
-    fn a_header_is_written_as_it_was_read(bytes in proptest::collection::vec(any::<u8>(), HEADER_BYTES)) {
+    fn batch_header_round_trips(bytes in proptest::collection::vec(any::<u8>(), HEADER_BYTES)) {
         let mut bytes = bytes;
         bytes[MAGIC_AT] = 2;
         bytes[8..12].copy_from_slice(&100i32.to_be_bytes());
@@ -272,16 +272,16 @@ proptest! {
     }
 
     #[test]
-    fn any_flipped_bit_after_the_checksum_is_noticed(at in 21usize..80, bit in 0u8..8) {
+    fn validation_detects_any_bit_flip_covered_by_crc(at in 21usize..80, bit in 0u8..8) {
         let mut batch = batch_of(&["some value", "another"]);
         batch[at] ^= 1 << bit;
         prop_assert!(validate_produced(&batch, &limits()).is_err());
     }
 
     #[test]
-    fn junk_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200), good in any::<bool>()) {
+    fn batch_parsing_never_panics_on_random_input(bytes in proptest::collection::vec(any::<u8>(), 0..200), valid in any::<bool>()) {
         let mut bytes = bytes;
-        if good && bytes.len() > MAGIC_AT {
+        if valid && bytes.len() > MAGIC_AT {
             bytes[MAGIC_AT] = 2;
         }
         let _ = validate_produced(&bytes, &limits());

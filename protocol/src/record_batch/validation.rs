@@ -65,7 +65,7 @@ pub fn validate_produced_within(
     limits: &ProduceLimits,
     budget: usize,
 ) -> Result<BatchHeader, BatchError> {
-    let header = the_one_batch(bytes, limits.produce_version)?;
+    let header = parse_single_batch(bytes, limits.produce_version)?;
     if header.base_offset != Offset::ZERO {
         return Err(BatchError::BaseOffsetNotZero(header.base_offset));
     }
@@ -98,11 +98,13 @@ pub(super) fn decompression_budget(max_message_bytes: usize) -> usize {
     max_message_bytes.saturating_mul(DECOMPRESSION_FACTOR).min(DECOMPRESSED_BYTES_MAX)
 }
 
-fn the_one_batch(bytes: &[u8], produce_version: i16) -> Result<BatchHeader, BatchError> {
+fn parse_single_batch(bytes: &[u8], produce_version: i16) -> Result<BatchHeader, BatchError> {
     let header = match BatchHeader::parse(bytes) {
         Ok(header) => header,
         Err(BatchError::Truncated { .. }) => return Err(BatchError::NoBatch),
-        Err(BatchError::BadMagic { magic }) if (0..=1).contains(&magic) => return Err(BatchError::OldMagic { magic }),
+        Err(BatchError::BadMagic { magic }) if (0..=1).contains(&magic) => {
+            return Err(BatchError::LegacyMagic { magic });
+        }
         Err(other) => return Err(other),
     };
     if bytes.len() < header.size() {
@@ -122,8 +124,8 @@ fn the_one_batch(bytes: &[u8], produce_version: i16) -> Result<BatchHeader, Batc
 fn check_count(header: &BatchHeader) -> Result<(), BatchError> {
     let spanned = i64::from(header.last_offset_delta) + 1;
     let uncompressed = header.compression() == Some(Compression::None);
-    let room = (header.size() - HEADER_BYTES) / RECORD_BYTES_MIN;
-    let fits = !uncompressed || usize::try_from(header.record_count).is_ok_and(|count| count <= room);
+    let records_max = (header.size() - HEADER_BYTES) / RECORD_BYTES_MIN;
+    let fits = !uncompressed || usize::try_from(header.record_count).is_ok_and(|count| count <= records_max);
     if header.record_count > 0 && spanned == i64::from(header.record_count) && fits {
         Ok(())
     } else {

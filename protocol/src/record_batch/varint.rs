@@ -89,7 +89,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn numbers_past_their_width_are_refused() {
+    fn varint_decoding_rejects_overflow_and_truncation() {
         assert_eq!(take_unsigned(&mut &[0xff, 0xff, 0xff, 0xff, 0x0f][..]), Some(u32::MAX));
         assert_eq!(take_unsigned(&mut &[0xff, 0xff, 0xff, 0xff, 0x1f][..]), None);
         assert_eq!(take_unsigned(&mut &[0x80, 0x80, 0x80, 0x80, 0x80, 0x00][..]), None);
@@ -100,7 +100,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_number_is_read_back_and_its_length_is_known(narrow: i32, wide: i64, unsigned: u32) {
+        fn varint_round_trips_with_predicted_length(narrow: i32, wide: i64, unsigned: u32) {
             let mut out = Vec::new();
             put_i32(&mut out, narrow);
             prop_assert_eq!(out.len(), i32_len(narrow));
@@ -116,7 +116,7 @@ mod tests {
         }
 
         #[test]
-        fn small_numbers_have_the_right_length(unsigned in 0u32..70_000, wide in -70_000i64..70_000) {
+        fn varint_length_is_correct_for_small_values(unsigned in 0u32..70_000, wide in -70_000i64..70_000) {
             let mut out = Vec::new();
             put_unsigned(&mut out, unsigned);
             prop_assert_eq!(out.len(), unsigned_len(unsigned));

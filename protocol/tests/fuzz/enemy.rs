@@ -19,22 +19,22 @@ use protocol::{
 const PRODUCE_VERSION: i16 = 9;
 
 /// What could be a rightful wish for something large, or take away what others write to.
-const LEFT_OUT: &[protocol::api::ApiKey] = &[CREATE_TOPICS, CREATE_PARTITIONS, DELETE_TOPICS, DELETE_RECORDS];
+const EXCLUDED_APIS: &[protocol::api::ApiKey] = &[CREATE_TOPICS, CREATE_PARTITIONS, DELETE_TOPICS, DELETE_RECORDS];
 
 /// Broken requests without end, the same for the same seed.
-pub struct Enemy {
+pub struct RequestFuzzer {
     mutator: Mutator,
     captured: Vec<Bytes>,
     batch: Vec<u8>,
     case: usize,
 }
 
-impl Enemy {
+impl RequestFuzzer {
     pub fn new(seed: u64) -> Self {
         let captured = files::all()
             .into_iter()
             .filter(|golden| golden.direction == files::Direction::Request)
-            .filter(|golden| LEFT_OUT.iter().all(|api| api.0 != golden.key))
+            .filter(|golden| EXCLUDED_APIS.iter().all(|api| api.0 != golden.key))
             .filter(|golden| golden.plane() == Plane::Client && golden.bytes.len() < 10_000)
             .map(|golden| golden.bytes)
             .collect();

@@ -23,21 +23,21 @@ impl Mutator {
     }
 
     /// Up to `length_max` bytes of anything.
-    pub fn junk(&mut self, length_max: usize) -> Vec<u8> {
+    pub fn random_bytes(&mut self, length_max: usize) -> Vec<u8> {
         let length = self.below(length_max + 1);
         (0..length).map(|_| self.next() as u8).collect()
     }
 
     /// `good` with one to four things broken in it.
-    pub fn mutated(&mut self, good: &[u8]) -> Vec<u8> {
-        let mut bytes = good.to_vec();
+    pub fn mutated(&mut self, valid: &[u8]) -> Vec<u8> {
+        let mut bytes = valid.to_vec();
         for _ in 0..=self.below(4) {
-            self.break_one(&mut bytes);
+            self.mutate_once(&mut bytes);
         }
         bytes
     }
 
-    fn break_one(&mut self, bytes: &mut Vec<u8>) {
+    fn mutate_once(&mut self, bytes: &mut Vec<u8>) {
         let at = self.below(bytes.len());
         match self.below(9) {
             0 => bytes.truncate(at),
@@ -46,13 +46,13 @@ impl Mutator {
             3 => self.overwrite(bytes, at, &[0xff, 0xff]),
             4 => self.overwrite(bytes, at, &[0x00]),
             5 => {
-                let junk = self.junk(20);
-                bytes.splice(at..at, junk);
+                let random_bytes = self.random_bytes(20);
+                bytes.splice(at..at, random_bytes);
             }
             6 => {
                 let end = (at + 1 + self.below(20)).min(bytes.len());
-                let again = bytes[at.min(end)..end].to_vec();
-                bytes.splice(at..at, again);
+                let duplicate = bytes[at.min(end)..end].to_vec();
+                bytes.splice(at..at, duplicate);
             }
             7 => {
                 let end = (at + 1 + self.below(20)).min(bytes.len());

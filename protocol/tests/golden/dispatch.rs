@@ -75,21 +75,21 @@ macro_rules! by_key {
 }
 
 /// The request, decoded and encoded again.
-pub fn request_again(head: &RequestHead) -> Result<BytesMut, FrameError> {
-    by_key!(head.api_key.0, typed_request_again(head))
+pub fn reencode_request(head: &RequestHead) -> Result<BytesMut, FrameError> {
+    by_key!(head.api_key.0, reencode_request_as(head))
 }
 
-fn typed_request_again<T: Request>(head: &RequestHead) -> Result<BytesMut, FrameError> {
+fn reencode_request_as<T: Request>(head: &RequestHead) -> Result<BytesMut, FrameError> {
     let request: T = decode_body(head)?;
     encode_request(head.correlation_id, head.client_id.as_deref(), head.api_version, &request)
 }
 
 /// The response to a request of this key and version, decoded and encoded again.
-pub fn response_again(key: i16, version: i16, frame: Bytes) -> Result<BytesMut, FrameError> {
-    by_key!(key, typed_response_again(version, frame))
+pub fn reencode_response(key: i16, version: i16, frame: Bytes) -> Result<BytesMut, FrameError> {
+    by_key!(key, reencode_response_as(version, frame))
 }
 
-fn typed_response_again<T: Request>(version: i16, frame: Bytes) -> Result<BytesMut, FrameError> {
+fn reencode_response_as<T: Request>(version: i16, frame: Bytes) -> Result<BytesMut, FrameError> {
     let correlation_id = response_correlation_id(&frame)?;
     let response = decode_response::<T>(version, frame)?;
     encode_response(correlation_id, version, &response)

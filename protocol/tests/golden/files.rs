@@ -14,7 +14,7 @@ pub enum Direction {
 
 /// One captured frame.
 #[derive(Clone, Debug)]
-pub struct Golden {
+pub struct GoldenFrame {
     pub path: String,
     pub key: i16,
     pub version: i16,
@@ -22,7 +22,7 @@ pub struct Golden {
     pub bytes: Bytes,
 }
 
-impl Golden {
+impl GoldenFrame {
     /// A listener where its API exists.
     pub fn plane(&self) -> Plane {
         find(ApiKey(self.key)).expect("golden files are of served APIs").planes[0]
@@ -34,7 +34,7 @@ impl Golden {
 }
 
 /// All of them, in the order of their names.
-pub fn all() -> Vec<Golden> {
+pub fn all() -> Vec<GoldenFrame> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/tests/golden");
     let mut found = Vec::new();
     for folder in fs::read_dir(&root).expect("the folder of golden files") {
@@ -42,24 +42,24 @@ pub fn all() -> Vec<Golden> {
         if !folder.is_dir() {
             continue;
         }
-        let who = folder.file_name().expect("a name").to_string_lossy().into_owned();
+        let source = folder.file_name().expect("a name").to_string_lossy().into_owned();
         for file in fs::read_dir(&folder).expect("a readable folder") {
             let file = file.expect("a readable folder").path();
             let name = file.file_name().expect("a name").to_string_lossy().into_owned();
-            found.push(golden(&who, &name, fs::read(&file).expect("a readable file")));
+            found.push(golden(&source, &name, fs::read(&file).expect("a readable file")));
         }
     }
     found.sort_by(|one, other| one.path.cmp(&other.path));
     found
 }
 
-fn golden(who: &str, name: &str, bytes: Vec<u8>) -> Golden {
+fn golden(source: &str, name: &str, bytes: Vec<u8>) -> GoldenFrame {
     let parts: Vec<&str> = name.split(['-', '.']).collect();
     let [key, version, _, direction, "bin"] = parts[..] else {
-        panic!("{who}/{name} is not KEY-vVERSION-N.DIRECTION.bin")
+        panic!("{source}/{name} is not KEY-vVERSION-N.DIRECTION.bin")
     };
-    Golden {
-        path: format!("{who}/{name}"),
+    GoldenFrame {
+        path: format!("{source}/{name}"),
         key: key.parse().expect("a key"),
         version: version.trim_start_matches('v').parse().expect("a version"),
         direction: if direction == "req" { Direction::Request } else { Direction::Response },

@@ -69,7 +69,7 @@ impl CachedDescriptor {
             closed_dirty_at: AtomicU64::default(),
         });
         lock(&NAMED).insert((path, cached.id), Arc::downgrade(&cached));
-        cached.keep(file);
+        cached.register(file);
         Ok((cached, metadata.len()))
     }
 
@@ -105,10 +105,10 @@ impl CachedDescriptor {
         if identity(&metadata) != self.identity {
             return Err(io::Error::new(io::ErrorKind::NotFound, "another program replaced the file"));
         }
-        Ok(self.keep(file))
+        Ok(self.register(file))
     }
 
-    fn keep(self: &Arc<Self>, file: fs::File) -> Arc<fs::File> {
+    fn register(self: &Arc<Self>, file: fs::File) -> Arc<fs::File> {
         let file = Arc::new(file);
         self.last_used.store(tick(), SeqCst);
         *lock(&self.descriptor) = Some(file.clone());
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn closed_file_keeps_its_contents_through_renames_and_removals() {
+    fn closed_file_stays_readable_after_rename_and_removal() {
         let root = std::env::temp_dir().join(format!("gregor-descriptors-{}", std::process::id()));
         let files = ["t-1/a", "t-1/b", "t-10/c", "t-10/d"].map(|name| {
             let path = root.join(name);

@@ -1,6 +1,6 @@
 //! A directory of the machine: its files, and the threads that wait for its device.
 
-use super::{DiskWork, Open, parent};
+use super::{DiskWork, OpenMode, parent};
 use crate::descriptors::{self, CachedDescriptor, retry_while_busy};
 use crate::sync::{AsyncMutex, Semaphore};
 use std::{
@@ -50,9 +50,9 @@ impl SyncHistory {
             return Err(io::Error::new(*kind, format!("an earlier sync failed: {error}")));
         }
         if history.synced_at < needed_since {
-            let begun = descriptors::tick();
+            let started_at = descriptors::tick();
             sync().inspect_err(|error| history.error = Some((error.kind(), error.to_string())))?;
-            history.synced_at = begun;
+            history.synced_at = started_at;
         }
         Ok(())
     }
@@ -77,7 +77,7 @@ impl RealDisk {
     }
 
     /// Where a relative path is on the machine.
-    pub fn at(&self, path: &str) -> PathBuf {
+    pub fn resolve(&self, path: &str) -> PathBuf {
         debug_assert!(
             !path.starts_with('/') && path.split('/').all(|name| name != ".." && name != "."),
             "{path:?} leaves the disk"
@@ -106,13 +106,13 @@ impl RealDisk {
         .await
     }
 
-    pub fn open(self: &Arc<Self>, path: &str, how: Open, is_writable: bool) -> io::Result<Arc<RealFile>> {
+    pub fn open(self: &Arc<Self>, path: &str, mode: OpenMode, is_writable: bool) -> io::Result<Arc<RealFile>> {
         if is_writable && self.root_descriptor.get().is_none() {
             let _ = self.root_descriptor.set(retry_while_busy(|| fs::File::open(self.root.join(".")))?);
         }
         let mut options = fs::File::options();
-        options.create(how == Open::Create).create_new(how == Open::CreateNew);
-        let (descriptor, length) = CachedDescriptor::open(self.at(path), &mut options, is_writable)?;
+        options.create(mode == OpenMode::Create).create_new(mode == OpenMode::CreateNew);
+        let (descriptor, length) = CachedDescriptor::open(self.resolve(path), &mut options, is_writable)?;
         Ok(Arc::new(RealFile {
             disk: self.clone(),
             descriptor,
@@ -123,20 +123,20 @@ impl RealDisk {
     }
 
     pub fn sync_directory(&self, path: &str) -> io::Result<()> {
-        retry_while_busy(|| fs::File::open(self.at(path)))?.sync_all()
+        retry_while_busy(|| fs::File::open(self.resolve(path)))?.sync_all()
     }
 
     pub async fn write_atomically(self: Arc<Self>, path: String, contents: Vec<u8>) -> io::Result<()> {
-        let turn = self.replacement_lock(&path).lock_owned().await;
+        let guard = self.replacement_lock(&path).lock_owned().await;
         let disk = self.clone();
         let replace = move || {
-            let _turn = turn;
-            let temporary = disk.at(&format!("{path}.tmp"));
+            let _guard = guard;
+            let temporary = disk.resolve(&format!("{path}.tmp"));
             let file = retry_while_busy(|| fs::File::create(&temporary))?;
             retry_while_busy(|| file.write_all_at(&contents, 0))?;
             file.sync_data()?;
             drop(file);
-            descriptors::rename(&temporary, &disk.at(&path))?;
+            descriptors::rename(&temporary, &disk.resolve(&path))?;
             disk.sync_directory(parent(&path))
         };
         self.run(DiskWork::Sync, replace).await?
@@ -262,7 +262,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sync_is_shared_by_earlier_requests_and_its_error_is_repeated() {
+    fn sync_covers_earlier_requests_and_repeats_its_error() {
         let (history, requested) = (Mutex::default(), descriptors::tick());
         let fails = || Err(io::ErrorKind::StorageFull.into());
         assert!(SyncHistory::sync(&history, requested, || Ok(())).is_ok());
@@ -274,11 +274,11 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn file_sync_reports_an_error_of_the_file_system_only_after_a_dirty_close() {
+    fn file_sync_reports_file_system_error_only_after_dirty_close() {
         let root = std::env::temp_dir().join(format!("gregor-dirty-close-{}", std::process::id()));
         fs::create_dir_all(&root).unwrap();
         let disk = Arc::new(RealDisk::new(root.clone()));
-        let file = disk.open("f", Open::Create, true).unwrap();
+        let file = disk.open("f", OpenMode::Create, true).unwrap();
         // As after a `syncfs` that reported a writeback error.
         let fails = || Err(io::ErrorKind::StorageFull.into());
         assert!(SyncHistory::sync(&disk.syncs, descriptors::tick(), fails).is_err());

@@ -1,6 +1,6 @@
 //! Real sockets through tokio.
 
-use super::Slice;
+use super::BodySlice;
 use crate::disk::{DiskWork, FileSlice};
 use bytes::{Buf, BufMut, BytesMut};
 use rustix::net::{SendAncillaryBuffer, SendFlags, Shutdown};
@@ -17,7 +17,7 @@ use tokio::{
 };
 
 /// How many pieces one system call takes.
-const PIECES: usize = 64;
+const IO_SLICES_MAX: usize = 64;
 /// How many bytes one `sendfile` call may move, so that one connection does not hold a worker for long.
 const SENDFILE_BYTES: u64 = 1 << 20;
 /// The room offered to one read of a connection that has something to read.
@@ -31,16 +31,16 @@ thread_local! {
 }
 
 #[derive(Debug)]
-pub(super) struct Listener {
+pub(super) struct RealListener {
     socket: TcpListener,
     address: SocketAddr,
 }
 
 /// The socket is closed when both halves are gone; until then the end of one says nothing about the other.
-pub(super) struct ReadHalf(Arc<TcpStream>);
-pub(super) struct WriteHalf(Arc<TcpStream>);
+pub(super) struct RealReadHalf(Arc<TcpStream>);
+pub(super) struct RealWriteHalf(Arc<TcpStream>);
 
-fn split(stream: TcpStream) -> io::Result<(ReadHalf, WriteHalf)> {
+fn split(stream: TcpStream) -> io::Result<(RealReadHalf, RealWriteHalf)> {
     if crate::descriptors::is_reserved_for_files(&stream) {
         // The next attempt may find a lower one.
         crate::descriptors::close_idle();
@@ -48,14 +48,14 @@ fn split(stream: TcpStream) -> io::Result<(ReadHalf, WriteHalf)> {
     }
     stream.set_nodelay(true)?;
     let stream = Arc::new(stream);
-    Ok((ReadHalf(stream.clone()), WriteHalf(stream)))
+    Ok((RealReadHalf(stream.clone()), RealWriteHalf(stream)))
 }
 
-pub(super) async fn connect(address: &str) -> io::Result<(ReadHalf, WriteHalf)> {
+pub(super) async fn connect(address: &str) -> io::Result<(RealReadHalf, RealWriteHalf)> {
     split(TcpStream::connect(address).await?)
 }
 
-impl Listener {
+impl RealListener {
     pub(super) async fn bind(address: &str) -> io::Result<Self> {
         let socket = TcpListener::bind(address).await?;
         let address = socket.local_addr()?;
@@ -66,7 +66,7 @@ impl Listener {
         self.address
     }
 
-    pub(super) async fn accept(&self) -> io::Result<(ReadHalf, WriteHalf, SocketAddr)> {
+    pub(super) async fn accept(&self) -> io::Result<(RealReadHalf, RealWriteHalf, SocketAddr)> {
         loop {
             let (stream, from) = match self.socket.accept().await {
                 Ok(accepted) => accepted,
@@ -81,7 +81,7 @@ impl Listener {
     }
 }
 
-impl ReadHalf {
+impl RealReadHalf {
     pub(super) fn uses_reserved_descriptor(&self) -> bool {
         crate::descriptors::is_reserved(&*self.0)
     }
@@ -134,16 +134,16 @@ impl ReadHalf {
     }
 }
 
-impl WriteHalf {
-    pub(super) async fn send(&mut self, header: &[u8], body: &[Slice]) -> io::Result<()> {
-        let mut memory = VecDeque::with_capacity(PIECES.min(body.len() + 1));
+impl RealWriteHalf {
+    pub(super) async fn send(&mut self, header: &[u8], body: &[BodySlice]) -> io::Result<()> {
+        let mut memory = VecDeque::with_capacity(IO_SLICES_MAX.min(body.len() + 1));
         memory.push_back(header);
         for slice in body {
             match slice {
-                Slice::Bytes(bytes) => memory.push_back(bytes),
+                BodySlice::Bytes(bytes) => memory.push_back(bytes),
                 // Nothing would follow what is held back for it.
-                Slice::File(slice) if slice.length == 0 => {}
-                Slice::File(slice) => {
+                BodySlice::File(slice) if slice.length == 0 => {}
+                BodySlice::File(slice) => {
                     self.send_memory(&mut memory, true).await?;
                     self.send_file(slice).await?;
                 }
@@ -162,7 +162,8 @@ impl WriteHalf {
             if pieces.is_empty() {
                 return Ok(());
             }
-            let gathered: Vec<IoSlice<'_>> = pieces.iter().take(PIECES).map(|piece| IoSlice::new(piece)).collect();
+            let gathered: Vec<IoSlice<'_>> =
+                pieces.iter().take(IO_SLICES_MAX).map(|piece| IoSlice::new(piece)).collect();
             let mut sent = self
                 .when_writable(|socket| {
                     Ok(rustix::net::sendmsg(socket, &gathered, &mut SendAncillaryBuffer::default(), flags)?)
@@ -247,7 +248,7 @@ impl WriteHalf {
     }
 }
 
-impl Drop for WriteHalf {
+impl Drop for RealWriteHalf {
     fn drop(&mut self) {
         // With the reading half gone the socket is closed as a whole: by a reset if bytes were left unread.
         if Arc::strong_count(&self.0) > 1 {

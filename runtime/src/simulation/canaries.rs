@@ -33,8 +33,8 @@ pub struct Canary {
 }
 
 /// How often a leak is let in, and how far apart.
-const TIMES: u64 = 20;
-const APART_NS: u64 = 50_000_000;
+const SAMPLES: u64 = 20;
+const INTERVAL_NS: u64 = 50_000_000;
 
 /// Every leak.
 pub const ALL: &[Canary] = &[
@@ -80,7 +80,7 @@ pub const ALL: &[Canary] = &[
         contained: false,
         leak: || value(|| u64::from(std::process::id())),
     },
-    Canary { name: "thread", about: "a thread of its own", contained: false, leak: || value(of_a_thread) },
+    Canary { name: "thread", about: "a thread of its own", contained: false, leak: || value(spawn_thread) },
     Canary {
         name: "instant",
         about: "the C library's clock",
@@ -107,13 +107,13 @@ pub const ALL: &[Canary] = &[
         name: "unbiased-select",
         about: "which of two ready branches tokio takes",
         contained: true,
-        leak: || Box::pin(of_select()),
+        leak: || Box::pin(select_order()),
     },
     Canary {
         name: "watch",
         about: "in which order tokio's watch wakes those who wait",
         contained: true,
-        leak: || Box::pin(of_watch()),
+        leak: || Box::pin(watch_wake_order()),
     },
     Canary {
         name: "float-formatting",
@@ -123,17 +123,17 @@ pub const ALL: &[Canary] = &[
     },
 ];
 
-fn value(of: fn() -> u64) -> Leak {
-    Box::pin(async move { of() })
+fn value(sample: fn() -> u64) -> Leak {
+    Box::pin(async move { sample() })
 }
 
 #[allow(clippy::disallowed_methods)]
-fn of_a_thread() -> u64 {
+fn spawn_thread() -> u64 {
     std::thread::spawn(|| 7).join().unwrap_or(0)
 }
 
 #[allow(clippy::disallowed_macros)]
-async fn of_select() -> u64 {
+async fn select_order() -> u64 {
     let mut bits = 0;
     for _ in 0..32 {
         bits = bits << 1
@@ -146,7 +146,7 @@ async fn of_select() -> u64 {
 }
 
 #[allow(clippy::disallowed_methods)]
-async fn of_watch() -> u64 {
+async fn watch_wake_order() -> u64 {
     let (sender, _) = tokio::sync::watch::channel(0);
     let order = Arc::new(Mutex::new(Digest::new()));
     let waiting: Vec<_> = (0..16u64)
@@ -161,7 +161,7 @@ async fn of_watch() -> u64 {
             })
         })
         .collect();
-    sleep_until_ns(now_ns() + APART_NS).await;
+    sleep_until_ns(now_ns() + INTERVAL_NS).await;
     sender.send_replace(1);
     for task in waiting {
         let _ = task.await;
@@ -193,10 +193,10 @@ pub fn find(name: &str) -> Option<&'static Canary> {
 }
 
 /// Lets a leak into this run from now on.
-pub fn plant(canary: &'static Canary) {
+pub fn inject(canary: &'static Canary) {
     drop(task::spawn(async move {
-        for _ in 0..TIMES {
-            sleep_until_ns(now_ns() + APART_NS).await;
+        for _ in 0..SAMPLES {
+            sleep_until_ns(now_ns() + INTERVAL_NS).await;
             let value = (canary.leak)().await;
             observe::emit(|| Leaked { canary: canary.name, value });
         }

@@ -1,8 +1,8 @@
 //! Time: one virtual clock, every node's own clocks over it, and timers.
 
 use super::{
-    Here,
-    world::{World, try_world, world},
+    ProcessId,
+    context::{Simulation, sim, try_sim},
 };
 use crate::observe::NodeId;
 use std::{
@@ -15,26 +15,26 @@ const MILLION: i128 = 1_000_000;
 
 /// A machine's clocks, as functions of the virtual time.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Clocks {
+pub(super) struct NodeClocks {
     wall_offset_ms: i64,
     rate_ppm: i64,
     /// The virtual time at which the rate was set, and what the monotonic clock showed then.
     since: u64,
-    shown: u64,
+    reading: u64,
 }
 
-impl Clocks {
+impl NodeClocks {
     fn at(&self, now: u64) -> u64 {
         if self.rate_ppm == 0 {
-            return self.shown + (now - self.since);
+            return self.reading + (now - self.since);
         }
         let passed = i128::from(now - self.since) * (MILLION + i128::from(self.rate_ppm)) / MILLION;
-        self.shown + u64::try_from(passed).expect("a rate is above minus one million")
+        self.reading + u64::try_from(passed).expect("a rate is above minus one million")
     }
 
     /// The first virtual time at which the monotonic clock shows `local` or more.
-    fn reached(&self, local: u64) -> u64 {
-        let ahead = local.saturating_sub(self.shown);
+    fn virtual_time_of(&self, local: u64) -> u64 {
+        let ahead = local.saturating_sub(self.reading);
         if self.rate_ppm == 0 {
             return self.since.saturating_add(ahead);
         }
@@ -49,22 +49,22 @@ impl Clocks {
 /// # Panics
 /// Outside a simulation.
 pub fn now_ns() -> u64 {
-    world(|world| world.now.get())
+    sim(|sim| sim.now.get())
 }
 
-fn clocks(world: &World, here: Here) -> Clocks {
-    world.nodes.borrow()[here.node.0 as usize].clocks
+fn clocks(sim: &Simulation, process: ProcessId) -> NodeClocks {
+    sim.nodes.borrow()[process.node.0 as usize].clocks
 }
 
-pub(crate) fn local_now(here: Here) -> u64 {
-    world(|world| clocks(world, here).at(world.now.get()))
+pub(crate) fn local_now(process: ProcessId) -> u64 {
+    sim(|sim| clocks(sim, process).at(sim.now.get()))
 }
 
-pub(crate) fn local_wall(here: Here) -> i64 {
-    world(|world| {
-        let clocks = clocks(world, here);
-        let shown = i64::try_from(clocks.at(world.now.get()) / 1_000_000).expect("a run is shorter than an age");
-        world.wall_base + clocks.wall_offset_ms + shown
+pub(crate) fn local_wall(process: ProcessId) -> i64 {
+    sim(|sim| {
+        let clocks = clocks(sim, process);
+        let reading = i64::try_from(clocks.at(sim.now.get()) / 1_000_000).expect("a run is shorter than an age");
+        sim.wall_base + clocks.wall_offset_ms + reading
     })
 }
 
@@ -75,10 +75,10 @@ pub(crate) fn local_wall(here: Here) -> i64 {
 /// When the clocks would stand still or go back, and outside a simulation.
 pub fn set_clock(node: NodeId, wall_offset_ms: i64, rate_ppm: i64) {
     assert!(rate_ppm > -1_000_000, "a clock of rate {rate_ppm} ppm does not go forward");
-    world(|world| {
-        let now = world.now.get();
-        let clocks = &mut world.nodes.borrow_mut()[node.0 as usize].clocks;
-        *clocks = Clocks { wall_offset_ms, rate_ppm, since: now, shown: clocks.at(now) };
+    sim(|sim| {
+        let now = sim.now.get();
+        let clocks = &mut sim.nodes.borrow_mut()[node.0 as usize].clocks;
+        *clocks = NodeClocks { wall_offset_ms, rate_ppm, since: now, reading: clocks.at(now) };
     });
 }
 
@@ -102,15 +102,15 @@ impl Timer {
         Self { at, armed: None }
     }
 
-    pub(crate) fn at_local(here: Here, local: u64) -> Self {
-        Self::at(world(|world| clocks(world, here).reached(local)))
+    pub(crate) fn at_local(process: ProcessId, local: u64) -> Self {
+        Self::at(sim(|sim| clocks(sim, process).virtual_time_of(local)))
     }
 
     /// Ready once the node's own clock shows `local`. One that was slowed down since the timer was armed is not there yet
     /// when it rings, and whoever looks at the clock then and waits on would wait for ever without time passing.
     pub(crate) fn poll_local(&mut self, local: u64, context: &mut Context<'_>) -> Poll<()> {
         while self.poll(context).is_ready() {
-            if super::here().is_none_or(|here| local_now(here) >= local) {
+            if super::current_process().is_none_or(|process| local_now(process) >= local) {
                 return Poll::Ready(());
             }
             self.reset_local(local);
@@ -119,8 +119,8 @@ impl Timer {
     }
 
     pub(crate) fn reset_local(&mut self, local: u64) {
-        let here = super::here().expect("a simulated timer belongs to a node");
-        self.at = world(|world| clocks(world, here).reached(local));
+        let process = super::current_process().expect("a simulated timer belongs to a node");
+        self.at = sim(|sim| clocks(sim, process).virtual_time_of(local));
     }
 
     /// Ready once the time has come; otherwise the waker is woken then.
@@ -133,11 +133,11 @@ impl Timer {
         // One that is armed for an earlier time will wake us, and is armed anew then: a deadline that is moved away
         // again and again costs nothing.
         let armed = self.armed.as_ref();
-        let good = armed.is_some_and(|a| a.at > now && a.at <= self.at && a.waker.will_wake(context.waker()));
-        if !good {
+        let is_armed = armed.is_some_and(|a| a.at > now && a.at <= self.at && a.waker.will_wake(context.waker()));
+        if !is_armed {
             self.disarm();
             let waker = context.waker().clone();
-            let id = world(|world| world.executor.borrow_mut().arm(self.at, waker.clone()));
+            let id = sim(|sim| sim.executor.borrow_mut().arm(self.at, waker.clone()));
             self.armed = Some(Armed { at: self.at, id, waker });
         }
         Poll::Pending
@@ -146,7 +146,7 @@ impl Timer {
     fn disarm(&mut self) {
         if let Some(armed) = self.armed.take() {
             // The removed waker is dropped after the executor's borrow: it may be anybody's.
-            drop(try_world(|world| world.executor.borrow_mut().disarm(armed.at, armed.id)));
+            drop(try_sim(|sim| sim.executor.borrow_mut().disarm(armed.at, armed.id)));
         }
     }
 }
@@ -174,12 +174,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_timer_is_never_early_on_its_own_clock(rate_ppm in -900_000i64..900_000, since in 0u64..1 << 50,
-            shown in 0u64..1 << 50, ahead in 0u64..1 << 50) {
-            let clocks = Clocks { wall_offset_ms: 0, rate_ppm, since, shown };
-            let at = clocks.reached(shown + ahead);
-            prop_assert!(clocks.at(at) >= shown + ahead);
-            prop_assert!(at == since || clocks.at(at - 1) < shown + ahead);
+        fn timer_never_fires_early_on_local_clock(rate_ppm in -900_000i64..900_000, since in 0u64..1 << 50,
+            reading in 0u64..1 << 50, ahead in 0u64..1 << 50) {
+            let clocks = NodeClocks { wall_offset_ms: 0, rate_ppm, since, reading };
+            let at = clocks.virtual_time_of(reading + ahead);
+            prop_assert!(clocks.at(at) >= reading + ahead);
+            prop_assert!(at == since || clocks.at(at - 1) < reading + ahead);
         }
     }
 }

@@ -11,12 +11,15 @@ mod copying;
 mod faults;
 mod file;
 
-pub use faults::{Damage, Faults};
+pub use faults::{DiskFaults, FileCorruption};
 pub(crate) use file::as_if_cached;
 
-use self::{contents::Contents, faults::Luck};
-use super::{Here, between, chance, check_alive, count_fault, draw, is_alive, leaves_at, now_ns, prf, sleep_until_ns};
-use crate::disk::{Entry, Open, Space};
+use self::{contents::FileContents, faults::DiskDraw};
+use super::{
+    ProcessId, between, chance, check_alive, count_fault, draw, earliest_send_time, is_alive, now_ns, prf,
+    sleep_until_ns,
+};
+use crate::disk::{DirEntry, DiskSpace, OpenMode};
 use std::{
     collections::{BTreeMap, VecDeque},
     fmt, io,
@@ -32,63 +35,63 @@ const STALL_TICK_NS: u64 = 5_000_000;
 
 /// A simulated disk. Cheap to clone; clones are the same disk. The scenario keeps one to break it with.
 #[derive(Clone)]
-pub struct Disk {
+pub struct SimDisk {
     key: u64,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<DiskState>>,
 }
 
-struct State {
-    root: Node,
-    faults: Faults,
+struct DiskState {
+    root: Inode,
+    faults: DiskFaults,
     /// Who holds each locked path, and the claim's number.
-    locks: BTreeMap<String, (Here, u64)>,
-    claims: u64,
+    locks: BTreeMap<String, (ProcessId, u64)>,
+    last_lock_id: u64,
     /// Operations that failed for [`Faults`].
-    refusals: u64,
+    injected_errors: u64,
 }
 
 /// What a name stands for.
 #[derive(Clone)]
-enum Node {
-    File(Arc<Mutex<Contents>>),
+enum Inode {
+    File(Arc<Mutex<FileContents>>),
     Directory(Arc<Mutex<Directory>>),
 }
 
 #[derive(Default)]
 struct Directory {
     /// As the running system sees them.
-    names: BTreeMap<String, Node>,
+    names: BTreeMap<String, Inode>,
     /// As they are on the platter.
-    durable: BTreeMap<String, Node>,
+    durable: BTreeMap<String, Inode>,
     /// Changes since the last sync, in order.
-    pending: VecDeque<Change>,
+    pending: VecDeque<DirectoryChange>,
     /// How many changes have become durable; tells a sync which of the pending ones it began with.
-    settled: u64,
+    persisted: u64,
 }
 
 /// One atomic change of a directory: a rename has both halves.
-struct Change {
-    gone: Option<String>,
-    come: Option<(String, Node)>,
+struct DirectoryChange {
+    removed: Option<String>,
+    added: Option<(String, Inode)>,
 }
 
 /// An open file of one process.
 #[derive(Clone)]
-pub struct File {
-    disk: Disk,
-    contents: Arc<Mutex<Contents>>,
+pub struct SimFile {
+    disk: SimDisk,
+    contents: Arc<Mutex<FileContents>>,
     /// Where this handle appends next.
     length: Arc<Mutex<u64>>,
 }
 
 /// A claim on a path by one life of one node; a crash of any kind ends it.
-pub struct Lock {
-    disk: Disk,
+pub struct SimLock {
+    disk: SimDisk,
     path: String,
-    claim: u64,
+    lock_id: u64,
 }
 
-fn hold<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -96,15 +99,15 @@ fn os_error(code: i32) -> io::Error {
     io::Error::from_raw_os_error(code)
 }
 
-impl Disk {
+impl SimDisk {
     /// An empty disk; the key tells its draws from those of other disks.
     pub fn new(key: u64) -> Self {
-        let state = State {
-            root: Node::Directory(Arc::default()),
-            faults: Faults::default(),
+        let state = DiskState {
+            root: Inode::Directory(Arc::default()),
+            faults: DiskFaults::default(),
             locks: BTreeMap::new(),
-            claims: 0,
-            refusals: 0,
+            last_lock_id: 0,
+            injected_errors: 0,
         };
         Self { key, state: Arc::new(Mutex::new(state)) }
     }
@@ -115,53 +118,53 @@ impl Disk {
     }
 
     /// What goes wrong from now on.
-    pub fn set_faults(&self, faults: Faults) {
-        hold(&self.state).faults = faults;
+    pub fn set_faults(&self, faults: DiskFaults) {
+        lock(&self.state).faults = faults;
     }
 
     /// What goes wrong at present.
-    pub fn faults(&self) -> Faults {
-        hold(&self.state).faults
+    pub fn faults(&self) -> DiskFaults {
+        lock(&self.state).faults
     }
 
     /// How many operations have failed so far for what was set to go wrong.
-    pub fn refusals(&self) -> u64 {
-        hold(&self.state).refusals
+    pub fn injected_errors(&self) -> u64 {
+        lock(&self.state).injected_errors
     }
 
     /// All or nothing: there is no count of what is written.
-    pub(crate) fn space(&self) -> io::Result<Space> {
+    pub(crate) fn space(&self) -> io::Result<DiskSpace> {
         let (_, faults) = self.check()?;
-        Ok(Space { total_bytes: SPACE_BYTES, usable_bytes: if faults.no_space { 0 } else { SPACE_BYTES } })
+        Ok(DiskSpace { total_bytes: SPACE_BYTES, usable_bytes: if faults.no_space { 0 } else { SPACE_BYTES } })
     }
 
-    fn refuse<T>(&self, code: i32) -> io::Result<T> {
-        hold(&self.state).refusals += 1;
+    fn fail_with<T>(&self, code: i32) -> io::Result<T> {
+        lock(&self.state).injected_errors += 1;
         Err(os_error(code))
     }
 
     /// The power goes and comes back: the disk holds what was synced and a drawn part of the rest. Crash the node first.
     pub fn power_loss(&self) {
         count_fault("disk power loss");
-        let root = hold(&self.state).root.clone();
-        hold(&self.state).locks.clear();
+        let root = lock(&self.state).root.clone();
+        lock(&self.state).locks.clear();
         self.lose_power(&root, self.key);
     }
 
-    fn lose_power(&self, node: &Node, key: u64) {
-        match node {
-            Node::File(contents) => {
-                let contents = &mut *hold(contents);
+    fn lose_power(&self, inode: &Inode, key: u64) {
+        match inode {
+            Inode::File(contents) => {
+                let contents = &mut *lock(contents);
                 let file = contents.key;
                 contents.power_loss(|| draw("disk.power-loss", self.key, file));
             }
-            Node::Directory(directory) => {
+            Inode::Directory(directory) => {
                 let children = {
-                    let directory = &mut *hold(directory);
+                    let directory = &mut *lock(directory);
                     if !directory.pending.is_empty() {
                         let all = directory.pending.len() as u64;
-                        directory.settle(draw("disk.power-loss", self.key, key) % (all + 1));
-                        directory.settled += directory.pending.len() as u64;
+                        directory.persist(draw("disk.power-loss", self.key, key) % (all + 1));
+                        directory.persisted += directory.pending.len() as u64;
                         directory.pending.clear();
                     }
                     directory.names = directory.durable.clone();
@@ -176,21 +179,21 @@ impl Disk {
 
     /// Everything on the disk is gone, as when a machine comes back with a new one.
     pub fn wipe(&self) {
-        let mut state = hold(&self.state);
-        state.root = Node::Directory(Arc::default());
+        let mut state = lock(&self.state);
+        state.root = Inode::Directory(Arc::default());
         state.locks.clear();
     }
 
     /// Damages a file at rest. Answers whether there was such a file to damage.
-    pub fn damage(&self, path: &str, damage: Damage) -> bool {
-        let Ok(Node::File(contents)) = self.find(path) else { return false };
-        match damage {
-            Damage::FlipBit { position, bit } => hold(&contents).flip_bit(position as usize, bit),
-            Damage::LoseTail { length } => hold(&contents).lose_tail(length as usize),
-            Damage::Misdirect { from, to } => hold(&contents).misdirect(from as usize, to as usize),
-            Damage::Remove => {
+    pub fn corrupt(&self, path: &str, corrupt: FileCorruption) -> bool {
+        let Ok(Inode::File(contents)) = self.find(path) else { return false };
+        match corrupt {
+            FileCorruption::FlipBit { position, bit } => lock(&contents).flip_bit(position as usize, bit),
+            FileCorruption::LoseTail { length } => lock(&contents).lose_tail(length as usize),
+            FileCorruption::Misdirect { from, to } => lock(&contents).misdirect(from as usize, to as usize),
+            FileCorruption::Remove => {
                 let (directory, name) = self.directory_of(path).expect("the file was just found there");
-                let directory = &mut *hold(&directory);
+                let directory = &mut *lock(&directory);
                 directory.names.remove(name);
                 directory.durable.remove(name);
             }
@@ -201,16 +204,16 @@ impl Disk {
     /// Every file that the running system sees, sorted by path.
     pub fn files(&self) -> Vec<String> {
         fn walk(directory: &Mutex<Directory>, prefix: &str, into: &mut Vec<String>) {
-            for (name, node) in &hold(directory).names {
-                match node {
-                    Node::File(_) => into.push(format!("{prefix}{name}")),
-                    Node::Directory(inner) => walk(inner, &format!("{prefix}{name}/"), into),
+            for (name, inode) in &lock(directory).names {
+                match inode {
+                    Inode::File(_) => into.push(format!("{prefix}{name}")),
+                    Inode::Directory(inner) => walk(inner, &format!("{prefix}{name}/"), into),
                 }
             }
         }
-        let root = hold(&self.state).root.clone();
+        let root = lock(&self.state).root.clone();
         let mut found = Vec::new();
-        if let Node::Directory(root) = root {
+        if let Inode::Directory(root) = root {
             walk(&root, "", &mut found);
         }
         found
@@ -219,57 +222,57 @@ impl Disk {
     /// A file as the running system would read it, whoever asks.
     pub fn written(&self, path: &str) -> Option<Vec<u8>> {
         match self.find(path).ok()? {
-            Node::File(contents) => Some(hold(&contents).written().to_vec()),
-            Node::Directory(_) => None,
+            Inode::File(contents) => Some(lock(&contents).written().to_vec()),
+            Inode::Directory(_) => None,
         }
     }
 
     /// A file as a power loss would leave it at worst: the synced bytes, if all the names on the way to it are durable.
     pub fn durable(&self, path: &str) -> Option<Vec<u8>> {
-        let mut node = hold(&self.state).root.clone();
+        let mut inode = lock(&self.state).root.clone();
         for name in path.split('/').filter(|name| !name.is_empty()) {
-            let Node::Directory(directory) = node else { return None };
-            node = hold(&directory).durable.get(name)?.clone();
+            let Inode::Directory(directory) = inode else { return None };
+            inode = lock(&directory).durable.get(name)?.clone();
         }
-        match node {
-            Node::File(contents) => Some(hold(&contents).durable()),
-            Node::Directory(_) => None,
+        match inode {
+            Inode::File(contents) => Some(lock(&contents).durable()),
+            Inode::Directory(_) => None,
         }
     }
 
     /// Whether the fault happens this time.
-    fn strikes(&self, of: Luck, file: u64, per_thousand: u64) -> bool {
-        let struck = per_thousand > 0 && chance(self.draw(of, file), per_thousand);
-        if struck {
-            count_fault(of.name());
+    fn should_inject(&self, kind: DiskDraw, file: u64, per_thousand: u64) -> bool {
+        let is_injected = per_thousand > 0 && chance(self.draw(kind, file), per_thousand);
+        if is_injected {
+            count_fault(kind.name());
         }
-        struck
+        is_injected
     }
 
-    fn draw(&self, of: Luck, file: u64) -> u64 {
-        draw("disk", self.key ^ ((of as u64) << 56), file)
+    fn draw(&self, kind: DiskDraw, file: u64) -> u64 {
+        draw("disk", self.key ^ ((kind as u64) << 56), file)
     }
 
     /// The asker lives and the disk answers.
-    fn check(&self) -> io::Result<(Here, Faults)> {
-        let here = check_alive()?;
+    fn check(&self) -> io::Result<(ProcessId, DiskFaults)> {
+        let process = check_alive()?;
         let faults = self.faults();
-        if faults.offline { self.refuse(EIO) } else { Ok((here, faults)) }
+        if faults.offline { self.fail_with(EIO) } else { Ok((process, faults)) }
     }
 
-    fn find(&self, path: &str) -> io::Result<Node> {
-        let mut node = hold(&self.state).root.clone();
+    fn find(&self, path: &str) -> io::Result<Inode> {
+        let mut inode = lock(&self.state).root.clone();
         for name in path.split('/').filter(|name| !name.is_empty()) {
-            let Node::Directory(directory) = node else { return Err(io::ErrorKind::NotADirectory.into()) };
-            node = hold(&directory).names.get(name).cloned().ok_or(io::ErrorKind::NotFound)?;
+            let Inode::Directory(directory) = inode else { return Err(io::ErrorKind::NotADirectory.into()) };
+            inode = lock(&directory).names.get(name).cloned().ok_or(io::ErrorKind::NotFound)?;
         }
-        Ok(node)
+        Ok(inode)
     }
 
     fn find_directory(&self, path: &str) -> io::Result<Arc<Mutex<Directory>>> {
         match self.find(path)? {
-            Node::Directory(directory) => Ok(directory),
-            Node::File(_) => Err(io::ErrorKind::NotADirectory.into()),
+            Inode::Directory(directory) => Ok(directory),
+            Inode::File(_) => Err(io::ErrorKind::NotADirectory.into()),
         }
     }
 
@@ -279,42 +282,42 @@ impl Disk {
         Ok((self.find_directory(directory)?, name))
     }
 
-    pub(crate) fn open(&self, path: &str, how: Open) -> io::Result<File> {
+    pub(crate) fn open(&self, path: &str, mode: OpenMode) -> io::Result<SimFile> {
         let (_, faults) = self.check()?;
         let (directory, name) = self.directory_of(path)?;
-        let directory = &mut *hold(&directory);
+        let directory = &mut *lock(&directory);
         let contents = match directory.names.get(name) {
-            Some(_) if how == Open::CreateNew => return Err(io::ErrorKind::AlreadyExists.into()),
-            Some(Node::File(contents)) => contents.clone(),
-            Some(Node::Directory(_)) => return Err(io::ErrorKind::IsADirectory.into()),
-            None if how == Open::Existing => return Err(io::ErrorKind::NotFound.into()),
-            None if faults.no_space => return self.refuse(ENOSPC),
+            Some(_) if mode == OpenMode::CreateNew => return Err(io::ErrorKind::AlreadyExists.into()),
+            Some(Inode::File(contents)) => contents.clone(),
+            Some(Inode::Directory(_)) => return Err(io::ErrorKind::IsADirectory.into()),
+            None if mode == OpenMode::Existing => return Err(io::ErrorKind::NotFound.into()),
+            None if faults.no_space => return self.fail_with(ENOSPC),
             None => {
-                let contents = Arc::new(Mutex::new(Contents::new(path_key(self.key, path))));
-                directory.change(None, Some((name.to_owned(), Node::File(contents.clone()))));
+                let contents = Arc::new(Mutex::new(FileContents::new(path_key(self.key, path))));
+                directory.change(None, Some((name.to_owned(), Inode::File(contents.clone()))));
                 contents
             }
         };
         let length = {
-            let contents = &mut *hold(&contents);
-            contents.failed_unheard = false;
+            let contents = &mut *lock(&contents);
+            contents.has_unreported_error = false;
             contents.written().len() as u64
         };
-        Ok(File { disk: self.clone(), contents, length: Arc::new(Mutex::new(length)) })
+        Ok(SimFile { disk: self.clone(), contents, length: Arc::new(Mutex::new(length)) })
     }
 
     pub(crate) fn create_directory(&self, path: &str) -> io::Result<()> {
         let (_, faults) = self.check()?;
         let mut directory = self.find_directory("")?;
         for name in path.split('/').filter(|name| !name.is_empty()) {
-            let known = hold(&directory).names.get(name).cloned();
+            let known = lock(&directory).names.get(name).cloned();
             directory = match known {
-                Some(Node::Directory(inner)) => inner,
-                Some(Node::File(_)) => return Err(io::ErrorKind::AlreadyExists.into()),
-                None if faults.no_space => return self.refuse(ENOSPC),
+                Some(Inode::Directory(inner)) => inner,
+                Some(Inode::File(_)) => return Err(io::ErrorKind::AlreadyExists.into()),
+                None if faults.no_space => return self.fail_with(ENOSPC),
                 None => {
                     let inner = Arc::<Mutex<Directory>>::default();
-                    hold(&directory).change(None, Some((name.to_owned(), Node::Directory(inner.clone()))));
+                    lock(&directory).change(None, Some((name.to_owned(), Inode::Directory(inner.clone()))));
                     inner
                 }
             };
@@ -322,13 +325,13 @@ impl Disk {
         Ok(())
     }
 
-    pub(crate) fn list(&self, path: &str) -> io::Result<Vec<Entry>> {
+    pub(crate) fn list(&self, path: &str) -> io::Result<Vec<DirEntry>> {
         self.check()?;
         let directory = self.find_directory(path)?;
-        let directory = hold(&directory);
-        let entry = |(name, node): (&String, &Node)| Entry {
+        let directory = lock(&directory);
+        let entry = |(name, inode): (&String, &Inode)| DirEntry {
             name: name.clone(),
-            is_directory: matches!(node, Node::Directory(_)),
+            is_directory: matches!(inode, Inode::Directory(_)),
         };
         Ok(directory.names.iter().map(entry).collect())
     }
@@ -337,24 +340,24 @@ impl Disk {
         self.check()?;
         let (directory, old_name) = self.directory_of(from)?;
         let (_, new_name) = self.directory_of(to)?;
-        let directory = &mut *hold(&directory);
-        let node = directory.names.get(old_name).cloned().ok_or(io::ErrorKind::NotFound)?;
-        if let (Some(Node::Directory(_)), _) | (Some(Node::File(_)), Node::Directory(_)) =
-            (directory.names.get(new_name), &node)
+        let directory = &mut *lock(&directory);
+        let inode = directory.names.get(old_name).cloned().ok_or(io::ErrorKind::NotFound)?;
+        if let (Some(Inode::Directory(_)), _) | (Some(Inode::File(_)), Inode::Directory(_)) =
+            (directory.names.get(new_name), &inode)
         {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
-        directory.change(Some(old_name.to_owned()), Some((new_name.to_owned(), node)));
+        directory.change(Some(old_name.to_owned()), Some((new_name.to_owned(), inode)));
         Ok(())
     }
 
     pub(crate) fn remove_file(&self, path: &str) -> io::Result<()> {
         self.check()?;
         let (directory, name) = self.directory_of(path)?;
-        let directory = &mut *hold(&directory);
+        let directory = &mut *lock(&directory);
         match directory.names.get(name) {
-            Some(Node::File(_)) => directory.change(Some(name.to_owned()), None),
-            Some(Node::Directory(_)) => return Err(io::ErrorKind::IsADirectory.into()),
+            Some(Inode::File(_)) => directory.change(Some(name.to_owned()), None),
+            Some(Inode::Directory(_)) => return Err(io::ErrorKind::IsADirectory.into()),
             None => return Err(io::ErrorKind::NotFound.into()),
         }
         Ok(())
@@ -363,9 +366,9 @@ impl Disk {
     pub(crate) fn remove_directory(&self, path: &str) -> io::Result<()> {
         self.check()?;
         let inner = self.find_directory(path)?;
-        hold(&inner).empty();
+        lock(&inner).clear();
         let (directory, name) = self.directory_of(path)?;
-        hold(&directory).change(Some(name.to_owned()), None);
+        lock(&directory).change(Some(name.to_owned()), None);
         Ok(())
     }
 
@@ -374,36 +377,36 @@ impl Disk {
     }
 
     pub(crate) async fn sync_directory(&self, path: &str) -> io::Result<()> {
-        let (here, _) = self.check()?;
+        let (process, _) = self.check()?;
         let directory = self.find_directory(path)?;
-        let until = hold(&directory).changes();
-        let file = path_key(self.key, path) ^ Luck::Directory as u64;
-        self.takes_its_time(here, file).await;
+        let until = lock(&directory).changes();
+        let file = path_key(self.key, path) ^ DiskDraw::Directory as u64;
+        self.wait_for_sync(process, file).await;
         let (_, faults) = self.check()?;
-        if self.strikes(Luck::Sync, file, faults.sync_error) {
-            return self.refuse(EIO);
+        if self.should_inject(DiskDraw::Sync, file, faults.sync_error) {
+            return self.fail_with(EIO);
         }
-        let directory = &mut *hold(&directory);
-        let count = until.saturating_sub(directory.settled);
-        directory.settle(count);
+        let directory = &mut *lock(&directory);
+        let count = until.saturating_sub(directory.persisted);
+        directory.persist(count);
         Ok(())
     }
 
-    pub(crate) fn lock(&self, path: &str) -> io::Result<Lock> {
-        let (here, _) = self.check()?;
-        self.open(path, Open::Create)?;
-        let state = &mut *hold(&self.state);
+    pub(crate) fn lock(&self, path: &str) -> io::Result<SimLock> {
+        let (process, _) = self.check()?;
+        self.open(path, OpenMode::Create)?;
+        let state = &mut *lock(&self.state);
         if state.locks.get(path).is_some_and(|(holder, _)| is_alive(*holder)) {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        state.claims += 1;
-        state.locks.insert(path.to_owned(), (here, state.claims));
-        Ok(Lock { disk: self.clone(), path: path.to_owned(), claim: state.claims })
+        state.last_lock_id += 1;
+        state.locks.insert(path.to_owned(), (process, state.last_lock_id));
+        Ok(SimLock { disk: self.clone(), path: path.to_owned(), lock_id: state.last_lock_id })
     }
 
     /// Waits until a sync that starts now is done.
-    async fn takes_its_time(&self, here: Here, file: u64) {
-        sleep_until_ns(self.sync_ends_at(here, file)).await;
+    async fn wait_for_sync(&self, process: ProcessId, file: u64) {
+        sleep_until_ns(self.sync_ends_at(process, file)).await;
         if self.faults().stalled_sync {
             count_fault("disk stalled sync");
         }
@@ -413,21 +416,21 @@ impl Disk {
     }
 
     /// When a sync that starts now is done. A node that is stuck in a slow write starts it later.
-    fn sync_ends_at(&self, here: Here, file: u64) -> u64 {
+    fn sync_ends_at(&self, process: ProcessId, file: u64) -> u64 {
         let faults = self.faults();
-        let slow = if self.strikes(Luck::SlowSync, file, faults.slow_sync) {
-            between(self.draw(Luck::SlowSyncTime, file), 50, 3000) * 1_000_000
+        let slow = if self.should_inject(DiskDraw::SlowSync, file, faults.slow_sync) {
+            between(self.draw(DiskDraw::SlowSyncTime, file), 50, 3000) * 1_000_000
         } else {
             0
         };
-        let usual = between(self.draw(Luck::SyncTime, file), 100_000, 3_000_000);
-        leaves_at(here.node).max(now_ns()) + slow + usual
+        let usual = between(self.draw(DiskDraw::SyncTime, file), 100_000, 3_000_000);
+        earliest_send_time(process.node).max(now_ns()) + slow + usual
     }
 }
 
 /// Names a path in draws.
-fn path_key(above: u64, path: &str) -> u64 {
-    path.split('/').filter(|name| !name.is_empty()).fold(above, |key, name| {
+fn path_key(parent_key: u64, path: &str) -> u64 {
+    path.split('/').filter(|name| !name.is_empty()).fold(parent_key, |key, name| {
         name.as_bytes().chunks(8).fold(prf(key, &[name.len() as u64]), |key, chunk| {
             let mut word = [0; 8];
             word[..chunk.len()].copy_from_slice(chunk);
@@ -437,64 +440,64 @@ fn path_key(above: u64, path: &str) -> u64 {
 }
 
 impl Directory {
-    fn change(&mut self, gone: Option<String>, come: Option<(String, Node)>) {
-        let change = Change { gone, come };
+    fn change(&mut self, removed: Option<String>, added: Option<(String, Inode)>) {
+        let change = DirectoryChange { removed, added };
         change.apply(&mut self.names);
         self.pending.push_back(change);
     }
 
     /// How many changes were ever made.
     fn changes(&self) -> u64 {
-        self.settled + self.pending.len() as u64
+        self.persisted + self.pending.len() as u64
     }
 
     /// The first `count` pending changes are on the platter.
-    fn settle(&mut self, count: u64) {
+    fn persist(&mut self, count: u64) {
         for _ in 0..count {
             let Some(change) = self.pending.pop_front() else { return };
             change.apply(&mut self.durable);
-            self.settled += 1;
+            self.persisted += 1;
         }
     }
 
     /// Removes every name, and in turn everything below.
-    fn empty(&mut self) {
-        for (name, node) in self.names.clone() {
-            if let Node::Directory(inner) = node {
-                hold(&inner).empty();
+    fn clear(&mut self) {
+        for (name, inode) in self.names.clone() {
+            if let Inode::Directory(inner) = inode {
+                lock(&inner).clear();
             }
             self.change(Some(name), None);
         }
     }
 }
 
-impl Change {
-    fn apply(&self, names: &mut BTreeMap<String, Node>) {
-        if let Some(gone) = &self.gone {
-            names.remove(gone);
+impl DirectoryChange {
+    fn apply(&self, names: &mut BTreeMap<String, Inode>) {
+        if let Some(removed) = &self.removed {
+            names.remove(removed);
         }
-        if let Some((name, node)) = &self.come {
-            names.insert(name.clone(), node.clone());
+        if let Some((name, inode)) = &self.added {
+            names.insert(name.clone(), inode.clone());
         }
     }
 }
 
-impl Drop for Lock {
+impl Drop for SimLock {
     fn drop(&mut self) {
-        let state = &mut *hold(&self.disk.state);
-        if state.locks.get(&self.path).is_some_and(|(_, claim)| *claim == self.claim) {
+        let state = &mut *lock(&self.disk.state);
+        if state.locks.get(&self.path).is_some_and(|(_, lock_id)| *lock_id == self.lock_id) {
             state.locks.remove(&self.path);
         }
     }
 }
 
-impl fmt::Debug for Disk {
+impl fmt::Debug for SimDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Disk").field("key", &self.key).finish()
     }
 }
 
-impl fmt::Debug for Lock {
+impl fmt::Debug for SimLock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Lock").field("path", &self.path).finish()
     }

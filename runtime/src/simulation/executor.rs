@@ -7,10 +7,10 @@
 //! virtual time.
 
 use super::{
-    Here,
-    chance::prf,
-    nodes::{self, MayRun},
-    world::{Current, World, enter, try_world, world},
+    ProcessId,
+    context::{CurrentTask, Simulation, enter, sim, try_sim},
+    nodes::{self, TaskReadiness},
+    random::prf,
 };
 use crate::observe::name_hash;
 use std::{
@@ -33,7 +33,7 @@ pub(super) struct TaskId {
 
 /// What happens at a virtual time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Action {
+pub(super) enum ScheduledAction {
     /// A task is polled.
     Poll(TaskId),
     /// Something arrives at an end of a connection.
@@ -41,23 +41,23 @@ pub(super) enum Action {
     /// A connection is ready to be accepted.
     Establish { connection: u64 },
     /// The kernel gives up sending again from an end of a connection.
-    GiveUp { connection: u64, end: u8 },
+    RetransmitTimeout { connection: u64, end: u8 },
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Event {
+struct QueuedEvent {
     at: u64,
     /// Orders what happens at one nanosecond by who it concerns, not by who was first to say so.
     key: u64,
     sequence: u64,
-    action: Action,
+    action: ScheduledAction,
 }
 
 /// Why a task exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub(super) enum TaskRole {
     /// Spawned by another task.
-    Plain,
+    Child,
     /// A node's program: the node's process ends with it.
     Program,
     /// The scenario: the run ends with it.
@@ -67,8 +67,8 @@ pub(super) enum Role {
 pub(super) type TaskFuture = Pin<Box<dyn Future<Output = ()>>>;
 
 struct Task {
-    here: Here,
-    role: Role,
+    process: ProcessId,
+    role: TaskRole,
     name: &'static str,
     key: u64,
     wakes: u64,
@@ -89,11 +89,11 @@ struct Slot {
 pub(super) struct Executor {
     slots: Vec<Slot>,
     free: Vec<u32>,
-    queue: BinaryHeap<Reverse<Event>>,
+    queue: BinaryHeap<Reverse<QueuedEvent>>,
     timers: BTreeMap<(u64, u64), Waker>,
     sequence: u64,
     /// Futures of dead lives: kept so that no destructor of theirs runs while the run lasts.
-    graveyard: Vec<(Here, TaskFuture)>,
+    abandoned: Vec<(ProcessId, TaskFuture)>,
     pub(super) scenario_done: bool,
 }
 
@@ -121,9 +121,9 @@ impl Executor {
         slot.task.take()
     }
 
-    pub(super) fn push(&mut self, at: u64, key: u64, action: Action) {
+    pub(super) fn push(&mut self, at: u64, key: u64, action: ScheduledAction) {
         self.sequence += 1;
-        self.queue.push(Reverse(Event { at, key, sequence: self.sequence, action }));
+        self.queue.push(Reverse(QueuedEvent { at, key, sequence: self.sequence, action }));
     }
 
     pub(super) fn arm(&mut self, at: u64, waker: Waker) -> u64 {
@@ -137,36 +137,39 @@ impl Executor {
     }
 
     /// Names of the tasks that wait, with their nodes.
-    pub(super) fn waiting(&self) -> Vec<(Here, &'static str)> {
-        self.slots.iter().filter_map(|slot| slot.task.as_ref().map(|task| (task.here, task.name))).collect()
+    pub(super) fn waiting(&self) -> Vec<(ProcessId, &'static str)> {
+        self.slots.iter().filter_map(|slot| slot.task.as_ref().map(|task| (task.process, task.name))).collect()
     }
 
     /// Takes out every future, dead or alive, for the end of the run.
-    pub(super) fn take_all(&mut self) -> Vec<(Here, TaskFuture)> {
+    pub(super) fn take_all(&mut self) -> Vec<(ProcessId, TaskFuture)> {
         let tasks = self.slots.iter_mut().filter_map(|slot| {
             slot.generation += 1;
             slot.task.take()
         });
-        let mut all: Vec<_> = tasks.filter_map(|task| task.body.map(|(future, _)| (task.here, future))).collect();
-        all.append(&mut self.graveyard);
+        let mut all: Vec<_> = tasks.filter_map(|task| task.body.map(|(future, _)| (task.process, future))).collect();
+        all.append(&mut self.abandoned);
         (self.queue, self.free) = (BinaryHeap::new(), Vec::new());
         all
     }
 
     /// Takes the tasks of one life out of the table.
-    pub(super) fn take_life(&mut self, here: Here) -> Vec<(Here, TaskFuture)> {
-        let ids =
-            self.slots.iter().enumerate().filter(|(_, slot)| slot.task.as_ref().is_some_and(|task| task.here == here));
+    pub(super) fn take_tasks_of(&mut self, process: ProcessId) -> Vec<(ProcessId, TaskFuture)> {
+        let ids = self
+            .slots
+            .iter()
+            .enumerate()
+            .filter(|(_, slot)| slot.task.as_ref().is_some_and(|task| task.process == process));
         let ids: Vec<TaskId> =
             ids.map(|(index, slot)| TaskId { index: index as u32, generation: slot.generation }).collect();
         let tasks = ids.into_iter().filter_map(|id| self.remove(id));
-        tasks.filter_map(|task| task.body.map(|(future, _)| (task.here, future))).collect()
+        tasks.filter_map(|task| task.body.map(|(future, _)| (task.process, future))).collect()
     }
 
     /// Keeps the futures of a life that was crashed.
-    pub(super) fn bury_life(&mut self, here: Here) {
-        let mut dead = self.take_life(here);
-        self.graveyard.append(&mut dead);
+    pub(super) fn abandon_tasks_of(&mut self, process: ProcessId) {
+        let mut tasks = self.take_tasks_of(process);
+        self.abandoned.append(&mut tasks);
     }
 }
 
@@ -183,9 +186,9 @@ impl Wake for TaskWaker {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        try_world(|world| {
-            if world.number == self.run {
-                world.schedule(self.id);
+        try_sim(|sim| {
+            if sim.run_id == self.run {
+                sim.schedule(self.id);
             }
         });
     }
@@ -197,7 +200,7 @@ fn latency(draw: u64) -> u64 {
     if (draw >> 32).is_multiple_of(64) { usual + (draw >> 40) % 200_000 } else { usual }
 }
 
-impl World {
+impl Simulation {
     /// Puts a task into the queue, unless it is there.
     pub(super) fn schedule(&self, id: TaskId) {
         const WAKE: u64 = name_hash("executor.wake");
@@ -208,33 +211,33 @@ impl World {
         }
         task.scheduled = true;
         task.wakes += 1;
-        let (key, here) = (task.key, task.here);
-        let latency = latency(prf(self.seed, &[WAKE, key, task.wakes])) * nodes::slowness(self, here.node);
-        executor.push(self.now.get() + latency, key, Action::Poll(id));
+        let (key, process) = (task.key, task.process);
+        let latency = latency(prf(self.seed, &[WAKE, key, task.wakes])) * nodes::slowness(self, process.node);
+        executor.push(self.now.get() + latency, key, ScheduledAction::Poll(id));
     }
 
     /// Puts a task back whose node was stalled or paused when its turn came.
-    pub(super) fn schedule_again(&self, id: TaskId, at: u64) {
+    pub(super) fn reschedule(&self, id: TaskId, at: u64) {
         let mut executor = self.executor.borrow_mut();
         let Some(task) = executor.task(id) else { return };
         debug_assert!(task.scheduled, "only a task whose turn came is put back");
         let key = task.key;
-        executor.push(at + latency(prf(key, &[at])), key, Action::Poll(id));
+        executor.push(at + latency(prf(key, &[at])), key, ScheduledAction::Poll(id));
     }
 
     /// Starts a task. `key` is unique among all tasks of the run.
     pub(super) fn start_task(
         &self,
-        here: Here,
-        role: Role,
+        process: ProcessId,
+        role: TaskRole,
         key: u64,
         name: &'static str,
         future: TaskFuture,
     ) -> TaskId {
         let mut executor = self.executor.borrow_mut();
         let (wakes, draws, scheduled, cancelled) = (0, 0, false, false);
-        let id = executor.insert(Task { here, role, name, key, wakes, draws, scheduled, cancelled, body: None });
-        let waker = Waker::from(Arc::new(TaskWaker { run: self.number, id }));
+        let id = executor.insert(Task { process, role, name, key, wakes, draws, scheduled, cancelled, body: None });
+        let waker = Waker::from(Arc::new(TaskWaker { run: self.run_id, id }));
         executor.task(id).expect("inserted above").body = Some((future, waker));
         drop(executor);
         self.schedule(id);
@@ -261,36 +264,38 @@ impl World {
                 drop(executor);
                 self.now.set(event.at.max(self.now.get()));
                 match event.action {
-                    Action::Poll(id) => self.poll(id),
-                    Action::Deliver { connection, end } => self.deliver(connection, usize::from(end)),
-                    Action::Establish { connection } => self.establish(connection),
-                    Action::GiveUp { connection, end } => self.give_up(connection, usize::from(end)),
+                    ScheduledAction::Poll(id) => self.poll(id),
+                    ScheduledAction::Deliver { connection, end } => self.deliver(connection, usize::from(end)),
+                    ScheduledAction::Establish { connection } => self.establish(connection),
+                    ScheduledAction::RetransmitTimeout { connection, end } => {
+                        self.time_out(connection, usize::from(end))
+                    }
                 }
             }
         }
-        self.pulse.steps.fetch_add(1, Ordering::Relaxed);
+        self.progress.steps.fetch_add(1, Ordering::Relaxed);
         true
     }
 
     fn poll(&self, id: TaskId) {
-        let Some(here) = self.executor.borrow_mut().task(id).map(|task| task.here) else { return };
-        match nodes::may_run(self, here, id) {
-            MayRun::Now => {}
-            MayRun::At(time) => return self.schedule_again(id, time),
-            MayRun::WhenResumed => return,
-            MayRun::Never => return self.bury(id),
+        let Some(process) = self.executor.borrow_mut().task(id).map(|task| task.process) else { return };
+        match nodes::readiness(self, process, id) {
+            TaskReadiness::Now => {}
+            TaskReadiness::At(time) => return self.reschedule(id, time),
+            TaskReadiness::WhenResumed => return,
+            TaskReadiness::Never => return self.abandon(id),
         }
         let mut executor = self.executor.borrow_mut();
         let task = executor.task(id).expect("still there: nothing ran since");
         task.scheduled = false;
         let (future, waker) = task.body.take().expect("a task is not polled inside its own poll");
         let (role, cancelled) = (task.role, task.cancelled);
-        self.current.set(Current { task: task.key, draws: task.draws });
+        self.current.set(CurrentTask { task: task.key, draws: task.draws });
         drop(executor);
-        self.pulse.node.store(u64::from(here.node.0), Ordering::Relaxed);
-        self.follow_system_clock();
+        self.progress.node.store(u64::from(process.node.0), Ordering::Relaxed);
+        self.advance_system_clock();
 
-        let entered = enter(here);
+        let entered = enter(process);
         // Should it panic it is leaked: a destructor that panics, too, would end the process without a report.
         let mut future = ManuallyDrop::new(future);
         let done = cancelled || future.as_mut().poll(&mut Context::from_waker(&waker)).is_ready();
@@ -304,35 +309,35 @@ impl World {
                     task.body = Some((future, waker));
                 }
                 // Its node crashed inside this poll.
-                None => executor.graveyard.push((here, future)),
+                None => executor.abandoned.push((process, future)),
             }
             return;
         }
         let mut executor = self.executor.borrow_mut();
         if executor.remove(id).is_none() {
-            executor.graveyard.push((here, future));
+            executor.abandoned.push((process, future));
             return;
         }
         drop(executor);
         drop(future);
         drop(entered);
         match role {
-            Role::Plain => {}
-            Role::Program => nodes::exit(self, here),
-            Role::Scenario => self.executor.borrow_mut().scenario_done = true,
+            TaskRole::Child => {}
+            TaskRole::Program => nodes::exit(self, process),
+            TaskRole::Scenario => self.executor.borrow_mut().scenario_done = true,
         }
     }
 
     /// A task of a dead life, spawned when it was dead already.
-    fn bury(&self, id: TaskId) {
+    fn abandon(&self, id: TaskId) {
         let mut executor = self.executor.borrow_mut();
-        if let Some(Task { here, body: Some((future, _)), .. }) = executor.remove(id) {
-            executor.graveyard.push((here, future));
+        if let Some(Task { process, body: Some((future, _)), .. }) = executor.remove(id) {
+            executor.abandoned.push((process, future));
         }
     }
 
     /// Third-party code asks the C library for the time: it gets ours.
-    fn follow_system_clock(&self) {
+    fn advance_system_clock(&self) {
         let now = self.now.get();
         let behind = now - self.system_now.replace(now);
         if behind > 0 {
@@ -343,21 +348,21 @@ impl World {
 
 // ---------------------------------------------------------------- spawning and joining
 
-enum Join<T> {
+enum JoinState<T> {
     Running(Option<Waker>),
     Finished(T),
     Cancelled,
     Taken,
 }
 
-type Shared<T> = Arc<Mutex<Join<T>>>;
+type Shared<T> = Arc<Mutex<JoinState<T>>>;
 
-fn lock<T>(shared: &Shared<T>) -> MutexGuard<'_, Join<T>> {
+fn lock<T>(shared: &Shared<T>) -> MutexGuard<'_, JoinState<T>> {
     shared.lock().expect("nothing under this lock panics")
 }
 
 /// The right to await a simulated task; [`crate::task::JoinHandle`] wraps it.
-pub(crate) struct JoinHandle<T> {
+pub(crate) struct SimJoinHandle<T> {
     id: TaskId,
     shared: Shared<T>,
 }
@@ -366,9 +371,9 @@ pub(crate) struct JoinHandle<T> {
 struct Completion<T>(Shared<T>);
 
 impl<T> Completion<T> {
-    fn set(&self, end: Join<T>) {
+    fn set(&self, end: JoinState<T>) {
         let before = std::mem::replace(&mut *lock(&self.0), end);
-        if let Join::Running(Some(waker)) = before {
+        if let JoinState::Running(Some(waker)) = before {
             waker.wake();
         }
     }
@@ -376,17 +381,17 @@ impl<T> Completion<T> {
 
 impl<T> Drop for Completion<T> {
     fn drop(&mut self) {
-        if matches!(*lock(&self.0), Join::Running(_)) {
-            self.set(Join::Cancelled);
+        if matches!(*lock(&self.0), JoinState::Running(_)) {
+            self.set(JoinState::Cancelled);
         }
     }
 }
 
 /// A future whose type is forgotten, so that what runs it is compiled once for each result and not for each future.
-pub(crate) type Spawned<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+pub(crate) type ErasedFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 struct Joined<T> {
-    future: Spawned<T>,
+    future: ErasedFuture<T>,
     completion: Completion<T>,
 }
 
@@ -395,64 +400,68 @@ impl<T> Future for Joined<T> {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let output = self.future.as_mut().poll(context);
-        output.map(|output| self.completion.set(Join::Finished(output)))
+        output.map(|output| self.completion.set(JoinState::Finished(output)))
     }
 }
 
 /// Starts a task. `name` is its type's: it tells it from other children of its parent.
-pub(crate) fn spawn<T: Send + 'static>(here: Here, name: &'static str, future: Spawned<T>) -> JoinHandle<T> {
+pub(crate) fn spawn<T: Send + 'static>(
+    process: ProcessId,
+    name: &'static str,
+    future: ErasedFuture<T>,
+) -> SimJoinHandle<T> {
     const CHILD: u64 = name_hash("executor.child");
-    let shared = Arc::new(Mutex::new(Join::Running(None)));
+    let shared = Arc::new(Mutex::new(JoinState::Running(None)));
     let joined = Joined { future, completion: Completion(shared.clone()) };
-    let id = world(|world| {
-        let (parent, child) = (world.current.get().task, name_hash(name));
+    let id = sim(|sim| {
+        let (parent, child) = (sim.current.get().task, name_hash((sim.stable_key)(name)));
         let ordinal = {
-            let mut ordinals = world.ordinals.borrow_mut();
+            let mut ordinals = sim.ordinals.borrow_mut();
             let ordinal = ordinals.entry((CHILD, parent, child)).or_default();
             *ordinal += 1;
             *ordinal
         };
-        world.start_task(here, Role::Plain, prf(parent, &[child, ordinal]), name, Box::pin(joined))
+        sim.start_task(process, TaskRole::Child, prf(parent, &[child, ordinal]), name, Box::pin(joined))
     });
-    JoinHandle { id, shared }
+    SimJoinHandle { id, shared }
 }
 
-impl<T> JoinHandle<T> {
+impl<T> SimJoinHandle<T> {
     pub(crate) fn abort(&self) {
-        try_world(|world| {
-            let mut executor = world.executor.borrow_mut();
+        try_sim(|sim| {
+            let mut executor = sim.executor.borrow_mut();
             let Some(task) = executor.task(self.id) else { return };
             task.cancelled = true;
             drop(executor);
-            world.schedule(self.id);
+            sim.schedule(self.id);
         });
     }
 
     pub(crate) fn is_finished(&self) -> bool {
-        !matches!(*lock(&self.shared), Join::Running(_))
+        !matches!(*lock(&self.shared), JoinState::Running(_))
     }
 
     /// Ready with nothing when the task was cancelled.
     pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<T>> {
         let mut join = lock(&self.shared);
         match &mut *join {
-            Join::Running(waker) => {
+            JoinState::Running(waker) => {
                 if waker.as_ref().is_none_or(|waker| !waker.will_wake(context.waker())) {
                     *waker = Some(context.waker().clone());
                 }
                 Poll::Pending
             }
-            Join::Cancelled => Poll::Ready(None),
-            end @ Join::Finished(_) => match std::mem::replace(end, Join::Taken) {
-                Join::Finished(output) => Poll::Ready(Some(output)),
+            JoinState::Cancelled => Poll::Ready(None),
+            end @ JoinState::Finished(_) => match std::mem::replace(end, JoinState::Taken) {
+                JoinState::Finished(output) => Poll::Ready(Some(output)),
                 _ => unreachable!("matched above"),
             },
-            Join::Taken => panic!("a task's result is taken once"),
+            JoinState::Taken => panic!("a task's result is taken once"),
         }
     }
 }
 
-impl<T> fmt::Debug for JoinHandle<T> {
+impl<T> fmt::Debug for SimJoinHandle<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("JoinHandle").field("id", &self.id).finish()
     }

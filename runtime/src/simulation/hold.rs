@@ -1,7 +1,7 @@
 //! Which kinds of messages are held back on which nodes, and for how long.
 
-use super::{NodeId, world::world};
-use crate::hold::Held;
+use super::{NodeId, context::sim};
+use crate::hold::HoldPoint;
 use std::time::Duration;
 
 /// Holds messages of a kind back on a node, each for this long; without a time, no longer. What is held already waits its
@@ -9,9 +9,9 @@ use std::time::Duration;
 ///
 /// # Panics
 /// Outside a simulation.
-pub fn hold(node: NodeId, at: Held, kind: i16, delay: Option<Duration>) {
-    world(|world| {
-        let mut holds = world.holds.borrow_mut();
+pub fn hold(node: NodeId, at: HoldPoint, kind: i16, delay: Option<Duration>) {
+    sim(|sim| {
+        let mut holds = sim.holds.borrow_mut();
         match delay {
             Some(delay) => holds.insert((node, at, kind), delay),
             None => holds.remove(&(node, at, kind)),
@@ -19,6 +19,6 @@ pub fn hold(node: NodeId, at: Held, kind: i16, delay: Option<Duration>) {
     });
 }
 
-pub(crate) fn held(node: NodeId, at: Held, kind: i16) -> Option<Duration> {
-    world(|world| world.holds.borrow().get(&(node, at, kind)).copied())
+pub(crate) fn injected_delay(node: NodeId, at: HoldPoint, kind: i16) -> Option<Duration> {
+    sim(|sim| sim.holds.borrow().get(&(node, at, kind)).copied())
 }

@@ -9,39 +9,39 @@ mod connection;
 mod link;
 mod socket;
 
-pub(super) use self::connection::Effects;
+pub(super) use self::connection::NetworkEffects;
 use self::{
-    connection::{Act, Connection},
+    connection::{Connection, NetContext},
     link::Links,
 };
 use super::{
-    Crash,
-    chance::{count_fault, draw},
-    world::{Here, World, try_world, world},
+    CrashKind,
+    context::{ProcessId, Simulation, sim, try_sim},
+    random::{count_fault, draw},
 };
 use crate::observe::NodeId;
-pub use link::{Delay, LinkSettings};
-pub use socket::{Listener, ReadHalf, WriteHalf, connect};
+pub use link::{LinkConfig, LinkDelay};
+pub use socket::{SimListener, SimReadHalf, SimWriteHalf, connect};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     net::SocketAddr,
     task::Waker,
 };
 
-pub use super::trace::{NetworkEvent, NetworkKind};
+pub use super::trace::{NetworkEvent, NetworkEventKind};
 
 const MILLI: u64 = 1_000_000;
 const SECOND: u64 = 1_000_000_000;
 /// How long a kernel sends again what nobody acknowledges, before it breaks the connection off: what Linux does with
 /// `tcp_retries2` = 15.
-pub const GIVE_UP_NS: u64 = 924_600 * MILLI;
+pub const RETRANSMIT_TIMEOUT_NS: u64 = 924_600 * MILLI;
 /// How much later than sent the bytes of a dropped connection may still arrive.
 pub const LATE_BYTES_NS: u64 = 10 * SECOND;
 
 #[derive(Default)]
 pub(super) struct Network {
     links: Links,
-    listening: BTreeMap<SocketAddr, Listening>,
+    listeners: BTreeMap<SocketAddr, ListenerState>,
     connections: Vec<Option<Box<Connection>>>,
     /// The connections that have an end at each node.
     by_node: Vec<BTreeSet<u64>>,
@@ -49,10 +49,10 @@ pub(super) struct Network {
     ports: Vec<u16>,
 }
 
-struct Listening {
-    here: Here,
+struct ListenerState {
+    process: ProcessId,
     /// Connections made and not yet accepted.
-    waiting: VecDeque<u64>,
+    backlog: VecDeque<u64>,
     waker: Option<Waker>,
 }
 
@@ -68,14 +68,14 @@ impl Network {
     }
 
     /// A connection, and what is needed to act on it.
-    fn act<'a>(
+    fn with_context<'a>(
         &'a mut self,
-        world: &'a World,
+        sim: &'a Simulation,
         id: u64,
-        effects: &'a mut Effects,
-    ) -> Option<(&'a mut Connection, Act<'a>)> {
+        effects: &'a mut NetworkEffects,
+    ) -> Option<(&'a mut Connection, NetContext<'a>)> {
         let connection = self.connections.get_mut(id as usize)?.as_deref_mut()?;
-        Some((connection, Act { world, links: &mut self.links, id, effects }))
+        Some((connection, NetContext { sim, links: &mut self.links, id, effects }))
     }
 
     /// The connections that send from one node to another, and the sending end of each.
@@ -90,7 +90,7 @@ impl Network {
     }
 
     /// The ends of connections that a node has.
-    fn ends_of(&self, node: NodeId) -> Vec<(u64, usize)> {
+    fn endpoints_of(&self, node: NodeId) -> Vec<(u64, usize)> {
         let ids = self.by_node[node.0 as usize].iter().copied();
         let ends = ids.flat_map(|id| [(id, 0), (id, 1)]);
         ends.filter(|(id, end)| {
@@ -100,8 +100,8 @@ impl Network {
     }
 
     /// Forgets a connection that no process holds any more.
-    fn remove_if_unheld(&mut self, id: u64) {
-        if self.connection(id).is_some_and(|connection| !connection.is_held()) {
+    fn remove_if_unowned(&mut self, id: u64) {
+        if self.connection(id).is_some_and(|connection| !connection.is_owned()) {
             let connection = self.connections[id as usize].take().expect("found above");
             for end in 0..2 {
                 self.by_node[connection.node(end).0 as usize].remove(&id);
@@ -111,75 +111,75 @@ impl Network {
 }
 
 /// Acts on the network, and afterwards wakes and tells whom the action names.
-fn with_net<T>(world: &World, act: impl FnOnce(&mut Network, &mut Effects) -> T) -> T {
-    let mut effects = world.effects.take();
-    let result = act(&mut world.net.borrow_mut(), &mut effects);
-    effects.events.drain(..).for_each(|(node, event)| world.record_network(node, &event));
+fn with_net<T>(sim: &Simulation, action: impl FnOnce(&mut Network, &mut NetworkEffects) -> T) -> T {
+    let mut effects = sim.effects.take();
+    let result = action(&mut sim.net.borrow_mut(), &mut effects);
+    effects.events.drain(..).for_each(|(node, event)| sim.record_network(node, &event));
     effects.wake.drain(..).for_each(Waker::wake);
     // Its room is used again by the next action.
-    world.effects.set(effects);
+    sim.effects.set(effects);
     result
 }
 
 /// Acts on a connection, unless it is forgotten already.
-fn act_on(world: &World, id: u64, action: impl FnOnce(&mut Connection, &mut Act<'_>)) {
-    with_net(world, |net, effects| {
-        if let Some((connection, mut act)) = net.act(world, id, effects) {
-            action(connection, &mut act);
-            net.remove_if_unheld(id);
+fn with_connection(sim: &Simulation, id: u64, action: impl FnOnce(&mut Connection, &mut NetContext<'_>)) {
+    with_net(sim, |net, effects| {
+        if let Some((connection, mut ctx)) = net.with_context(sim, id, effects) {
+            action(connection, &mut ctx);
+            net.remove_if_unowned(id);
         }
     });
 }
 
 /// Acts on the listed ends of connections, one after another.
-fn act_on_all(
-    world: &World,
+fn for_each_endpoint(
+    sim: &Simulation,
     list: impl FnOnce(&Network) -> Vec<(u64, usize)>,
-    mut action: impl FnMut(&mut Connection, &mut Act<'_>, usize),
+    mut action: impl FnMut(&mut Connection, &mut NetContext<'_>, usize),
 ) {
-    let ends = list(&world.net.borrow());
+    let ends = list(&sim.net.borrow());
     for (id, end) in ends {
-        act_on(world, id, |connection, act| action(connection, act, end));
+        with_connection(sim, id, |connection, ctx| action(connection, ctx, end));
     }
 }
 
 // ---------------------------------------------------------------- what a scenario may do
 
 /// Sets how a link behaves in one direction. What is under way keeps its arrival time.
-pub fn set_link(from: NodeId, to: NodeId, settings: LinkSettings) {
-    world(|world| {
-        world.net.borrow_mut().links.get(from, to).settings = settings;
-        release(world, from, to, 3 * SECOND);
+pub fn set_link(from: NodeId, to: NodeId, config: LinkConfig) {
+    sim(|sim| {
+        sim.net.borrow_mut().links.get(from, to).config = config;
+        release(sim, from, to, 3 * SECOND);
     });
 }
 
 /// How a link behaves in one direction.
-pub fn link(from: NodeId, to: NodeId) -> LinkSettings {
-    world(|world| world.net.borrow_mut().links.get(from, to).settings)
+pub fn link(from: NodeId, to: NodeId) -> LinkConfig {
+    sim(|sim| sim.net.borrow_mut().links.get(from, to).config)
 }
 
 /// Cuts one direction: nothing that leaves now arrives, and of what is under way a drawn part of the connections loses
 /// all. Connections survive, and go on after the heal.
-pub fn cut(from: NodeId, to: NodeId) {
-    hold(from, to, link::State::Cut);
+pub fn block(from: NodeId, to: NodeId) {
+    stop_link(from, to, link::LinkState::Blocked);
     count_fault("cut");
 }
 
 /// Stops one direction without losing anything: after the heal all of it arrives in one burst.
 pub fn clog(from: NodeId, to: NodeId) {
-    hold(from, to, link::State::Clogged);
+    stop_link(from, to, link::LinkState::Clogged);
     count_fault("clog");
 }
 
-fn hold(from: NodeId, to: NodeId, state: link::State) {
-    world(|world| {
-        world.net.borrow_mut().links.get(from, to).state = state;
-        act_on_all(
-            world,
+fn stop_link(from: NodeId, to: NodeId, state: link::LinkState) {
+    sim(|sim| {
+        sim.net.borrow_mut().links.get(from, to).state = state;
+        for_each_endpoint(
+            sim,
             |net| net.sending(from, to),
-            |connection, act, end| {
+            |connection, ctx, end| {
                 if draw("net.cut", connection.key(), end as u64).is_multiple_of(2) {
-                    connection.hold_undelivered(act, end);
+                    connection.hold_undelivered(ctx, end);
                 }
             },
         );
@@ -187,40 +187,40 @@ fn hold(from: NodeId, to: NodeId, state: link::State) {
 }
 
 /// Whether one direction of a link is cut or clogged.
-pub fn is_cut(from: NodeId, to: NodeId) -> bool {
-    world(|world| world.net.borrow_mut().links.get(from, to).state != link::State::Open)
+pub fn is_blocked(from: NodeId, to: NodeId) -> bool {
+    sim(|sim| sim.net.borrow_mut().links.get(from, to).state != link::LinkState::Open)
 }
 
 /// Opens one direction again. Senders notice at their next retransmission, up to three seconds later; what was clogged
 /// arrives at once.
 pub fn heal(from: NodeId, to: NodeId) {
-    world(|world| {
-        let before = std::mem::replace(&mut world.net.borrow_mut().links.get(from, to).state, link::State::Open);
+    sim(|sim| {
+        let before = std::mem::replace(&mut sim.net.borrow_mut().links.get(from, to).state, link::LinkState::Open);
         match before {
-            link::State::Open => {}
-            link::State::Cut => release(world, from, to, 3 * SECOND),
-            link::State::Clogged => release(world, from, to, 0),
+            link::LinkState::Open => {}
+            link::LinkState::Blocked => release(sim, from, to, 3 * SECOND),
+            link::LinkState::Clogged => release(sim, from, to, 0),
         }
     });
 }
 
 /// Opens every link. Settings stay.
 pub fn heal_all() {
-    let cut = world(|world| world.net.borrow().links.not_open());
-    cut.into_iter().for_each(|(from, to)| heal(from, to));
+    let blocked = sim(|sim| sim.net.borrow().links.not_open());
+    blocked.into_iter().for_each(|(from, to)| heal(from, to));
 }
 
 /// Sends what was held back, and delivers the acknowledgements that were.
-fn release(world: &World, from: NodeId, to: NodeId, patience: u64) {
-    if world.net.borrow_mut().links.get(from, to).state != link::State::Open {
+fn release(sim: &Simulation, from: NodeId, to: NodeId, wait_max: u64) {
+    if sim.net.borrow_mut().links.get(from, to).state != link::LinkState::Open {
         return;
     }
-    act_on_all(
-        world,
+    for_each_endpoint(
+        sim,
         |net| net.sending(from, to),
-        |connection, act, end| {
-            let wait = if patience == 0 { 0 } else { draw("net.heal", connection.key(), end as u64) % patience };
-            connection.release(act, end, wait);
+        |connection, ctx, end| {
+            let wait = if wait_max == 0 { 0 } else { draw("net.heal", connection.key(), end as u64) % wait_max };
+            connection.release(ctx, end, wait);
         },
     );
 }
@@ -228,13 +228,13 @@ fn release(world: &World, from: NodeId, to: NodeId, patience: u64) {
 /// Breaks off every connection between two nodes, as a middlebox that forgot them does: both ends see a reset.
 pub fn reset_connections(a: NodeId, b: NodeId) {
     count_fault("reset-connections");
-    world(|world| {
-        act_on_all(
-            world,
+    sim(|sim| {
+        for_each_endpoint(
+            sim,
             |net| net.sending(a, b),
-            |connection, act, end| {
-                connection.reset_now(act, end);
-                connection.reset_now(act, 1 - end);
+            |connection, ctx, end| {
+                connection.reset_now(ctx, end);
+                connection.reset_now(ctx, 1 - end);
             },
         );
     });
@@ -242,33 +242,33 @@ pub fn reset_connections(a: NodeId, b: NodeId) {
 
 /// How many connections have an end at a node.
 pub fn connection_count(node: NodeId) -> usize {
-    world(|world| world.net.borrow().by_node[node.0 as usize].len())
+    sim(|sim| sim.net.borrow().by_node[node.0 as usize].len())
 }
 
 // ---------------------------------------------------------------- what the world does to it
 
-impl World {
+impl Simulation {
     /// A node's process or machine is gone.
-    pub(super) fn crash_network(&self, node: NodeId, kind: Crash) {
-        self.net.borrow_mut().listening.retain(|_, listening| listening.here.node != node);
-        act_on_all(
+    pub(super) fn crash_network(&self, node: NodeId, kind: CrashKind) {
+        self.net.borrow_mut().listeners.retain(|_, listener| listener.process.node != node);
+        for_each_endpoint(
             self,
-            |net| net.ends_of(node),
-            |connection, act, end| match kind {
-                Crash::Process => connection.close(act, end),
-                Crash::Power => connection.vanish(act, end),
+            |net| net.endpoints_of(node),
+            |connection, ctx, end| match kind {
+                CrashKind::Process => connection.close(ctx, end),
+                CrashKind::Power => connection.power_off(ctx, end),
             },
         );
     }
 
     /// A machine that is back resets the connections that it forgot, when their peers send again.
     pub(super) fn boot_network(&self, node: NodeId) {
-        act_on_all(self, |net| net.ends_of(node), |connection, act, end| connection.boot(act, end));
+        for_each_endpoint(self, |net| net.endpoints_of(node), |connection, ctx, end| connection.boot(ctx, end));
     }
 
     /// Something may have arrived at an end.
     pub(super) fn deliver(&self, id: u64, end: usize) {
-        act_on(self, id, |connection, act| connection.deliver(act, end));
+        with_connection(self, id, |connection, ctx| connection.deliver(ctx, end));
     }
 
     /// The last step of a handshake arrives: the connection waits to be accepted.
@@ -278,31 +278,31 @@ impl World {
             if !connection.is_open(1) {
                 return;
             }
-            let (address, here) = (connection.address(1), connection.here(1));
-            match net.listening.get_mut(&address).filter(|listening| listening.here == here) {
-                Some(listening) => {
-                    listening.waiting.push_back(id);
-                    effects.wake.extend(listening.waker.take());
+            let (address, process) = (connection.address(1), connection.process(1));
+            match net.listeners.get_mut(&address).filter(|listener| listener.process == process) {
+                Some(listener) => {
+                    listener.backlog.push_back(id);
+                    effects.wake.extend(listener.waker.take());
                 }
                 None => {
-                    let (connection, mut act) = net.act(self, id, effects).expect("found above");
-                    connection.refuse(&mut act);
-                    net.remove_if_unheld(id);
+                    let (connection, mut ctx) = net.with_context(self, id, effects).expect("found above");
+                    connection.refuse(&mut ctx);
+                    net.remove_if_unowned(id);
                 }
             }
         });
     }
 
     /// The kernel at `end` has sent in vain for as long as it does.
-    pub(super) fn give_up(&self, id: u64, end: usize) {
-        act_on(self, id, |connection, act| connection.give_up(act, end));
+    pub(super) fn time_out(&self, id: u64, end: usize) {
+        with_connection(self, id, |connection, ctx| connection.time_out(ctx, end));
     }
 }
 
 /// Lets go of one direction of an end; the second one closes it.
-fn drop_half(here: Here, id: u64, end: usize, half: connection::Half) {
-    if !super::is_alive(here) {
+fn drop_half(process: ProcessId, id: u64, end: usize, half: connection::SocketHalf) {
+    if !super::is_alive(process) {
         return; // the kernel closed it already, or never will
     }
-    try_world(|world| act_on(world, id, |connection, act| connection.drop_half(act, end, half)));
+    try_sim(|sim| with_connection(sim, id, |connection, ctx| connection.drop_half(ctx, end, half)));
 }

@@ -1,24 +1,24 @@
 //! The machines of the world: started, crashed, paused, stalled.
 
 use super::{
-    HARNESS, Here,
-    chance::{count_fault, prf},
-    clock::Clocks,
-    executor::{Role, TaskFuture, TaskId},
-    world::{World, enter, try_world, world},
+    HARNESS, ProcessId,
+    clock::NodeClocks,
+    context::{Simulation, enter, sim, try_sim},
+    executor::{TaskFuture, TaskId, TaskRole},
+    random::{count_fault, prf},
 };
 use crate::observe::{NodeId, name_hash};
 use std::{any::type_name, cell::RefMut, future::Future, net::IpAddr, time::Duration};
 
-pub(super) struct Node {
+pub(super) struct SimNode {
     pub(super) name: String,
     pub(super) ip: IpAddr,
-    pub(super) life: u32,
+    pub(super) incarnation: u32,
     /// Its process runs (perhaps paused).
     pub(super) running: bool,
     /// Its kernel runs: it answers connects and closes sockets.
     pub(super) powered: bool,
-    pub(super) clocks: Clocks,
+    pub(super) clocks: NodeClocks,
     paused: bool,
     /// Tasks whose turn came while the node was paused.
     waiting: Vec<TaskId>,
@@ -30,7 +30,7 @@ pub(super) struct Node {
 
 /// How a node's life ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Crash {
+pub enum CrashKind {
     /// The process dies and the kernel lives: it closes the sockets, and the page cache survives.
     Process,
     /// The machine dies: no packet says so, and un-synced data may be lost (tell the disk, too).
@@ -38,7 +38,7 @@ pub enum Crash {
 }
 
 /// Whether a task of a node may be polled.
-pub(super) enum MayRun {
+pub(super) enum TaskReadiness {
     Now,
     At(u64),
     WhenResumed,
@@ -46,8 +46,8 @@ pub(super) enum MayRun {
     Never,
 }
 
-fn node(world: &World, id: NodeId) -> RefMut<'_, Node> {
-    RefMut::map(world.nodes.borrow_mut(), |nodes| {
+fn node(sim: &Simulation, id: NodeId) -> RefMut<'_, SimNode> {
+    RefMut::map(sim.nodes.borrow_mut(), |nodes| {
         nodes.get_mut(id.0 as usize).unwrap_or_else(|| panic!("there is no node {id}"))
     })
 }
@@ -57,17 +57,17 @@ fn node(world: &World, id: NodeId) -> RefMut<'_, Node> {
 /// # Panics
 /// When another machine has the address or the name, and outside a simulation.
 pub fn add_node(name: &str, ip: IpAddr) -> NodeId {
-    world(|world| {
-        let mut nodes = world.nodes.borrow_mut();
+    sim(|sim| {
+        let mut nodes = sim.nodes.borrow_mut();
         assert!(nodes.iter().all(|node| node.ip != ip && node.name != name), "{name} or {ip} is taken");
         let id = NodeId(u32::try_from(nodes.len()).expect("fewer nodes than addresses"));
-        nodes.push(Node {
+        nodes.push(SimNode {
             name: name.to_owned(),
             ip,
-            life: 0,
+            incarnation: 0,
             running: false,
             powered: true,
-            clocks: Clocks::default(),
+            clocks: NodeClocks::default(),
             paused: false,
             waiting: Vec::new(),
             stalled_until: 0,
@@ -75,7 +75,7 @@ pub fn add_node(name: &str, ip: IpAddr) -> NodeId {
             client: false,
         });
         drop(nodes);
-        world.net.borrow_mut().add_node();
+        sim.net.borrow_mut().add_node();
         id
     })
 }
@@ -89,32 +89,38 @@ pub fn start<F>(node_id: NodeId, program: F)
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    world(|world| {
-        let here = begin_life(world, node_id);
-        world.boot_network(node_id);
-        let _ = start_in(world, here, Role::Program, type_name::<F>(), Box::pin(program));
+    sim(|sim| {
+        let process = start_incarnation(sim, node_id);
+        sim.boot_network(node_id);
+        let _ = start_root_task(sim, process, TaskRole::Program, type_name::<F>(), Box::pin(program));
     });
 }
 
-fn begin_life(world: &World, node_id: NodeId) -> Here {
-    let mut node = node(world, node_id);
+fn start_incarnation(sim: &Simulation, node_id: NodeId) -> ProcessId {
+    let mut node = node(sim, node_id);
     assert!(!node.running, "{} is running: crash it or let its program end first", node.name);
-    node.life += 1;
+    node.incarnation += 1;
     (node.running, node.powered, node.paused, node.stalled_until) = (true, true, false, 0);
-    Here { node: node_id, life: node.life }
+    ProcessId { node: node_id, incarnation: node.incarnation }
 }
 
 /// Starts a task that has no parent.
-pub(super) fn start_in(world: &World, here: Here, role: Role, name: &'static str, future: TaskFuture) -> TaskId {
+pub(super) fn start_root_task(
+    sim: &Simulation,
+    process: ProcessId,
+    role: TaskRole,
+    name: &'static str,
+    future: TaskFuture,
+) -> TaskId {
     const ROOT: u64 = name_hash("node.root");
-    let key = prf(world.seed, &[ROOT, u64::from(here.node.0), u64::from(here.life)]);
-    world.start_task(here, role, key, name, future)
+    let key = prf(sim.seed, &[ROOT, u64::from(process.node.0), u64::from(process.incarnation)]);
+    sim.start_task(process, role, key, name, future)
 }
 
 /// The harness lives from the beginning, in life zero.
-pub(super) fn add_harness(world: &World) {
+pub(super) fn add_harness(sim: &Simulation) {
     add_node("harness", IpAddr::from([10, 255, 255, 254]));
-    node(world, HARNESS).running = true;
+    node(sim, HARNESS).running = true;
 }
 
 /// Ends a node's life at this instant. It is marked dead first, so that nothing of it can act any more; then the kernel
@@ -123,36 +129,36 @@ pub(super) fn add_harness(world: &World) {
 ///
 /// # Panics
 /// For the harness, and outside a simulation.
-pub fn crash(node_id: NodeId, kind: Crash) {
+pub fn crash(node_id: NodeId, kind: CrashKind) {
     assert_ne!(node_id, HARNESS, "the harness does not crash");
     count_fault(match kind {
-        Crash::Process => "process-crash",
-        Crash::Power => "power-loss",
+        CrashKind::Process => "process-crash",
+        CrashKind::Power => "power-loss",
     });
-    world(|world| {
-        let here = end_life(world, node_id, kind);
-        world.crash_network(node_id, kind);
-        world.executor.borrow_mut().bury_life(here);
+    sim(|sim| {
+        let process = end_incarnation(sim, node_id, kind);
+        sim.crash_network(node_id, kind);
+        sim.executor.borrow_mut().abandon_tasks_of(process);
     });
 }
 
-fn end_life(world: &World, node_id: NodeId, kind: Crash) -> Here {
-    let mut node = node(world, node_id);
+fn end_incarnation(sim: &Simulation, node_id: NodeId, kind: CrashKind) -> ProcessId {
+    let mut node = node(sim, node_id);
     (node.running, node.paused) = (false, false);
-    node.powered &= kind == Crash::Process;
+    node.powered &= kind == CrashKind::Process;
     node.waiting.clear();
-    Here { node: node_id, life: node.life }
+    ProcessId { node: node_id, incarnation: node.incarnation }
 }
 
 /// The program returned: its process ends, with destructors.
-pub(super) fn exit(world: &World, here: Here) {
-    let left = world.executor.borrow_mut().take_life(here);
-    let entered = enter(here);
-    drop(left);
+pub(super) fn exit(sim: &Simulation, process: ProcessId) {
+    let remaining = sim.executor.borrow_mut().take_tasks_of(process);
+    let entered = enter(process);
+    drop(remaining);
     drop(entered);
-    if is_alive(here) {
-        end_life(world, here.node, Crash::Process);
-        world.crash_network(here.node, Crash::Process);
+    if is_alive(process) {
+        end_incarnation(sim, process.node, CrashKind::Process);
+        sim.crash_network(process.node, CrashKind::Process);
     }
 }
 
@@ -164,8 +170,8 @@ pub(super) fn exit(world: &World, here: Here) {
 pub fn pause(node_id: NodeId) {
     assert_ne!(node_id, HARNESS, "the harness does not pause");
     count_fault("pause");
-    world(|world| {
-        let mut node = node(world, node_id);
+    sim(|sim| {
+        let mut node = node(sim, node_id);
         node.paused = node.running;
     });
 }
@@ -175,13 +181,13 @@ pub fn pause(node_id: NodeId) {
 /// # Panics
 /// Outside a simulation.
 pub fn resume(node_id: NodeId) {
-    world(|world| {
+    sim(|sim| {
         let waiting = {
-            let mut node = node(world, node_id);
+            let mut node = node(sim, node_id);
             node.paused = false;
             std::mem::take(&mut node.waiting)
         };
-        waiting.into_iter().for_each(|id| world.schedule_again(id, world.now.get()));
+        waiting.into_iter().for_each(|id| sim.reschedule(id, sim.now.get()));
     });
 }
 
@@ -192,9 +198,9 @@ pub fn resume(node_id: NodeId) {
 /// Outside a simulation.
 pub fn stall(node_id: NodeId, duration: Duration) {
     count_fault("stall");
-    world(|world| {
-        let until = world.now.get().saturating_add(super::clock::nanos(duration));
-        let mut node = node(world, node_id);
+    sim(|sim| {
+        let until = sim.now.get().saturating_add(super::clock::nanos(duration));
+        let mut node = node(sim, node_id);
         node.stalled_until = node.stalled_until.max(until);
     });
 }
@@ -205,73 +211,73 @@ pub fn stall(node_id: NodeId, duration: Duration) {
 /// When `factor` is zero, and outside a simulation.
 pub fn set_slowness(node_id: NodeId, factor: u64) {
     assert!(factor > 0, "a machine cannot be infinitely fast");
-    world(|world| node(world, node_id).slowness = factor);
+    sim(|sim| node(sim, node_id).slowness = factor);
 }
 
 /// When what a node writes now can leave it at the earliest, in virtual nanoseconds.
-pub fn leaves_at(node_id: NodeId) -> u64 {
-    world(|world| world.now.get().max(node(world, node_id).stalled_until))
+pub fn earliest_send_time(node_id: NodeId) -> u64 {
+    sim(|sim| sim.now.get().max(node(sim, node_id).stalled_until))
 }
 
 /// Whether this life of this node still lasts.
-pub fn is_alive(here: Here) -> bool {
-    let alive = try_world(|world| {
-        let nodes = world.nodes.borrow();
-        let node = &nodes[here.node.0 as usize];
-        node.running && node.life == here.life
+pub fn is_alive(process: ProcessId) -> bool {
+    let alive = try_sim(|sim| {
+        let nodes = sim.nodes.borrow();
+        let node = &nodes[process.node.0 as usize];
+        node.running && node.incarnation == process.incarnation
     });
     alive.unwrap_or(false)
 }
 
 /// Whether a node's process runs, paused or not.
 pub fn is_running(node_id: NodeId) -> bool {
-    world(|world| node(world, node_id).running)
+    sim(|sim| node(sim, node_id).running)
 }
 
 /// Whether a node's process is paused.
 pub fn is_paused(node_id: NodeId) -> bool {
-    world(|world| node(world, node_id).paused)
+    sim(|sim| node(sim, node_id).paused)
 }
 
 /// How many lives a node has begun.
-pub fn life_of(node_id: NodeId) -> u32 {
-    world(|world| node(world, node_id).life)
+pub fn incarnation_of(node_id: NodeId) -> u32 {
+    sim(|sim| node(sim, node_id).incarnation)
 }
 
 /// Every node but the harness, in the order of adding.
 pub fn nodes() -> Vec<NodeId> {
-    world(|world| (1..world.nodes.borrow().len()).map(|id| NodeId(id as u32)).collect())
+    sim(|sim| (1..sim.nodes.borrow().len()).map(|id| NodeId(id as u32)).collect())
 }
 
 /// Says that a node is a client of the cluster, not a part of it: for faults that choose.
 pub fn mark_client(node_id: NodeId) {
-    world(|world| node(world, node_id).client = true);
+    sim(|sim| node(sim, node_id).client = true);
 }
 
 /// Whether [`mark_client`] was called for a node.
 pub fn is_client(node_id: NodeId) -> bool {
-    world(|world| node(world, node_id).client)
+    sim(|sim| node(sim, node_id).client)
 }
 
 /// A node's name.
 pub fn name_of(node_id: NodeId) -> String {
-    world(|world| node(world, node_id).name.clone())
+    sim(|sim| node(sim, node_id).name.clone())
 }
 
-pub(super) fn slowness(world: &World, node_id: NodeId) -> u64 {
-    world.nodes.borrow()[node_id.0 as usize].slowness
+pub(super) fn slowness(sim: &Simulation, node_id: NodeId) -> u64 {
+    sim.nodes.borrow()[node_id.0 as usize].slowness
 }
 
-pub(super) fn may_run(world: &World, here: Here, task: TaskId) -> MayRun {
-    let mut node = node(world, here.node);
-    if !node.running || node.life != here.life {
-        MayRun::Never
+pub(super) fn readiness(sim: &Simulation, process: ProcessId, task: TaskId) -> TaskReadiness {
+    let mut node = node(sim, process.node);
+    if !node.running || node.incarnation != process.incarnation {
+        TaskReadiness::Never
     } else if node.paused {
         node.waiting.push(task);
-        MayRun::WhenResumed
-    } else if node.stalled_until > world.now.get() {
-        MayRun::At(node.stalled_until)
+        TaskReadiness::WhenResumed
+    } else if node.stalled_until > sim.now.get() {
+        TaskReadiness::At(node.stalled_until)
     } else {
-        MayRun::Now
+        TaskReadiness::Now
     }
 }

@@ -1,11 +1,11 @@
 //! One run of a scenario: a fresh thread, a world, a watchdog, and what came out.
 
 use super::{
-    HARNESS, Here,
-    chance::set_mutant,
-    executor::{Role, TaskFuture},
+    HARNESS, ProcessId,
+    context::{RunProgress, Simulation, current_process, enter, set_sim, try_sim},
+    executor::{TaskFuture, TaskRole},
     nodes,
-    world::{Pulse, World, enter, here, set_world, try_world},
+    random::set_mutant,
 };
 use std::{
     any::{Any, type_name},
@@ -27,7 +27,7 @@ use std::{
 
 /// How a run is done. None of it but `buggify` and `mutant` changes what happens in it.
 #[derive(Clone, Debug)]
-pub struct Options {
+pub struct SimOptions {
     /// Keeps the text of the events with these numbers, from zero: to find where two runs first differ.
     pub keep_lines: Option<Range<u64>>,
     /// Lets `buggify!` sites fire.
@@ -37,12 +37,15 @@ pub struct Options {
     /// Tells the world's subscribers of network events, too.
     pub observe_network: bool,
     /// How long, in real time, the run may stand still before it is given up as stuck.
-    pub patience: Duration,
+    pub watchdog_timeout: Duration,
     /// How long, in virtual time, the run may take.
     pub time_limit: Option<Duration>,
+    /// Maps the name of a task, a `buggify!` site or an event kind to the key that enters random draws and the trace
+    /// hash. A name that maps to its former spelling leaves every seed's run unchanged.
+    pub stable_key: fn(&str) -> &str,
 }
 
-impl Default for Options {
+impl Default for SimOptions {
     /// No lines, no rare choices, no mutant; a minute of patience, a day of virtual time.
     fn default() -> Self {
         Self {
@@ -50,15 +53,16 @@ impl Default for Options {
             buggify: false,
             mutant: None,
             observe_network: false,
-            patience: Duration::from_secs(60),
+            watchdog_timeout: Duration::from_secs(60),
             time_limit: Some(Duration::from_secs(86_400)),
+            stable_key: |name| name,
         }
     }
 }
 
 /// What came out of a run.
 #[derive(Debug)]
-pub struct Outcome<T> {
+pub struct SimOutcome<T> {
     /// The run's seed.
     pub seed: u64,
     /// The hash of the whole trace.
@@ -74,7 +78,7 @@ pub struct Outcome<T> {
     /// What the executor did: polls, timers, deliveries.
     pub steps: u64,
     /// What the scenario returned, or why it did not.
-    pub result: Result<T, Failure>,
+    pub result: Result<T, SimFailure>,
     /// How often each `sometimes!`, `reachable!` and taken `buggify!` was reached.
     pub reached: BTreeMap<&'static str, u64>,
     /// How often each mutant took another branch.
@@ -85,7 +89,7 @@ pub struct Outcome<T> {
 
 /// Why a run has no result.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Failure {
+pub enum SimFailure {
     /// Code in the world panicked.
     Panicked {
         /// The node whose code it was.
@@ -114,7 +118,7 @@ pub enum Failure {
     },
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for SimFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Panicked { node, message, location, at } => {
@@ -129,57 +133,57 @@ impl fmt::Display for Failure {
     }
 }
 
-impl std::error::Error for Failure {}
+impl std::error::Error for SimFailure {}
 
 /// Runs a scenario from a seed to its end, on a thread of its own (some third-party state is per thread), watched from
 /// this one. The same seed, options, scenario and build give the same outcome, hash included.
 ///
 /// After a run that succeeded the world's futures are dropped, while their nodes are dead; after one that failed they
 /// are leaked, for they may be in any state.
-pub fn run<T, F>(seed: u64, options: Options, scenario: impl FnOnce() -> F + Send + 'static) -> Outcome<T>
+pub fn run<T, F>(seed: u64, options: SimOptions, scenario: impl FnOnce() -> F + Send + 'static) -> SimOutcome<T>
 where
     T: Send + 'static,
     F: Future<Output = T> + 'static,
 {
-    let begin: Begin = Box::new(move || {
+    let factory: ScenarioFactory = Box::new(move || {
         let scenario = scenario();
-        Box::pin(async move { Box::new(scenario.await) as Value })
+        Box::pin(async move { Box::new(scenario.await) as AnyOutput })
     });
-    run_erased(seed, options, type_name::<F>(), begin)
+    run_erased(seed, options, type_name::<F>(), factory)
         .map(|value| *value.downcast().expect("it is what the scenario returned"))
 }
 
 /// What a scenario returns, and how it begins, with their types forgotten: runs are compiled once, not for each scenario.
-type Value = Box<dyn Any + Send>;
-type Scenario = Pin<Box<dyn Future<Output = Value>>>;
-type Begin = Box<dyn FnOnce() -> Scenario + Send>;
+type AnyOutput = Box<dyn Any + Send>;
+type Scenario = Pin<Box<dyn Future<Output = AnyOutput>>>;
+type ScenarioFactory = Box<dyn FnOnce() -> Scenario + Send>;
 
-impl Outcome<Value> {
-    fn map<T>(self, of: impl FnOnce(Value) -> T) -> Outcome<T> {
+impl SimOutcome<AnyOutput> {
+    fn map<T>(self, convert: impl FnOnce(AnyOutput) -> T) -> SimOutcome<T> {
         let Self { seed, hash, checkpoints, events, lines, virtual_ns, steps, result, reached, diverged, faults } =
             self;
-        let result = result.map(of);
-        Outcome { seed, hash, checkpoints, events, lines, virtual_ns, steps, result, reached, diverged, faults }
+        let result = result.map(convert);
+        SimOutcome { seed, hash, checkpoints, events, lines, virtual_ns, steps, result, reached, diverged, faults }
     }
 }
 
-fn run_erased(seed: u64, options: Options, name: &'static str, begin: Begin) -> Outcome<Value> {
+fn run_erased(seed: u64, options: SimOptions, name: &'static str, factory: ScenarioFactory) -> SimOutcome<AnyOutput> {
     install_panic_hook();
     // The process's own clock begins in the real world, not in the first run that happens to ask for it.
     let _ = crate::time::now();
-    let pulse = Arc::new(Pulse::default());
+    let progress = Arc::new(RunProgress::default());
     let (send, receive) = mpsc::channel();
-    let patience = options.patience;
-    let watched = pulse.clone();
+    let watchdog_timeout = options.watchdog_timeout;
+    let watched = progress.clone();
     let thread = std::thread::Builder::new().name(format!("seed-{seed}")).stack_size(16 << 20);
     let thread = thread.spawn(move || {
         // The receiver is gone only when the run was given up as stuck.
-        let _ = send.send(run_here(seed, options, watched, name, begin));
+        let _ = send.send(run_on_this_thread(seed, options, watched, name, factory));
     });
     let thread = thread.expect("the operating system gives a thread");
     let mut seen = u64::MAX;
     loop {
-        match receive.recv_timeout(patience) {
+        match receive.recv_timeout(watchdog_timeout) {
             Ok(outcome) => {
                 let _ = thread.join();
                 return outcome;
@@ -188,12 +192,12 @@ fn run_erased(seed: u64, options: Options, name: &'static str, begin: Begin) -> 
                 let panic = thread.join().expect_err("it sent nothing, so it panicked");
                 let location = "outside the scenario".to_owned();
                 let node = "simulation".to_owned();
-                return failed(seed, Failure::Panicked { node, message: text_of(&*panic), location, at: 0 });
+                return failed(seed, SimFailure::Panicked { node, message: panic_message(&*panic), location, at: 0 });
             }
             Err(mpsc::RecvTimeoutError::Timeout) => {
-                let steps = pulse.steps.load(Ordering::Relaxed);
+                let steps = progress.steps.load(Ordering::Relaxed);
                 if steps == seen {
-                    return failed(seed, Failure::Stuck { node: pulse.node.load(Ordering::Relaxed) });
+                    return failed(seed, SimFailure::Stuck { node: progress.node.load(Ordering::Relaxed) });
                 }
                 seen = steps;
             }
@@ -201,31 +205,43 @@ fn run_erased(seed: u64, options: Options, name: &'static str, begin: Begin) -> 
     }
 }
 
-fn failed(seed: u64, failure: Failure) -> Outcome<Value> {
+fn failed(seed: u64, failure: SimFailure) -> SimOutcome<AnyOutput> {
     let (reached, diverged, faults) = Default::default();
     let (hash, checkpoints, events, lines, virtual_ns, steps) = Default::default();
     let result = Err(failure);
-    Outcome { seed, hash, checkpoints, events, lines, virtual_ns, steps, result, reached, diverged, faults }
+    SimOutcome { seed, hash, checkpoints, events, lines, virtual_ns, steps, result, reached, diverged, faults }
 }
 
-fn run_here(seed: u64, options: Options, pulse: Arc<Pulse>, name: &'static str, begin: Begin) -> Outcome<Value> {
+fn run_on_this_thread(
+    seed: u64,
+    options: SimOptions,
+    progress: Arc<RunProgress>,
+    name: &'static str,
+    factory: ScenarioFactory,
+) -> SimOutcome<AnyOutput> {
     // madsim's executor runs one task that never waits: ours. What it is here for is its context, in which the C
     // library's clock, entropy and threads are the seed's.
     let executor = madsim::runtime::Runtime::with_seed_and_config(seed, madsim::Config::default());
-    executor.block_on(async move { in_context(seed, &options, pulse, name, begin) })
+    executor.block_on(async move { in_context(seed, &options, progress, name, factory) })
 }
 
-fn in_context(seed: u64, options: &Options, pulse: Arc<Pulse>, name: &'static str, begin: Begin) -> Outcome<Value> {
+fn in_context(
+    seed: u64,
+    options: &SimOptions,
+    progress: Arc<RunProgress>,
+    name: &'static str,
+    factory: ScenarioFactory,
+) -> SimOutcome<AnyOutput> {
     static RUNS: AtomicU64 = AtomicU64::new(0);
-    let the_world = Rc::new(World::new(seed, RUNS.fetch_add(1, Ordering::Relaxed), options, pulse));
+    let sim = Rc::new(Simulation::new(seed, RUNS.fetch_add(1, Ordering::Relaxed), options, progress));
     set_mutant(options.mutant.as_deref());
-    set_world(Some(the_world.clone()));
-    nodes::add_harness(&the_world);
+    set_sim(Some(sim.clone()));
+    nodes::add_harness(&sim);
     let slot = Rc::new(RefCell::new(None));
-    let result = drive(&the_world, name, {
+    let result = drive(&sim, name, {
         let slot = slot.clone();
-        let entered = enter(Here { node: HARNESS, life: 0 });
-        let scenario = catch_unwind(AssertUnwindSafe(begin)).map_err(|panic| panicked(&the_world, &*panic));
+        let entered = enter(ProcessId { node: HARNESS, incarnation: 0 });
+        let scenario = catch_unwind(AssertUnwindSafe(factory)).map_err(|panic| panicked(&sim, &*panic));
         drop(entered);
         scenario.map(|scenario| -> TaskFuture {
             Box::pin(async move {
@@ -235,19 +251,19 @@ fn in_context(seed: u64, options: &Options, pulse: Arc<Pulse>, name: &'static st
         })
     });
     let result = result.map(|()| slot.borrow_mut().take().expect("the scenario has ended"));
-    the_world.ended.set(true);
-    end(&the_world, result.is_ok());
-    set_world(None);
+    sim.ended.set(true);
+    tear_down(&sim, result.is_ok());
+    set_sim(None);
     set_mutant(None);
-    let (trace, counts) = (the_world.trace.borrow(), the_world.counts.take());
-    Outcome {
+    let (trace, counts) = (sim.trace.borrow(), sim.counts.take());
+    SimOutcome {
         seed,
         hash: trace.hash(),
         checkpoints: trace.checkpoints.clone(),
         events: trace.events,
         lines: trace.lines.clone(),
-        virtual_ns: the_world.now.get(),
-        steps: the_world.pulse.steps.load(Ordering::Relaxed),
+        virtual_ns: sim.now.get(),
+        steps: sim.progress.steps.load(Ordering::Relaxed),
         result,
         reached: counts.reached,
         diverged: counts.diverged,
@@ -256,39 +272,41 @@ fn in_context(seed: u64, options: &Options, pulse: Arc<Pulse>, name: &'static st
 }
 
 /// Runs the world until the scenario has ended.
-fn drive(world: &World, name: &'static str, scenario: Result<TaskFuture, Failure>) -> Result<(), Failure> {
-    let _ = nodes::start_in(world, Here { node: HARNESS, life: 0 }, Role::Scenario, name, scenario?);
+fn drive(sim: &Simulation, name: &'static str, scenario: Result<TaskFuture, SimFailure>) -> Result<(), SimFailure> {
+    let _ =
+        nodes::start_root_task(sim, ProcessId { node: HARNESS, incarnation: 0 }, TaskRole::Scenario, name, scenario?);
     let ran = catch_unwind(AssertUnwindSafe(|| {
         loop {
-            if !world.step() {
-                return Err(deadlocked(world));
+            if !sim.step() {
+                return Err(deadlocked(sim));
             }
-            if world.executor.borrow().scenario_done {
+            if sim.executor.borrow().scenario_done {
                 return Ok(());
             }
-            if world.now.get() > world.time_limit {
-                return Err(Failure::TimeLimit);
+            if sim.now.get() > sim.time_limit {
+                return Err(SimFailure::TimeLimit);
             }
         }
     }));
-    ran.unwrap_or_else(|panic| Err(panicked(world, &*panic)))
+    ran.unwrap_or_else(|panic| Err(panicked(sim, &*panic)))
 }
 
-fn deadlocked(world: &World) -> Failure {
-    let nodes = world.nodes.borrow();
-    let waiting = world.executor.borrow().waiting();
-    let waiting = waiting.into_iter().map(|(here, task)| format!("{} in {task}", nodes[here.node.0 as usize].name));
-    Failure::Deadlocked { at: world.now.get(), waiting: waiting.collect() }
+fn deadlocked(sim: &Simulation) -> SimFailure {
+    let nodes = sim.nodes.borrow();
+    let waiting = sim.executor.borrow().waiting();
+    let waiting =
+        waiting.into_iter().map(|(process, task)| format!("{} in {task}", nodes[process.node.0 as usize].name));
+    SimFailure::Deadlocked { at: sim.now.get(), waiting: waiting.collect() }
 }
 
 /// Drops what is left, or leaks it after a failure. The nodes are dead by then, so their destructors reach nothing.
-fn end(world: &World, drop_all: bool) {
-    world.nodes.borrow_mut().iter_mut().for_each(|node| node.running = false);
-    let left = world.executor.borrow_mut().take_all();
-    let subscribers = std::mem::take(&mut *world.subscribers.borrow_mut());
-    for (here, future) in left {
+fn tear_down(sim: &Simulation, drop_all: bool) {
+    sim.nodes.borrow_mut().iter_mut().for_each(|node| node.running = false);
+    let remaining = sim.executor.borrow_mut().take_all();
+    let subscribers = std::mem::take(&mut *sim.subscribers.borrow_mut());
+    for (process, future) in remaining {
         if drop_all {
-            let _entered = enter(here);
+            let _entered = enter(process);
             // A destructor that panics on a dead node's errors has nothing left to tell.
             let _ = catch_unwind(AssertUnwindSafe(|| drop(future)));
         } else {
@@ -302,7 +320,7 @@ fn end(world: &World, drop_all: bool) {
 
 thread_local! {
     /// Where the last panic of this thread's world was, and in whose code.
-    static LAST_PANIC: RefCell<Option<(Option<Here>, String)>> = const { RefCell::new(None) };
+    static LAST_PANIC: RefCell<Option<(Option<ProcessId>, String)>> = const { RefCell::new(None) };
 }
 
 /// A panic inside a world is part of its outcome and is not printed, unless a backtrace was asked for.
@@ -312,27 +330,29 @@ fn install_panic_hook() {
         let before = std::panic::take_hook();
         let print = std::env::var_os("RUST_BACKTRACE").is_some_and(|value| value != "0");
         std::panic::set_hook(Box::new(move |info| {
-            let in_world = try_world(|_| ()).is_some();
-            if in_world {
+            let in_sim = try_sim(|_| ()).is_some();
+            if in_sim {
                 let location = info.location().map(ToString::to_string).unwrap_or_default();
-                LAST_PANIC.set(Some((here(), location)));
+                LAST_PANIC.set(Some((current_process(), location)));
             }
-            if !in_world || print {
+            if !in_sim || print {
                 before(info);
             }
         }));
     });
 }
 
-fn panicked(world: &World, panic: &(dyn Any + Send)) -> Failure {
-    let (whose, location) = LAST_PANIC.take().unwrap_or_default();
-    let nodes = world.nodes.borrow();
-    let node =
-        whose.and_then(|here| nodes.get(here.node.0 as usize)).map_or("simulation", |node| &node.name).to_owned();
-    Failure::Panicked { node, message: text_of(panic), location, at: world.now.get() }
+fn panicked(sim: &Simulation, panic: &(dyn Any + Send)) -> SimFailure {
+    let (process, location) = LAST_PANIC.take().unwrap_or_default();
+    let nodes = sim.nodes.borrow();
+    let node = process
+        .and_then(|process| nodes.get(process.node.0 as usize))
+        .map_or("simulation", |node| &node.name)
+        .to_owned();
+    SimFailure::Panicked { node, message: panic_message(panic), location, at: sim.now.get() }
 }
 
-fn text_of(panic: &(dyn Any + Send)) -> String {
+fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().cloned();
     text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string))
         .unwrap_or_else(|| "a panic without text".into())

@@ -1,7 +1,7 @@
 //! The trace: every event of the run in one rolling hash, with checkpoints, and the world's subscribers.
 
-use super::world::{Subscriber, World, here, world};
-use crate::observe::{Digest, Envelope, Event, NodeId};
+use super::context::{Simulation, Subscriber, current_process, sim};
+use crate::observe::{Digest, Event, EventEnvelope, NodeId};
 use bytes::Bytes;
 use std::{fmt, ops::Range};
 
@@ -10,6 +10,7 @@ pub(super) const CHECKPOINT_EVENTS: u64 = 1_024;
 
 pub(super) struct Trace {
     digest: Digest,
+    stable_key: fn(&str) -> &str,
     pub(super) events: u64,
     pub(super) checkpoints: Vec<u128>,
     keep: Range<u64>,
@@ -17,8 +18,8 @@ pub(super) struct Trace {
 }
 
 impl Trace {
-    pub(super) fn new(keep: Range<u64>) -> Self {
-        Self { digest: Digest::new(), events: 0, checkpoints: Vec::new(), keep, lines: Vec::new() }
+    pub(super) fn new(keep: Range<u64>, stable_key: fn(&str) -> &str) -> Self {
+        Self { digest: Digest::new(), stable_key, events: 0, checkpoints: Vec::new(), keep, lines: Vec::new() }
     }
 
     pub(super) fn hash(&self) -> u128 {
@@ -26,11 +27,18 @@ impl Trace {
     }
 
     /// Enters one event into the hash, and returns its number.
-    fn record(&mut self, at: u64, node: NodeId, life: u32, event: &dyn Event, name: impl FnOnce() -> String) -> u64 {
+    fn record(
+        &mut self,
+        at: u64,
+        node: NodeId,
+        incarnation: u32,
+        event: &dyn Event,
+        name: impl FnOnce() -> String,
+    ) -> u64 {
         let ordinal = self.events;
         self.digest.u64(at);
-        self.digest.u64(u64::from(node.0) << 32 | u64::from(life));
-        self.digest.str(event.kind());
+        self.digest.u64(u64::from(node.0) << 32 | u64::from(incarnation));
+        self.digest.str((self.stable_key)(event.kind()));
         event.digest(&mut self.digest);
         self.events += 1;
         if self.events.is_multiple_of(CHECKPOINT_EVENTS) {
@@ -44,42 +52,42 @@ impl Trace {
     }
 }
 
-impl World {
+impl Simulation {
     /// Records an event of a node, without telling the subscribers.
-    fn record(&self, node: NodeId, life: u32, event: &dyn Event) -> Option<Envelope> {
+    fn record(&self, node: NodeId, incarnation: u32, event: &dyn Event) -> Option<EventEnvelope> {
         if self.ended.get() {
             return None;
         }
         let at = self.now.get();
         let name = || self.nodes.borrow()[node.0 as usize].name.clone();
-        let ordinal = self.trace.borrow_mut().record(at, node, life, event, name);
-        Some(Envelope { at, node, life, ordinal })
+        let ordinal = self.trace.borrow_mut().record(at, node, incarnation, event, name);
+        Some(EventEnvelope { at, node, incarnation, ordinal })
     }
 
     /// An event of the network, whose subscribers are asked for by an option of the run.
     pub(super) fn record_network(&self, node: NodeId, event: &NetworkEvent) {
         let envelope = self.record(node, 0, event);
         if let Some(envelope) = envelope.filter(|_| self.observe_network) {
-            self.tell(&envelope, event);
+            self.notify(&envelope, event);
         }
     }
 
     /// Tells the subscribers. What one of them emits meanwhile enters the trace but reaches none of them.
-    fn tell(&self, envelope: &Envelope, event: &dyn Event) {
-        let mut telling = std::mem::take(&mut *self.subscribers.borrow_mut());
-        telling.iter_mut().for_each(|subscriber| subscriber(envelope, event));
+    fn notify(&self, envelope: &EventEnvelope, event: &dyn Event) {
+        let mut active = std::mem::take(&mut *self.subscribers.borrow_mut());
+        active.iter_mut().for_each(|subscriber| subscriber(envelope, event));
         let mut subscribers = self.subscribers.borrow_mut();
-        let added = std::mem::replace(&mut *subscribers, telling);
+        let added = std::mem::replace(&mut *subscribers, active);
         subscribers.extend(added);
     }
 }
 
 /// Enters a program's event into the trace, and tells the subscribers.
 pub(crate) fn emit(event: &dyn Event) {
-    let Some(here) = here() else { return };
-    world(|world| {
-        if let Some(envelope) = world.record(here.node, here.life, event) {
-            world.tell(&envelope, event);
+    let Some(process) = current_process() else { return };
+    sim(|sim| {
+        if let Some(envelope) = sim.record(process.node, process.incarnation, event) {
+            sim.notify(&envelope, event);
         }
     });
 }
@@ -90,12 +98,12 @@ pub(crate) fn emit(event: &dyn Event) {
 /// # Panics
 /// Outside a simulation.
 pub fn subscribe(subscriber: Subscriber) {
-    world(|world| world.subscribers.borrow_mut().push(subscriber));
+    sim(|sim| sim.subscribers.borrow_mut().push(subscriber));
 }
 
 /// What happened to a message, or to a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum NetworkKind {
+pub enum NetworkEventKind {
     /// A connection was asked for.
     Connecting,
     /// A connection was made.
@@ -120,7 +128,7 @@ pub enum NetworkKind {
 #[derive(Clone, PartialEq, Eq)]
 pub struct NetworkEvent {
     /// What.
-    pub kind: NetworkKind,
+    pub kind: NetworkEventKind,
     /// The sending node.
     pub from: NodeId,
     /// The receiving node.
@@ -145,15 +153,15 @@ impl fmt::Debug for NetworkEvent {
 impl Event for NetworkEvent {
     fn kind(&self) -> &'static str {
         match self.kind {
-            NetworkKind::Connecting => "net-connecting",
-            NetworkKind::Connected => "net-connected",
-            NetworkKind::Refused => "net-refused",
-            NetworkKind::Sent => "net-sent",
-            NetworkKind::Delivered => "net-delivered",
-            NetworkKind::Dropped => "net-dropped",
-            NetworkKind::Finished => "net-finished",
-            NetworkKind::Reset => "net-reset",
-            NetworkKind::GaveUp => "net-gave-up",
+            NetworkEventKind::Connecting => "net-connecting",
+            NetworkEventKind::Connected => "net-connected",
+            NetworkEventKind::Refused => "net-refused",
+            NetworkEventKind::Sent => "net-sent",
+            NetworkEventKind::Delivered => "net-delivered",
+            NetworkEventKind::Dropped => "net-dropped",
+            NetworkEventKind::Finished => "net-finished",
+            NetworkEventKind::Reset => "net-reset",
+            NetworkEventKind::GaveUp => "net-gave-up",
         }
     }
 

@@ -23,7 +23,7 @@ pub struct Lock<T> {
 }
 
 /// The right to a [`Lock`]'s value until it is dropped.
-pub struct Guard<'a, T> {
+pub struct LockGuard<'a, T> {
     rank: u8,
     value: MutexGuard<'a, T>,
     _fatal: PanicGuard,
@@ -41,7 +41,7 @@ impl<T> Lock<T> {
     /// With debug assertions: when this thread holds a lock of this rank or a higher one. Always: when another thread
     /// panicked while it held the lock, for then the value may be half changed.
     #[track_caller]
-    pub fn lock(&self) -> Guard<'_, T> {
+    pub fn lock(&self) -> LockGuard<'_, T> {
         if cfg!(debug_assertions) {
             check_order(self.rank, Location::caller());
         }
@@ -53,7 +53,7 @@ impl<T> Lock<T> {
         if cfg!(debug_assertions) {
             HELD.with_borrow_mut(|held| held.push((self.rank, Location::caller())));
         }
-        Guard { rank: self.rank, value, _fatal: PanicGuard::new() }
+        LockGuard { rank: self.rank, value, _fatal: PanicGuard::new() }
     }
 
     /// The value itself, when nobody else can hold the lock.
@@ -70,7 +70,7 @@ impl<T> Lock<T> {
     fn wait(&self) -> MutexGuard<'_, T> {
         #[cfg(madsim)]
         assert!(
-            crate::simulation::here().is_none(),
+            crate::simulation::current_process().is_none(),
             "a lock of rank {} is held across an await or taken twice: one thread runs all tasks",
             self.rank
         );
@@ -89,7 +89,7 @@ fn check_order(rank: u8, wanted_at: &Location<'_>) {
     }
 }
 
-impl<T> Drop for Guard<'_, T> {
+impl<T> Drop for LockGuard<'_, T> {
     fn drop(&mut self) {
         if cfg!(debug_assertions) {
             // The thread-local may be gone while a thread ends; then nobody asks for the order any more.
@@ -103,14 +103,14 @@ impl<T> Drop for Guard<'_, T> {
     }
 }
 
-impl<T> Deref for Guard<'_, T> {
+impl<T> Deref for LockGuard<'_, T> {
     type Target = T;
     fn deref(&self) -> &T {
         &self.value
     }
 }
 
-impl<T> DerefMut for Guard<'_, T> {
+impl<T> DerefMut for LockGuard<'_, T> {
     fn deref_mut(&mut self) -> &mut T {
         &mut self.value
     }
@@ -122,7 +122,7 @@ impl<T: fmt::Debug> fmt::Debug for Lock<T> {
     }
 }
 
-impl<T: fmt::Debug> fmt::Debug for Guard<'_, T> {
+impl<T: fmt::Debug> fmt::Debug for LockGuard<'_, T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         (**self).fmt(f)
     }
@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn locks_are_taken_in_rising_rank() {
+    fn lock_allows_increasing_rank_order() {
         let (low, high) = (Lock::new(1, 'a'), Lock::new(2, 'b'));
         let first = low.lock();
         let second = high.lock();
@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "a lock of rank 1 is wanted at")]
-    fn a_falling_rank_panics_instead_of_deadlocking_one_day() {
+    fn lock_panics_when_rank_decreases() {
         let (low, high) = (Lock::new(1, ()), Lock::new(2, ()));
         let _high = high.lock();
         let _low = low.lock();
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "while one of rank 1 is held since")]
-    fn two_locks_of_one_rank_are_never_held_at_once() {
+    fn lock_panics_when_same_rank_is_held() {
         let (one, other) = (Lock::new(1, ()), Lock::new(1, ()));
         let _one = one.lock();
         let _other = other.lock();

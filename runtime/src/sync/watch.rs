@@ -27,7 +27,7 @@ pub struct Ref<'a, T>(RwLockReadGuard<'a, T>);
 
 /// The other side is gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Closed;
+pub struct ChannelClosed;
 
 struct Shared<T> {
     value: RwLock<T>,
@@ -40,12 +40,12 @@ struct State {
     receivers: usize,
     /// Who waits for a change, in the order of asking.
     waiting: BTreeMap<u64, Waker>,
-    next_waiting: u64,
+    last_waiter_id: u64,
 }
 
 /// A channel whose first value is already seen by the first receiver.
 pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
-    let state = State { version: 0, senders: 1, receivers: 1, waiting: BTreeMap::new(), next_waiting: 0 };
+    let state = State { version: 0, senders: 1, receivers: 1, waiting: BTreeMap::new(), last_waiter_id: 0 };
     let shared = Arc::new(Shared { value: RwLock::new(value), state: Mutex::new(state) });
     (Sender(shared.clone()), Receiver { shared, seen: 0 })
 }
@@ -61,7 +61,7 @@ impl<T> Shared<T> {
 
     fn write(&self) -> RwLockWriteGuard<'_, T> {
         #[cfg(madsim)]
-        if crate::simulation::here().is_some() {
+        if crate::simulation::current_process().is_some() {
             return self.value.try_write().expect("one thread runs all tasks: a borrowed value is sent over");
         }
         self.value.write().expect("no sender panicked while it changed the value")
@@ -146,15 +146,15 @@ impl<T> Receiver<T> {
     ///
     /// # Errors
     /// When there is none and every sender is gone.
-    pub async fn changed(&mut self) -> Result<(), Closed> {
-        Changed { receiver: self, place: None }.await
+    pub async fn changed(&mut self) -> Result<(), ChannelClosed> {
+        Changed { receiver: self, waiter_id: None }.await
     }
 
     /// Waits until the value satisfies a condition, marks it seen, and borrows it.
     ///
     /// # Errors
     /// When it does not and every sender is gone.
-    pub async fn wait_for(&mut self, mut condition: impl FnMut(&T) -> bool) -> Result<Ref<'_, T>, Closed> {
+    pub async fn wait_for(&mut self, mut condition: impl FnMut(&T) -> bool) -> Result<Ref<'_, T>, ChannelClosed> {
         loop {
             if condition(&self.borrow_and_update()) {
                 break;
@@ -195,11 +195,11 @@ impl<T> Receiver<T> {
 /// seldom comes, again and again, must not pile up wakers.
 struct Changed<'a, T> {
     receiver: &'a mut Receiver<T>,
-    place: Option<u64>,
+    waiter_id: Option<u64>,
 }
 
 impl<T> Future for Changed<'_, T> {
-    type Output = Result<(), Closed>;
+    type Output = Result<(), ChannelClosed>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
@@ -209,14 +209,14 @@ impl<T> Future for Changed<'_, T> {
             return Poll::Ready(Ok(()));
         }
         if state.senders == 0 {
-            return Poll::Ready(Err(Closed));
+            return Poll::Ready(Err(ChannelClosed));
         }
-        let place = *this.place.get_or_insert_with(|| {
-            state.next_waiting += 1;
-            state.next_waiting
+        let waiter_id = *this.waiter_id.get_or_insert_with(|| {
+            state.last_waiter_id += 1;
+            state.last_waiter_id
         });
-        if state.waiting.get(&place).is_none_or(|waker| !waker.will_wake(context.waker())) {
-            let replaced = state.waiting.insert(place, context.waker().clone());
+        if state.waiting.get(&waiter_id).is_none_or(|waker| !waker.will_wake(context.waker())) {
+            let replaced = state.waiting.insert(waiter_id, context.waker().clone());
             drop(state);
             drop(replaced);
         }
@@ -226,8 +226,8 @@ impl<T> Future for Changed<'_, T> {
 
 impl<T> Drop for Changed<'_, T> {
     fn drop(&mut self) {
-        if let Some(place) = self.place {
-            let waker = self.receiver.shared.state().waiting.remove(&place);
+        if let Some(waiter_id) = self.waiter_id {
+            let waker = self.receiver.shared.state().waiting.remove(&waiter_id);
             drop(waker);
         }
     }
@@ -287,13 +287,13 @@ impl<T: fmt::Debug> fmt::Debug for Receiver<T> {
     }
 }
 
-impl fmt::Display for Closed {
+impl fmt::Display for ChannelClosed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the other side of the channel is gone")
     }
 }
 
-impl std::error::Error for Closed {}
+impl std::error::Error for ChannelClosed {}
 
 #[cfg(test)]
 mod tests {
@@ -301,22 +301,22 @@ mod tests {
     use std::{pin::pin, task::Wake};
 
     /// Writes down that it was woken.
-    struct Sleeper(u32, Arc<Mutex<Vec<u32>>>);
+    struct RecordingWaker(u32, Arc<Mutex<Vec<u32>>>);
 
-    impl Wake for Sleeper {
+    impl Wake for RecordingWaker {
         fn wake(self: Arc<Self>) {
             self.1.lock().unwrap().push(self.0);
         }
     }
 
     #[test]
-    fn waiters_are_woken_first_come_first_served() {
+    fn watch_wakes_waiters_in_fifo_order() {
         let (sender, receiver) = channel(0);
         let woken = Arc::new(Mutex::new(Vec::new()));
         let mut receivers: Vec<_> = (0..20).map(|_| receiver.clone()).collect();
         let mut waiting: Vec<_> = receivers.iter_mut().map(|receiver| Box::pin(receiver.changed())).collect();
         for (number, changed) in (0..).zip(&mut waiting) {
-            let waker = Waker::from(Arc::new(Sleeper(number, woken.clone())));
+            let waker = Waker::from(Arc::new(RecordingWaker(number, woken.clone())));
             assert!(changed.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
         }
         sender.send_replace(1);
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn who_stops_waiting_leaves_nothing_behind() {
+    fn watch_removes_waker_when_wait_is_cancelled() {
         let (sender, mut receiver) = channel(0);
         let waker = Waker::noop();
         for _ in 0..3 {

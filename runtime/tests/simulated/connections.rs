@@ -1,20 +1,22 @@
 //! TCP as programs see it when nothing is broken, and when the other side ends.
 
-use crate::{connect, deaf, echo_server, failure, ms, node, read_exactly, read_within, run, timed};
+use crate::{
+    accept_without_reading, connect, echo_server, error_kind, ms, node, read_exactly, read_within, run, timed,
+};
 use bytes::{Bytes, BytesMut};
 use runtime::{
-    net::{Listener, Slice, Stream},
+    net::{BodySlice, Listener, Stream},
     simulation::{self, net},
     task, time,
 };
 use std::{io::ErrorKind, time::Duration};
 
 #[test]
-fn what_is_sent_arrives_whole_and_in_order() {
+fn stream_delivers_all_bytes_in_order() {
     run(1, || async {
         echo_server().await;
         let (mut read, mut write) = connect().await.unwrap().into_split();
-        let body: Vec<Slice> = (0..200u8).map(|byte| Bytes::from(vec![byte; 1_000]).into()).collect();
+        let body: Vec<BodySlice> = (0..200u8).map(|byte| Bytes::from(vec![byte; 1_000]).into()).collect();
         let sent = task::spawn(async move { write.send(b"header", &body).await });
         let mut buffer = BytesMut::new();
         while buffer.len() < 200_006 {
@@ -29,7 +31,7 @@ fn what_is_sent_arrives_whole_and_in_order() {
 }
 
 #[test]
-fn frames_do_not_always_arrive_whole() {
+fn stream_sometimes_splits_frames() {
     let (whole, parts) = run(1, || async {
         echo_server().await;
         let (mut whole, mut parts) = (0, 0);
@@ -53,28 +55,28 @@ fn frames_do_not_always_arrive_whole() {
 }
 
 #[test]
-fn nobody_listening_refuses_after_one_round_trip() {
+fn connect_is_refused_after_one_round_trip_without_listener() {
     run(1, || async {
         echo_server().await;
         let (result, took) = timed(Stream::connect("server:81")).await;
-        assert_eq!(failure(result), ErrorKind::ConnectionRefused);
+        assert_eq!(error_kind(result), ErrorKind::ConnectionRefused);
         assert!(took >= ms(0) + Duration::from_micros(400) && took < ms(4), "{took:?}");
     });
 }
 
 #[test]
-fn names_addresses_and_loopback_are_resolved() {
+fn connect_and_bind_resolve_names_addresses_and_loopback() {
     run(1, || async {
         let server = echo_server().await;
         assert!(Stream::connect("10.0.0.1:80").await.is_ok());
-        assert_eq!(failure(Stream::connect("nobody:80").await), ErrorKind::NotFound);
-        assert_eq!(failure(Stream::connect("10.9.9.9:80").await), ErrorKind::HostUnreachable);
-        assert_eq!(failure(Stream::connect("127.0.0.1:80").await), ErrorKind::ConnectionRefused);
-        assert_eq!(failure(Listener::bind("10.0.0.1:90").await), ErrorKind::AddrNotAvailable);
+        assert_eq!(error_kind(Stream::connect("nobody:80").await), ErrorKind::NotFound);
+        assert_eq!(error_kind(Stream::connect("10.9.9.9:80").await), ErrorKind::HostUnreachable);
+        assert_eq!(error_kind(Stream::connect("127.0.0.1:80").await), ErrorKind::ConnectionRefused);
+        assert_eq!(error_kind(Listener::bind("10.0.0.1:90").await), ErrorKind::AddrNotAvailable);
         let first = Listener::bind("0.0.0.0:0").await.unwrap();
         let second = Listener::bind("localhost:0").await.unwrap();
         assert_ne!(first.local_address(), second.local_address());
-        assert_eq!(failure(Listener::bind(&first.local_address().to_string()).await), ErrorKind::AddrInUse);
+        assert_eq!(error_kind(Listener::bind(&first.local_address().to_string()).await), ErrorKind::AddrInUse);
         let stream = connect().await.unwrap();
         assert_eq!(stream.peer_address().unwrap().to_string(), "10.0.0.1:80");
         assert_eq!(net::connection_count(server), 1, "the streams dropped above are gone");
@@ -82,10 +84,10 @@ fn names_addresses_and_loopback_are_resolved() {
 }
 
 #[test]
-fn a_reader_that_does_not_read_stops_the_writer() {
+fn send_blocks_when_peer_does_not_read() {
     run(1, || async {
         let server = node("server", 1);
-        simulation::start(server, deaf());
+        simulation::start(server, accept_without_reading());
         time::sleep(ms(5)).await;
         let mut stream = connect().await.unwrap();
         let mut sent = 0;
@@ -98,7 +100,7 @@ fn a_reader_that_does_not_read_stops_the_writer() {
 }
 
 #[test]
-fn reading_opens_the_window_again() {
+fn send_resumes_when_peer_reads() {
     run(1, || async {
         let server = node("server", 1);
         simulation::start(server, async {
@@ -111,7 +113,7 @@ fn reading_opens_the_window_again() {
         });
         time::sleep(ms(5)).await;
         let mut stream = connect().await.unwrap();
-        let (sent, took) = timed(stream.send(&[], &[Slice::Bytes(vec![7; 1 << 20].into())])).await;
+        let (sent, took) = timed(stream.send(&[], &[BodySlice::Bytes(vec![7; 1 << 20].into())])).await;
         sent.unwrap();
         assert!(took > ms(2_900) && took < ms(3_200), "{took:?}");
         assert_eq!(read_within(&mut stream, ms(100)).await.unwrap().unwrap(), "done");
@@ -119,30 +121,30 @@ fn reading_opens_the_window_again() {
 }
 
 #[test]
-fn an_ended_direction_is_read_to_its_end_while_the_other_stays_open() {
+fn shutdown_closes_write_direction_and_keeps_read_direction_open() {
     run(1, || async {
         let server = node("server", 1);
         simulation::start(server, async {
             let listener = Listener::bind("0.0.0.0:80").await.unwrap();
             let (mut stream, _) = listener.accept().await.unwrap();
-            let mut question = BytesMut::new();
-            while stream.read(&mut question).await.unwrap() > 0 {}
-            assert_eq!(stream.read(&mut question).await.unwrap(), 0, "the end does not go away");
-            stream.send(b"heard: ", &[Slice::Bytes(question.freeze())]).await.unwrap();
+            let mut request = BytesMut::new();
+            while stream.read(&mut request).await.unwrap() > 0 {}
+            assert_eq!(stream.read(&mut request).await.unwrap(), 0, "the end does not go away");
+            stream.send(b"heard: ", &[BodySlice::Bytes(request.freeze())]).await.unwrap();
         });
         time::sleep(ms(5)).await;
         let mut stream = connect().await.unwrap();
         stream.send(b"question", &[]).await.unwrap();
         stream.shutdown().await.unwrap();
-        assert_eq!(failure(stream.send(b"more", &[]).await), ErrorKind::BrokenPipe);
-        let answer = read_exactly(&mut stream, 15).await.unwrap();
-        assert_eq!(&answer[..], b"heard: question");
+        assert_eq!(error_kind(stream.send(b"more", &[]).await), ErrorKind::BrokenPipe);
+        let response = read_exactly(&mut stream, 15).await.unwrap();
+        assert_eq!(&response[..], b"heard: question");
         assert_eq!(read_within(&mut stream, ms(11_000)).await.unwrap().unwrap(), "", "the server is gone in order");
     });
 }
 
 #[test]
-fn dropping_the_writing_half_ends_the_direction_and_dropping_both_closes() {
+fn stream_half_closes_on_write_half_drop_and_closes_when_both_drop() {
     run(1, || async {
         let server = echo_server().await;
         let (mut read, write) = connect().await.unwrap().into_split();
@@ -157,7 +159,7 @@ fn dropping_the_writing_half_ends_the_direction_and_dropping_both_closes() {
 }
 
 #[test]
-fn closing_with_unread_bytes_is_a_reset() {
+fn close_sends_reset_when_bytes_are_unread() {
     run(1, || async {
         let server = node("server", 1);
         simulation::start(server, async {
@@ -170,13 +172,13 @@ fn closing_with_unread_bytes_is_a_reset() {
         time::sleep(ms(5)).await;
         let mut stream = connect().await.unwrap();
         stream.send(b"never read", &[]).await.unwrap();
-        assert_eq!(failure(read_within(&mut stream, ms(1_000)).await.unwrap()), ErrorKind::ConnectionReset);
-        assert_eq!(failure(stream.send(b"more", &[]).await), ErrorKind::BrokenPipe);
+        assert_eq!(error_kind(read_within(&mut stream, ms(1_000)).await.unwrap()), ErrorKind::ConnectionReset);
+        assert_eq!(error_kind(stream.send(b"more", &[]).await), ErrorKind::BrokenPipe);
     });
 }
 
 #[test]
-fn writing_to_a_closed_peer_succeeds_once_and_then_fails() {
+fn send_succeeds_once_then_fails_after_peer_closes() {
     run(1, || async {
         let server = node("server", 1);
         simulation::start(server, async {
@@ -189,12 +191,12 @@ fn writing_to_a_closed_peer_succeeds_once_and_then_fails() {
         assert_eq!(read_within(&mut stream, ms(100)).await.unwrap().unwrap(), "");
         stream.send(b"into the void", &[]).await.unwrap();
         time::sleep(ms(10)).await;
-        assert_eq!(failure(stream.send(b"again", &[]).await), ErrorKind::BrokenPipe);
+        assert_eq!(error_kind(stream.send(b"again", &[]).await), ErrorKind::BrokenPipe);
     });
 }
 
 #[test]
-fn dropping_a_listener_resets_what_waits_and_refuses_what_comes() {
+fn dropped_listener_resets_backlog_and_refuses_new_connections() {
     run(1, || async {
         let server = node("server", 1);
         simulation::start(server, async {
@@ -205,13 +207,13 @@ fn dropping_a_listener_resets_what_waits_and_refuses_what_comes() {
         });
         time::sleep(ms(5)).await;
         let mut stream = connect().await.unwrap();
-        assert_eq!(failure(read_within(&mut stream, ms(1_000)).await.unwrap()), ErrorKind::ConnectionReset);
-        assert_eq!(failure(connect().await), ErrorKind::ConnectionRefused);
+        assert_eq!(error_kind(read_within(&mut stream, ms(1_000)).await.unwrap()), ErrorKind::ConnectionReset);
+        assert_eq!(error_kind(connect().await), ErrorKind::ConnectionRefused);
     });
 }
 
 #[test]
-fn a_full_backlog_leaves_connects_without_an_answer() {
+fn connect_hangs_when_backlog_is_full() {
     run(1, || async {
         let server = node("server", 1);
         simulation::start(server, async {
@@ -229,7 +231,7 @@ fn a_full_backlog_leaves_connects_without_an_answer() {
 }
 
 #[test]
-fn a_cancelled_connect_leaves_nothing_behind() {
+fn cancelled_connect_leaks_no_connection() {
     run(1, || async {
         let server = echo_server().await;
         for micros in (100..4_000).step_by(100) {
@@ -241,17 +243,17 @@ fn a_cancelled_connect_leaves_nothing_behind() {
 }
 
 #[test]
-fn a_file_slice_is_sent_as_its_bytes() {
+fn send_transfers_file_slice_and_fails_past_end_of_file() {
     run(1, || async {
         echo_server().await;
-        let disk = runtime::disk::Disk::simulated(simulation::disk::Disk::new(1));
-        let file = disk.open("log", runtime::disk::Open::CreateNew).unwrap();
+        let disk = runtime::disk::Disk::simulated(simulation::disk::SimDisk::new(1));
+        let file = disk.open("log", runtime::disk::OpenMode::CreateNew).unwrap();
         file.append(b"0123456789").unwrap();
         let slice = |position, length| runtime::disk::FileSlice { file: file.clone(), position, length };
         let mut stream = connect().await.unwrap();
-        stream.send(b"<", &[Slice::File(slice(2, 3)), Slice::Bytes(b">".as_slice().into())]).await.unwrap();
+        stream.send(b"<", &[BodySlice::File(slice(2, 3)), BodySlice::Bytes(b">".as_slice().into())]).await.unwrap();
         assert_eq!(&read_exactly(&mut stream, 5).await.unwrap()[..], b"<234>");
-        assert_eq!(failure(stream.send(b"!", &[Slice::File(slice(8, 3))]).await), ErrorKind::UnexpectedEof);
+        assert_eq!(error_kind(stream.send(b"!", &[BodySlice::File(slice(8, 3))]).await), ErrorKind::UnexpectedEof);
         assert_eq!(&read_exactly(&mut stream, 1).await.unwrap()[..], b"!", "what came before the file had left");
     });
 }

@@ -1,11 +1,11 @@
 //! One seed, one run; and what is added in one place moves nothing in another.
 
-use crate::{connect, cut_both, echo, ms, node, read_exactly, run};
+use crate::{block_both, connect, echo, ms, node, read_exactly, run};
 use runtime::{
-    net::{Listener, Slice, Stream},
-    observe::{Digest, Envelope, Event, emit},
+    net::{BodySlice, Listener, Stream},
+    observe::{Digest, Event, EventEnvelope, emit},
     rand,
-    simulation::{self, Crash, HARNESS, Options, Outcome, net},
+    simulation::{self, CrashKind, HARNESS, SimOptions, SimOutcome, net},
     sync::mpsc,
     task, time,
 };
@@ -28,7 +28,7 @@ impl Event for Noted {
 }
 
 /// A little of everything: nodes that talk, crash, and draw random numbers. Returns what the clients saw, and when.
-async fn story(noise: bool) -> Vec<(u64, u64)> {
+async fn mixed_scenario(noise: bool) -> Vec<(u64, u64)> {
     let (server, other) = (node("server", 1), node("other", 2));
     simulation::start(server, echo());
     simulation::set_clock(server, 1_000, 300);
@@ -47,22 +47,22 @@ async fn story(noise: bool) -> Vec<(u64, u64)> {
             let Ok(Ok(mut stream)) = time::timeout(ms(200), connect()).await else { continue };
             let body = vec![number as u8; rand::range(1..5_000) as usize];
             let size = body.len();
-            let talk = async {
-                stream.send(&[1, 2, 3], &[Slice::Bytes(body.into())]).await?;
+            let round_trip = async {
+                stream.send(&[1, 2, 3], &[BodySlice::Bytes(body.into())]).await?;
                 read_exactly(&mut stream, size + 3).await
             };
-            if let Ok(Ok(answer)) = time::timeout(ms(100), talk).await {
+            if let Ok(Ok(response)) = time::timeout(ms(100), round_trip).await {
                 emit(|| Noted(number));
-                let _ = send.send((simulation::now_ns(), answer.len() as u64));
+                let _ = send.send((simulation::now_ns(), response.len() as u64));
             }
         }
     });
     for round in 0..28 {
         time::sleep(ms(200)).await;
         match round % 4 {
-            0 => simulation::crash(server, Crash::Process),
+            0 => simulation::crash(server, CrashKind::Process),
             1 => simulation::start(server, echo()),
-            2 => cut_both(server, other),
+            2 => block_both(server, other),
             _ => net::heal_all(),
         }
     }
@@ -74,36 +74,36 @@ async fn story(noise: bool) -> Vec<(u64, u64)> {
 }
 
 #[test]
-fn the_same_seed_is_the_same_run() {
-    let first = run(7, || story(false));
-    let second = run(7, || story(false));
+fn run_is_identical_with_same_seed() {
+    let first = run(7, || mixed_scenario(false));
+    let second = run(7, || mixed_scenario(false));
     assert!(first.events > 1_100, "{}", first.events);
     assert_eq!(first.checkpoints.len() as u64, first.events / 1_024);
     assert_eq!(first.checkpoints, second.checkpoints);
     assert_eq!((first.hash, first.events, first.virtual_ns), (second.hash, second.events, second.virtual_ns));
     assert_eq!(first.result.unwrap(), second.result.unwrap());
-    let other = run(8, || story(false));
+    let other = run(8, || mixed_scenario(false));
     assert_ne!(first.hash, other.hash);
 }
 
 #[test]
-fn watching_a_run_does_not_change_it() {
-    let plain = run(7, || story(false));
-    let options = Options { keep_lines: Some(10..14), observe_network: true, ..Options::default() };
-    let watched: Outcome<(usize, usize)> = simulation::run(7, options, || async {
+fn subscriber_does_not_change_trace() {
+    let plain = run(7, || mixed_scenario(false));
+    let options = SimOptions { keep_lines: Some(10..14), observe_network: true, ..SimOptions::default() };
+    let watched: SimOutcome<(usize, usize)> = simulation::run(7, options, || async {
         let seen = Arc::new(Mutex::new((0, 0)));
         let counted = seen.clone();
-        simulation::subscribe(Box::new(move |envelope: &Envelope, event: &dyn Event| {
+        simulation::subscribe(Box::new(move |envelope: &EventEnvelope, event: &dyn Event| {
             let mut seen = counted.lock().unwrap();
             if let Some(noted) = (event as &dyn Any).downcast_ref::<Noted>() {
                 assert_eq!(simulation::name_of(envelope.node), "other");
-                assert!(envelope.at <= simulation::now_ns() && envelope.life == 1 && noted.0 < 1_000);
+                assert!(envelope.at <= simulation::now_ns() && envelope.incarnation == 1 && noted.0 < 1_000);
                 seen.0 += 1;
             } else {
                 seen.1 += 1;
             }
         }));
-        story(false).await;
+        mixed_scenario(false).await;
         *seen.lock().unwrap()
     });
     let (noted, network) = watched.result.unwrap();
@@ -115,13 +115,13 @@ fn watching_a_run_does_not_change_it() {
 }
 
 #[test]
-fn a_listener_may_break_the_world_when_it_sees_something() {
+fn subscriber_can_inject_faults_on_event() {
     run(1, || async {
         let server = node("server", 1);
         simulation::subscribe(Box::new(move |_, event| {
             if event.kind() == "noted" {
-                simulation::crash(server, Crash::Power);
-                net::cut(server, HARNESS);
+                simulation::crash(server, CrashKind::Power);
+                net::block(server, HARNESS);
                 emit(|| Noted(2));
             }
         }));
@@ -138,17 +138,17 @@ fn a_listener_may_break_the_world_when_it_sees_something() {
 }
 
 #[test]
-fn a_task_more_moves_nothing_that_it_does_not_touch() {
+fn extra_task_does_not_affect_unrelated_tasks() {
     for seed in 0..10 {
-        let plain = run(seed, || story(false));
-        let noisy = run(seed, || story(true));
+        let plain = run(seed, || mixed_scenario(false));
+        let noisy = run(seed, || mixed_scenario(true));
         assert_ne!(plain.hash, noisy.hash, "the noise is in the trace");
         assert_eq!(plain.result.unwrap(), noisy.result.unwrap(), "seed {seed}: and in nothing else");
     }
 }
 
 #[test]
-fn draws_are_keyed_by_purpose_and_by_whom_they_concern() {
+fn draws_are_keyed_by_purpose_and_entity() {
     let draws = |extra: bool| {
         run(5, move || async move {
             if extra {
@@ -157,8 +157,8 @@ fn draws_are_keyed_by_purpose_and_by_whom_they_concern() {
                 rand::next();
             }
             let draws: Vec<u64> = (0..4).map(|_| simulation::draw("purpose", 1, 2)).collect();
-            let of_task = task::spawn(async { rand::next() }).await.unwrap();
-            (draws, of_task)
+            let task_draw = task::spawn(async { rand::next() }).await.unwrap();
+            (draws, task_draw)
         })
         .result
         .unwrap()
@@ -170,7 +170,7 @@ fn draws_are_keyed_by_purpose_and_by_whom_they_concern() {
 }
 
 #[test]
-fn draws_fill_their_ranges_evenly() {
+fn draws_are_uniformly_distributed() {
     run(5, || async {
         let mut counts = [0; 10];
         (0..10_000).for_each(|_| {
@@ -184,7 +184,7 @@ fn draws_fill_their_ranges_evenly() {
 
 #[test]
 #[allow(clippy::disallowed_types)]
-fn hash_maps_of_third_parties_iterate_alike_in_every_run() {
+fn std_hash_map_iterates_in_same_order_with_same_seed() {
     let order = || {
         run(5, || async {
             let map: std::collections::HashMap<u32, ()> = (0..50).map(|key| (key, ())).collect();

@@ -1,38 +1,40 @@
 //! The network when it is broken.
 
-use crate::{SECOND, connect, cut_both, echo, echo_server, failure, ms, node, read_exactly, read_within, run, timed};
+use crate::{
+    SECOND, block_both, connect, echo, echo_server, error_kind, ms, node, read_exactly, read_within, run, timed,
+};
 use bytes::BytesMut;
 use runtime::{
-    net::{Listener, Slice, Stream},
+    net::{BodySlice, Listener, Stream},
     simulation::{
-        self, Crash, HARNESS,
-        net::{self, Delay, LinkSettings},
+        self, CrashKind, HARNESS,
+        net::{self, LinkConfig, LinkDelay},
     },
     time,
 };
 use std::{io::ErrorKind, time::Duration};
 
 #[test]
-fn a_cut_in_either_direction_lets_connects_time_out() {
+fn connect_times_out_when_either_direction_is_blocked() {
     run(1, || async {
         let server = echo_server().await;
-        net::cut(HARNESS, server);
+        net::block(HARNESS, server);
         let (result, took) = timed(connect()).await;
-        assert_eq!(failure(result), ErrorKind::TimedOut);
+        assert_eq!(error_kind(result), ErrorKind::TimedOut);
         assert_eq!(took.as_secs(), 127);
         net::heal_all();
-        net::cut(server, HARNESS);
-        assert_eq!(failure(connect().await), ErrorKind::TimedOut);
+        net::block(server, HARNESS);
+        assert_eq!(error_kind(connect().await), ErrorKind::TimedOut);
         net::heal(server, HARNESS);
         assert!(connect().await.is_ok());
     });
 }
 
 #[test]
-fn a_connect_that_is_asked_again_succeeds_after_the_heal() {
+fn connect_succeeds_on_syn_retry_after_heal() {
     run(1, || async {
         let server = echo_server().await;
-        cut_both(HARNESS, server);
+        block_both(HARNESS, server);
         let connecting = runtime::task::spawn(timed(connect()));
         time::sleep(ms(5_000)).await;
         net::heal_all();
@@ -43,30 +45,30 @@ fn a_connect_that_is_asked_again_succeeds_after_the_heal() {
 }
 
 #[test]
-fn a_connection_survives_a_cut_and_goes_on_after_the_heal() {
+fn connection_survives_partition_and_resumes_after_heal() {
     run(1, || async {
         let server = echo_server().await;
         let mut stream = connect().await.unwrap();
-        net::cut(server, HARNESS);
+        net::block(server, HARNESS);
         stream.send(b"hello", &[]).await.unwrap();
         assert!(read_within(&mut stream, ms(5_000)).await.is_err(), "the answer is held back");
         net::heal(server, HARNESS);
-        let (answer, took) = timed(read_exactly(&mut stream, 5)).await;
-        assert_eq!(&answer.unwrap()[..], b"hello");
+        let (response, took) = timed(read_exactly(&mut stream, 5)).await;
+        assert_eq!(&response.unwrap()[..], b"hello");
         assert!(took <= ms(3_010), "{took:?}");
     });
 }
 
 #[test]
-fn order_survives_many_cuts() {
+fn stream_keeps_byte_order_across_repeated_partitions() {
     run(3, || async {
         let server = echo_server().await;
         let mut stream = connect().await.unwrap();
         let mut expected = Vec::new();
         for round in 0..40u8 {
             match round % 4 {
-                0 => net::cut(HARNESS, server),
-                1 => net::cut(server, HARNESS),
+                0 => net::block(HARNESS, server),
+                1 => net::block(server, HARNESS),
                 2 => net::heal(HARNESS, server),
                 _ => net::heal(server, HARNESS),
             }
@@ -80,7 +82,7 @@ fn order_survives_many_cuts() {
 }
 
 #[test]
-fn a_clogged_link_lets_everything_through_at_once() {
+fn clogged_link_delivers_in_one_burst_after_heal() {
     run(1, || async {
         let server = echo_server().await;
         let mut stream = connect().await.unwrap();
@@ -97,7 +99,7 @@ fn a_clogged_link_lets_everything_through_at_once() {
 }
 
 #[test]
-fn a_cut_way_back_keeps_the_window_shut() {
+fn send_window_stays_full_while_reverse_link_is_blocked() {
     run(1, || async {
         let server = node("server", 1);
         simulation::start(server, async {
@@ -108,8 +110,8 @@ fn a_cut_way_back_keeps_the_window_shut() {
         });
         time::sleep(ms(5)).await;
         let mut stream = connect().await.unwrap();
-        net::cut(server, HARNESS);
-        let body = [Slice::Bytes(vec![0; 1 << 20].into())];
+        net::block(server, HARNESS);
+        let body = [BodySlice::Bytes(vec![0; 1 << 20].into())];
         let sending = runtime::task::spawn(async move { stream.send(&[], &body).await });
         time::sleep(ms(10_000)).await;
         assert!(!sending.is_finished(), "bytes arrive, but no acknowledgement does");
@@ -119,26 +121,26 @@ fn a_cut_way_back_keeps_the_window_shut() {
 }
 
 #[test]
-fn a_kernel_gives_up_after_a_quarter_of_an_hour() {
+fn connection_fails_after_retransmission_timeout() {
     run(1, || async {
         let server = echo_server().await;
         let mut stream = connect().await.unwrap();
-        cut_both(HARNESS, server);
+        block_both(HARNESS, server);
         stream.send(b"is anybody there?", &[]).await.unwrap();
         let (read, took) = timed(read_within(&mut stream, Duration::from_secs(2_000))).await;
-        assert_eq!(failure(read.unwrap()), ErrorKind::TimedOut);
-        assert_eq!(took.as_secs(), net::GIVE_UP_NS / SECOND);
+        assert_eq!(error_kind(read.unwrap()), ErrorKind::TimedOut);
+        assert_eq!(took.as_secs(), net::RETRANSMIT_TIMEOUT_NS / SECOND);
         net::heal_all();
-        assert_eq!(failure(stream.send(b"x", &[]).await), ErrorKind::TimedOut);
+        assert_eq!(error_kind(stream.send(b"x", &[]).await), ErrorKind::TimedOut);
     });
 }
 
 #[test]
-fn a_loss_is_a_delay_and_total_loss_is_a_cut() {
+fn packet_loss_delays_and_total_loss_blocks_link() {
     run(1, || async {
         let server = echo_server().await;
         let mut stream = connect().await.unwrap();
-        net::set_link(HARNESS, server, LinkSettings { loss: 300, ..LinkSettings::default() });
+        net::set_link(HARNESS, server, LinkConfig { loss: 300, ..LinkConfig::default() });
         let (mut quick, mut slow) = (0, 0);
         for _ in 0..200 {
             stream.send(b"x", &[]).await.unwrap();
@@ -147,30 +149,30 @@ fn a_loss_is_a_delay_and_total_loss_is_a_cut() {
             if took >= ms(200) { slow += 1 } else { quick += 1 }
         }
         assert!(slow > 30 && quick > 100, "{slow} slow, {quick} quick");
-        net::set_link(HARNESS, server, LinkSettings { loss: 1_000, ..LinkSettings::default() });
+        net::set_link(HARNESS, server, LinkConfig { loss: 1_000, ..LinkConfig::default() });
         stream.send(b"x", &[]).await.unwrap();
         assert!(read_within(&mut stream, ms(10_000)).await.is_err());
-        net::set_link(HARNESS, server, LinkSettings::default());
+        net::set_link(HARNESS, server, LinkConfig::default());
         read_exactly(&mut stream, 1).await.unwrap();
     });
 }
 
 #[test]
-fn delay_jitter_and_bandwidth_are_those_of_the_link() {
+fn link_applies_configured_delay_jitter_and_bandwidth() {
     run(1, || async {
         let server = echo_server().await;
-        let settings =
-            LinkSettings { delay: Delay::Constant(ms(40)), jitter: ms(20), loss: 0, bandwidth: Some(1 << 20) };
+        let config =
+            LinkConfig { delay: LinkDelay::Constant(ms(40)), jitter: ms(20), loss: 0, bandwidth: Some(1 << 20) };
         let mut stream = connect().await.unwrap();
-        net::set_link(HARNESS, server, settings);
-        assert_eq!(net::link(HARNESS, server), settings);
+        net::set_link(HARNESS, server, config);
+        assert_eq!(net::link(HARNESS, server), config);
         for _ in 0..20 {
             stream.send(b"x", &[]).await.unwrap();
             let (_, took) = timed(read_exactly(&mut stream, 1)).await;
             assert!(took >= ms(40) && took <= ms(62), "{took:?}");
         }
         let (_, took) = timed(async {
-            stream.send(&[], &[Slice::Bytes(vec![0; 256 << 10].into())]).await.unwrap();
+            stream.send(&[], &[BodySlice::Bytes(vec![0; 256 << 10].into())]).await.unwrap();
             read_exactly(&mut stream, 256 << 10).await.unwrap();
         })
         .await;
@@ -179,55 +181,55 @@ fn delay_jitter_and_bandwidth_are_those_of_the_link() {
 }
 
 #[test]
-fn a_dead_process_ends_quiet_connections_and_resets_those_with_unread_bytes() {
+fn process_crash_closes_idle_connections_and_resets_those_with_unread_bytes() {
     run(1, || async {
         let server = node("server", 1);
-        simulation::start(server, crate::deaf());
+        simulation::start(server, crate::accept_without_reading());
         time::sleep(ms(5)).await;
         let (mut quiet, mut unread) = (connect().await.unwrap(), connect().await.unwrap());
         unread.send(b"x", &[]).await.unwrap();
         time::sleep(ms(5)).await;
-        simulation::crash(server, Crash::Process);
+        simulation::crash(server, CrashKind::Process);
         assert_eq!(read_within(&mut quiet, ms(1_000)).await.unwrap().unwrap(), "");
-        assert_eq!(failure(read_within(&mut unread, ms(1_000)).await.unwrap()), ErrorKind::ConnectionReset);
-        assert_eq!(failure(connect().await), ErrorKind::ConnectionRefused);
+        assert_eq!(error_kind(read_within(&mut unread, ms(1_000)).await.unwrap()), ErrorKind::ConnectionReset);
+        assert_eq!(error_kind(connect().await), ErrorKind::ConnectionRefused);
     });
 }
 
 #[test]
-fn a_machine_without_power_says_nothing_until_it_is_back() {
+fn node_sends_no_reset_until_boot_after_power_loss() {
     run(1, || async {
         let server = echo_server().await;
         let (mut writing, mut waiting) = (connect().await.unwrap(), connect().await.unwrap());
-        simulation::crash(server, Crash::Power);
+        simulation::crash(server, CrashKind::Power);
         assert!(read_within(&mut writing, ms(60_000)).await.is_err());
         writing.send(b"x", &[]).await.unwrap();
-        assert_eq!(failure(connect().await), ErrorKind::TimedOut);
+        assert_eq!(error_kind(connect().await), ErrorKind::TimedOut);
         simulation::start(server, echo());
         let (read, took) = timed(read_within(&mut writing, ms(60_000))).await;
-        assert_eq!(failure(read.unwrap()), ErrorKind::ConnectionReset);
+        assert_eq!(error_kind(read.unwrap()), ErrorKind::ConnectionReset);
         assert!(took < ms(2_000), "{took:?}");
         // The other one had nothing to send again: it learns nothing until it writes.
         assert!(read_within(&mut waiting, ms(60_000)).await.is_err());
         waiting.send(b"x", &[]).await.unwrap();
-        assert_eq!(failure(read_within(&mut waiting, ms(1_000)).await.unwrap()), ErrorKind::ConnectionReset);
+        assert_eq!(error_kind(read_within(&mut waiting, ms(1_000)).await.unwrap()), ErrorKind::ConnectionReset);
     });
 }
 
 #[test]
-fn a_writer_to_a_vanished_machine_fills_its_window_and_is_told_in_the_end() {
+fn send_blocks_then_times_out_after_peer_loses_power() {
     run(1, || async {
         let server = echo_server().await;
         let mut stream = connect().await.unwrap();
-        simulation::crash(server, Crash::Power);
-        let (sent, took) = timed(stream.send(&[], &[Slice::Bytes(vec![0; 1 << 20].into())])).await;
-        assert_eq!(failure(sent), ErrorKind::TimedOut);
-        assert_eq!(took.as_secs(), net::GIVE_UP_NS / SECOND);
+        simulation::crash(server, CrashKind::Power);
+        let (sent, took) = timed(stream.send(&[], &[BodySlice::Bytes(vec![0; 1 << 20].into())])).await;
+        assert_eq!(error_kind(sent), ErrorKind::TimedOut);
+        assert_eq!(took.as_secs(), net::RETRANSMIT_TIMEOUT_NS / SECOND);
     });
 }
 
 #[test]
-fn bytes_of_a_dropped_connection_may_arrive_up_to_ten_seconds_late() {
+fn in_flight_bytes_arrive_up_to_ten_seconds_late_after_crash() {
     let (late, all) = run(1, || async {
         let listener = Listener::bind("0.0.0.0:80").await.unwrap();
         let (mut late, mut all) = (0, 0);
@@ -239,7 +241,7 @@ fn bytes_of_a_dropped_connection_may_arrive_up_to_ten_seconds_late() {
                 std::future::pending().await
             });
             let (mut stream, _) = listener.accept().await.unwrap();
-            simulation::crash(client, if number % 2 == 0 { Crash::Process } else { Crash::Power });
+            simulation::crash(client, if number % 2 == 0 { CrashKind::Process } else { CrashKind::Power });
             let (read, took) = timed(read_exactly(&mut stream, 4)).await;
             all += u32::from(read.is_ok());
             late += u32::from(took > ms(100));
@@ -254,7 +256,7 @@ fn bytes_of_a_dropped_connection_may_arrive_up_to_ten_seconds_late() {
 }
 
 #[test]
-fn both_ends_see_a_reset_of_their_connection() {
+fn reset_connections_resets_both_endpoints() {
     run(1, || async {
         let server = node("server", 1);
         simulation::start(server, async {
@@ -267,14 +269,14 @@ fn both_ends_see_a_reset_of_their_connection() {
         let mut stream = connect().await.unwrap();
         time::sleep(ms(5)).await;
         net::reset_connections(HARNESS, server);
-        assert_eq!(failure(read_within(&mut stream, ms(1)).await.unwrap()), ErrorKind::ConnectionReset);
+        assert_eq!(error_kind(read_within(&mut stream, ms(1)).await.unwrap()), ErrorKind::ConnectionReset);
         time::sleep(ms(5)).await;
         assert!(!simulation::is_running(server), "the server's program saw it and returned");
     });
 }
 
 #[test]
-fn a_paused_process_has_a_kernel_that_goes_on() {
+fn kernel_accepts_connections_and_data_while_process_is_paused() {
     run(1, || async {
         let server = echo_server().await;
         let mut before = connect().await.unwrap();

@@ -1,10 +1,10 @@
 //! Lives of nodes: started, crashed, stalled, ended.
 
-use crate::{failure, ms, node, run};
+use crate::{error_kind, ms, node, run};
 use runtime::{
-    disk::{Disk, Open},
+    disk::{Disk, OpenMode},
     net::Listener,
-    simulation::{self, Crash, Failure, Options},
+    simulation::{self, CrashKind, SimFailure, SimOptions},
     sync::{Lock, Notify, mpsc, oneshot, shutdown, watch},
     task, time,
 };
@@ -23,27 +23,27 @@ struct OnDrop(Arc<AtomicU32>, Disk);
 impl Drop for OnDrop {
     fn drop(&mut self) {
         self.0.fetch_add(1, Ordering::Relaxed);
-        let file = self.1.open("last-words", Open::Create);
+        let file = self.1.open("last-words", OpenMode::Create);
         if let Ok(file) = file {
             let _ = file.append(b"dropped");
         }
     }
 }
 
-fn with_last_words(dropped: &Arc<AtomicU32>, disk: &simulation::disk::Disk) -> OnDrop {
+fn drop_probe(dropped: &Arc<AtomicU32>, disk: &simulation::disk::SimDisk) -> OnDrop {
     OnDrop(dropped.clone(), Disk::simulated(disk.clone()))
 }
 
 #[test]
-fn a_crash_runs_no_destructor() {
+fn crash_runs_no_destructors() {
     let dropped = Arc::new(AtomicU32::new(0));
     let counter = dropped.clone();
     run(1, move || async move {
-        let (server, disk) = (node("server", 1), simulation::disk::Disk::new(1));
-        for kind in [Crash::Process, Crash::Power] {
-            let words = with_last_words(&counter, &disk);
+        let (server, disk) = (node("server", 1), simulation::disk::SimDisk::new(1));
+        for kind in [CrashKind::Process, CrashKind::Power] {
+            let probe = drop_probe(&counter, &disk);
             simulation::start(server, async move {
-                let _words = words;
+                let _probe = probe;
                 pending().await
             });
             time::sleep(ms(5)).await;
@@ -51,21 +51,22 @@ fn a_crash_runs_no_destructor() {
             time::sleep(ms(5)).await;
             assert_eq!(counter.load(Ordering::Relaxed), 0);
         }
-        assert_eq!(simulation::life_of(server), 2);
+        assert_eq!(simulation::incarnation_of(server), 2);
         assert!(!Disk::simulated(disk).exists("last-words"));
     });
     assert_eq!(dropped.load(Ordering::Relaxed), 2, "after the run they are dropped, and reach nothing");
 }
 
 #[test]
-fn a_program_that_returns_ends_its_process_with_destructors() {
+fn process_exits_with_destructors_when_program_returns() {
     run(1, || async {
-        let (server, disk, dropped) = (node("server", 1), simulation::disk::Disk::new(1), Arc::new(AtomicU32::new(0)));
-        let words = with_last_words(&dropped, &disk);
+        let (server, disk, dropped) =
+            (node("server", 1), simulation::disk::SimDisk::new(1), Arc::new(AtomicU32::new(0)));
+        let probe = drop_probe(&dropped, &disk);
         simulation::start(server, async move {
             let _listener = Listener::bind("0.0.0.0:80").await.unwrap();
             task::spawn(async move {
-                let _words = words;
+                let _probe = probe;
                 pending::<()>().await
             });
             time::sleep(ms(10)).await;
@@ -76,7 +77,7 @@ fn a_program_that_returns_ends_its_process_with_destructors() {
         assert!(!simulation::is_running(server));
         assert_eq!(dropped.load(Ordering::Relaxed), 1);
         assert_eq!(Disk::simulated(disk).read("last-words").unwrap(), b"dropped");
-        assert_eq!(failure(runtime::net::Stream::connect("server:80").await), ErrorKind::ConnectionRefused);
+        assert_eq!(error_kind(runtime::net::Stream::connect("server:80").await), ErrorKind::ConnectionRefused);
         simulation::start(server, async {
             Listener::bind("0.0.0.0:80").await.expect("the port is free again");
         });
@@ -85,14 +86,14 @@ fn a_program_that_returns_ends_its_process_with_destructors() {
 }
 
 #[test]
-fn a_node_that_crashes_itself_does_nothing_more_in_that_poll() {
+fn node_has_no_further_effects_after_crashing_mid_poll() {
     run(1, || async {
-        let (server, disk) = (node("server", 1), simulation::disk::Disk::new(1));
+        let (server, disk) = (node("server", 1), simulation::disk::SimDisk::new(1));
         let own = Disk::simulated(disk.clone());
         simulation::start(server, async move {
-            let file = own.open("log", Open::Create).unwrap();
+            let file = own.open("log", OpenMode::Create).unwrap();
             file.append(b"before").unwrap();
-            simulation::crash(server, Crash::Process);
+            simulation::crash(server, CrashKind::Process);
             assert!(file.append(b"after").is_err());
             task::spawn(async { panic!("a dead node's task runs") });
             time::sleep(ms(1)).await;
@@ -104,7 +105,7 @@ fn a_node_that_crashes_itself_does_nothing_more_in_that_poll() {
 }
 
 #[test]
-fn a_paused_node_polls_nothing_and_its_timers_are_due_when_it_goes_on() {
+fn paused_node_polls_no_tasks_and_fires_timers_on_resume() {
     run(1, || async {
         let (server, ticks) = (node("server", 1), Arc::new(AtomicU32::new(0)));
         let counter = ticks.clone();
@@ -126,22 +127,22 @@ fn a_paused_node_polls_nothing_and_its_timers_are_due_when_it_goes_on() {
 }
 
 #[test]
-fn a_paused_node_can_crash_and_start_again() {
+fn paused_node_can_crash_and_restart() {
     run(1, || async {
         let server = node("server", 1);
         simulation::start(server, pending());
         simulation::pause(server);
         time::sleep(ms(5)).await;
-        simulation::crash(server, Crash::Process);
+        simulation::crash(server, CrashKind::Process);
         simulation::resume(server);
-        let (done, told) = oneshot::channel();
+        let (done, finished) = oneshot::channel();
         simulation::start(server, async move { done.send(()).unwrap() });
-        told.await.unwrap();
+        finished.await.unwrap();
     });
 }
 
 #[test]
-fn a_stall_freezes_every_task_of_the_node_and_no_other() {
+fn stall_delays_only_tasks_of_stalled_node() {
     run(1, || async {
         let (server, other) = (node("server", 1), node("other", 2));
         let (send, mut receive) = mpsc::unbounded_channel();
@@ -166,19 +167,19 @@ fn a_stall_freezes_every_task_of_the_node_and_no_other() {
 }
 
 #[test]
-fn a_slow_machine_does_the_same_work_later() {
+fn slow_node_takes_longer_for_same_work() {
     let duration = |factor| {
         run(1, move || async move {
             let server = node("server", 1);
             simulation::set_slowness(server, factor);
-            let (done, told) = oneshot::channel();
+            let (done, finished) = oneshot::channel();
             simulation::start(server, async move {
                 for _ in 0..1_000 {
                     task::yield_now().await;
                 }
                 done.send(()).unwrap();
             });
-            told.await.unwrap();
+            finished.await.unwrap();
             simulation::now_ns()
         })
         .result
@@ -189,12 +190,12 @@ fn a_slow_machine_does_the_same_work_later() {
 }
 
 #[test]
-fn an_aborted_task_is_dropped_and_its_joiner_is_told() {
+fn abort_drops_task_and_join_reports_cancellation() {
     run(1, || async {
         let dropped = Arc::new(AtomicU32::new(0));
-        let words = with_last_words(&dropped, &simulation::disk::Disk::new(1));
+        let probe = drop_probe(&dropped, &simulation::disk::SimDisk::new(1));
         let handle = task::spawn(async move {
-            let _words = words;
+            let _probe = probe;
             pending::<()>().await
         });
         time::sleep(ms(1)).await;
@@ -212,8 +213,8 @@ fn an_aborted_task_is_dropped_and_its_joiner_is_told() {
 }
 
 #[test]
-fn a_panic_of_a_node_fails_the_run_and_says_where() {
-    let outcome = simulation::run(1, Options::default(), || async {
+fn node_panic_fails_run_and_reports_location() {
+    let outcome = simulation::run(1, SimOptions::default(), || async {
         let server = node("server", 1);
         simulation::start(server, async {
             time::sleep(ms(1_500)).await;
@@ -221,25 +222,27 @@ fn a_panic_of_a_node_fails_the_run_and_says_where() {
         });
         pending::<()>().await
     });
-    let Err(Failure::Panicked { node, message, location, at }) = outcome.result else { panic!("{:?}", outcome.result) };
+    let Err(SimFailure::Panicked { node, message, location, at }) = outcome.result else {
+        panic!("{:?}", outcome.result)
+    };
     assert_eq!((node.as_str(), message.as_str(), at / 1_000_000), ("server", "a bug in a node", 1_500));
     assert!(location.contains("processes.rs"), "{location}");
 }
 
 #[test]
-fn a_deadlock_is_told_with_who_waits() {
-    let outcome = simulation::run(1, Options::default(), || async {
+fn deadlock_fails_run_and_lists_waiting_tasks() {
+    let outcome = simulation::run(1, SimOptions::default(), || async {
         let (_send, mut receive) = mpsc::channel::<()>(1);
         receive.recv().await;
     });
-    let Err(Failure::Deadlocked { waiting, .. }) = outcome.result else { panic!("{:?}", outcome.result) };
+    let Err(SimFailure::Deadlocked { waiting, .. }) = outcome.result else { panic!("{:?}", outcome.result) };
     assert_eq!(waiting.len(), 1);
     assert!(waiting[0].starts_with("harness in "), "{waiting:?}");
 }
 
 #[test]
-fn a_run_that_stands_still_is_given_up() {
-    let options = Options { patience: ms(200), ..Options::default() };
+fn watchdog_fails_run_without_progress() {
+    let options = SimOptions { watchdog_timeout: ms(200), ..SimOptions::default() };
     let release = Arc::new(AtomicU32::new(0));
     let released = release.clone();
     let outcome = simulation::run(1, options, move || async move {
@@ -248,42 +251,42 @@ fn a_run_that_stands_still_is_given_up() {
         }
     });
     release.store(1, Ordering::Relaxed);
-    assert_eq!(outcome.result, Err(Failure::Stuck { node: 0 }));
+    assert_eq!(outcome.result, Err(SimFailure::Stuck { node: 0 }));
 }
 
 #[test]
-fn a_run_has_no_more_virtual_time_than_it_may() {
-    let options = Options { time_limit: Some(ms(10_000)), ..Options::default() };
+fn run_fails_when_virtual_time_limit_is_exceeded() {
+    let options = SimOptions { time_limit: Some(ms(10_000)), ..SimOptions::default() };
     let outcome = simulation::run(1, options, || time::sleep(ms(10_001)));
-    assert_eq!(outcome.result, Err(Failure::TimeLimit));
+    assert_eq!(outcome.result, Err(SimFailure::TimeLimit));
 }
 
 #[test]
-fn a_lock_held_across_an_await_is_found_instead_of_hanging() {
-    let outcome = simulation::run(1, Options::default(), || async {
+fn lock_panics_instead_of_hanging_when_held_across_await() {
+    let outcome = simulation::run(1, SimOptions::default(), || async {
         let lock = Arc::new(Lock::new(1, ()));
         let held = lock.clone();
         // The harness may hold what is not Send; a node's program could not even be compiled.
         let _guard = held.lock();
-        let (done, told) = oneshot::channel();
+        let (done, finished) = oneshot::channel();
         task::spawn(async move {
             drop(lock.lock());
             let _ = done.send(());
         });
-        let _ = told.await;
+        let _ = finished.await;
     });
-    assert!(matches!(outcome.result, Err(Failure::Panicked { .. })), "{:?}", outcome.result);
+    assert!(matches!(outcome.result, Err(SimFailure::Panicked { .. })), "{:?}", outcome.result);
 }
 
 #[test]
 #[allow(clippy::disallowed_methods)]
-fn a_thread_of_the_operating_system_is_refused() {
-    let outcome = simulation::run(1, Options::default(), || async { drop(std::thread::spawn(|| ())) });
-    assert!(matches!(outcome.result, Err(Failure::Panicked { .. })), "{:?}", outcome.result);
+fn os_thread_spawn_fails_run() {
+    let outcome = simulation::run(1, SimOptions::default(), || async { drop(std::thread::spawn(|| ())) });
+    assert!(matches!(outcome.result, Err(SimFailure::Panicked { .. })), "{:?}", outcome.result);
 }
 
 #[test]
-fn waiters_wake_in_the_same_order_in_every_run() {
+fn waiters_wake_in_same_order_with_same_seed() {
     let order = |_: u32| {
         run(9, || async {
             let order = Arc::new(Mutex::new(Vec::new()));
@@ -312,7 +315,7 @@ fn waiters_wake_in_the_same_order_in_every_run() {
 }
 
 #[test]
-fn watch_keeps_the_newest_value_and_tells_who_waits() {
+fn watch_keeps_latest_value_and_wakes_receivers() {
     run(1, || async {
         let (send, mut receive) = watch::channel(0);
         assert!(!receive.has_changed());
@@ -331,12 +334,12 @@ fn watch_keeps_the_newest_value_and_tells_who_waits() {
         let mut late = send.subscribe();
         assert_eq!(*late.borrow(), 6);
         drop(send);
-        assert_eq!(late.changed().await, Err(watch::Closed));
+        assert_eq!(late.changed().await, Err(watch::ChannelClosed));
     });
 }
 
 #[test]
-fn a_shutdown_reaches_everybody_once_and_for_all() {
+fn shutdown_reaches_current_and_future_listeners() {
     run(1, || async {
         let (trigger, first) = shutdown();
         let waiting = task::spawn({

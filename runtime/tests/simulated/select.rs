@@ -8,7 +8,7 @@ use std::{
 };
 
 #[test]
-fn the_first_ready_branch_in_the_order_written_wins() {
+fn select_takes_first_ready_branch_in_source_order() {
     run(1, || async {
         for _ in 0..50 {
             let first = select! {
@@ -18,17 +18,17 @@ fn the_first_ready_branch_in_the_order_written_wins() {
             };
             assert_eq!(first, 1);
         }
-        let with_word = select! {
+        let with_biased = select! {
             biased;
             number = ready(7) => number,
             () = ready(()) => 2
         };
-        assert_eq!(with_word, 7);
+        assert_eq!(with_biased, 7);
     });
 }
 
 #[test]
-fn a_disabled_branch_is_not_polled_and_a_condition_may_look_at_what_a_future_borrows() {
+fn select_skips_disabled_branch_and_evaluates_conditions_before_futures() {
     run(1, || async {
         let (send, mut receive) = mpsc::channel(4);
         let mut numbers = Vec::new();
@@ -55,7 +55,7 @@ async fn unreachable_future() {
 }
 
 #[test]
-fn a_branch_that_does_not_match_is_given_up_and_the_others_go_on() {
+fn select_disables_branch_when_pattern_does_not_match() {
     run(1, || async {
         let mut polls = 0;
         let outcome = select! {
@@ -74,7 +74,7 @@ fn a_branch_that_does_not_match_is_given_up_and_the_others_go_on() {
 }
 
 #[test]
-fn the_losers_are_dropped_before_the_handler_runs() {
+fn select_drops_other_futures_before_handler_runs() {
     run(1, || async {
         let (shared, mut words) = (Arc::new(()), vec!["a"]);
         let (held, borrowed) = (shared.clone(), &mut words);
@@ -89,7 +89,7 @@ fn the_losers_are_dropped_before_the_handler_runs() {
 }
 
 #[test]
-fn handlers_may_leave_the_loop_and_the_function() {
+fn select_handler_can_break_and_return() {
     async fn until(limit: u32) -> Result<u32, std::io::Error> {
         let (mut sleep, mut ticks) = (Box::pin(time::sleep(ms(10))), 0);
         loop {

@@ -16,19 +16,19 @@ async fn in_node<T: Send + 'static>(
 ) -> T {
     let server = node("server", 1);
     simulation::set_clock(server, offset_ms, rate_ppm);
-    let (done, told) = oneshot::channel();
+    let (done, result) = oneshot::channel();
     simulation::start(server, async move {
         let _ = done.send(future.await);
     });
-    told.await.expect("the node lives until it has told")
+    result.await.expect("the node lives until it has told")
 }
 
 #[test]
-fn a_clock_that_is_slowed_down_rings_no_earlier_by_its_own_measure() {
+fn sleep_does_not_end_early_when_clock_slows_down() {
     run(1, || async {
         let server = node("server", 1);
         simulation::set_clock(server, 0, 50_000);
-        let (done, told) = oneshot::channel();
+        let (done, result) = oneshot::channel();
         simulation::start(server, async move {
             let begin = time::now();
             time::sleep(ms(10_000)).await;
@@ -36,13 +36,13 @@ fn a_clock_that_is_slowed_down_rings_no_earlier_by_its_own_measure() {
         });
         time::sleep(ms(5_000)).await;
         simulation::set_clock(server, 0, -50_000);
-        let slept = told.await.expect("the node lives until it has told");
+        let slept = result.await.expect("the node lives until it has told");
         assert!(slept >= ms(10_000), "{slept:?}");
     });
 }
 
 #[test]
-fn a_fast_clock_sleeps_by_its_own_measure() {
+fn sleep_follows_local_clock_when_it_runs_fast() {
     run(1, || async {
         let (local, global) = in_node(0, 100_000, async {
             let (begin, begin_global) = (time::now(), simulation::now_ns());
@@ -56,7 +56,7 @@ fn a_fast_clock_sleeps_by_its_own_measure() {
 }
 
 #[test]
-fn a_wall_clock_is_off_by_its_offset_and_drifts_by_its_rate() {
+fn wall_clock_applies_offset_and_drift() {
     run(1, || async {
         let truth = time::wall_now();
         let off = in_node(-3_600_000, 50_000, async {
@@ -70,7 +70,7 @@ fn a_wall_clock_is_off_by_its_offset_and_drifts_by_its_rate() {
 }
 
 #[test]
-fn a_wall_clock_may_jump_and_the_monotonic_one_never_does() {
+fn monotonic_clock_stays_continuous_when_wall_clock_jumps() {
     run(1, || async {
         let server = node("server", 1);
         simulation::start(server, async {
@@ -96,7 +96,7 @@ fn a_wall_clock_may_jump_and_the_monotonic_one_never_does() {
 
 #[test]
 #[allow(clippy::disallowed_methods, clippy::disallowed_types)]
-fn third_party_code_sees_the_virtual_clock() {
+fn std_clocks_follow_virtual_time() {
     run(1, || async {
         let (begin, wall) = (std::time::Instant::now(), std::time::SystemTime::now());
         time::sleep(Duration::from_secs(1_000)).await;
@@ -106,7 +106,7 @@ fn third_party_code_sees_the_virtual_clock() {
 }
 
 #[test]
-fn a_timeout_ends_what_takes_longer_and_nothing_else() {
+fn timeout_elapses_only_when_future_misses_deadline() {
     run(1, || async {
         assert_eq!(time::timeout(ms(10), time::sleep(ms(5))).await, Ok(()));
         assert_eq!(time::timeout(ms(5), time::sleep(ms(10))).await, Err(time::Elapsed));
@@ -117,7 +117,7 @@ fn a_timeout_ends_what_takes_longer_and_nothing_else() {
 }
 
 #[test]
-fn a_sleep_can_be_moved_both_ways_while_it_waits() {
+fn sleep_reset_moves_deadline_earlier_or_later() {
     run(1, || async {
         let begin = time::now();
         let mut sleep = Box::pin(time::sleep(ms(100)));
@@ -135,7 +135,7 @@ fn a_sleep_can_be_moved_both_ways_while_it_waits() {
 }
 
 #[test]
-fn sleeping_without_end_does_not_end() {
+fn sleep_never_completes_with_maximum_deadline() {
     run(1, || async {
         let forever = time::sleep_until(Instant::from_nanos(u64::MAX));
         assert_eq!(time::timeout(Duration::from_secs(80_000), forever).await, Err(time::Elapsed));

@@ -10,7 +10,7 @@ pub enum DiskChange {
     /// One of several log directories is gone, with the logs of these partitions.
     DirectoryLost(Vec<TopicPartition>),
     /// A backup was made of the disks with partitions.
-    PartitionsCopied,
+    PartitionsBackedUp,
     /// The disks with partitions hold what the last backup does.
     PartitionsRestored,
     /// The disks with partitions are those of this node: of another one, or its own again.
@@ -31,7 +31,7 @@ impl fmt::Display for DiskChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::DirectoryLost(partitions) => write!(f, "lost a log directory with {} partitions", partitions.len()),
-            Self::PartitionsCopied => f.write_str("has a backup of its partitions"),
+            Self::PartitionsBackedUp => f.write_str("has a backup of its partitions"),
             Self::PartitionsRestored => f.write_str("has its partitions restored from the backup"),
             Self::SwappedWith(other) => write!(f, "has the disks of {other}"),
             Self::MetadataLost => f.write_str("has an empty metadata disk"),

@@ -6,31 +6,31 @@ use runtime::observe::{Digest, Event};
 use std::collections::BTreeMap;
 
 /// What a group remembers of a partition: how far it is, and the text beside it.
-pub type Committed = (Offset, String);
+pub type CommitValue = (Offset, String);
 
 /// A member of a group, for as long as it is one: whoever comes back is another.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Member {
+pub struct GroupMember {
     /// The group.
     pub group: String,
     /// As which reader its polls are told.
     pub reader: u32,
 }
 
-impl Member {
+impl GroupMember {
     /// The text beside what this member commits.
-    pub fn text(&self, attempt: u64) -> String {
+    pub fn commit_metadata(&self, attempt: u64) -> String {
         format!("{}.{attempt}", self.reader)
     }
 
     /// Which of its commits a text stands beside; nothing where it is another's.
-    pub fn attempt_of(&self, text: &str) -> Option<u64> {
-        let (reader, attempt) = text.split_once('.')?;
+    pub fn attempt_of(&self, metadata: &str) -> Option<u64> {
+        let (reader, attempt) = metadata.split_once('.')?;
         (reader.parse() == Ok(self.reader)).then(|| attempt.parse().ok())?
     }
 }
 
-impl std::fmt::Display for Member {
+impl std::fmt::Display for GroupMember {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "member {} of {}", self.reader, self.group)
     }
@@ -40,18 +40,18 @@ impl std::fmt::Display for Member {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberEvent {
     /// Who.
-    pub member: Member,
+    pub member: GroupMember,
     /// What.
-    pub what: MemberDid,
+    pub action: MemberAction,
 }
 
 /// See [`MemberEvent`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum MemberDid {
+pub enum MemberAction {
     /// Whatever it reads it commits first, and processes it only if that was accepted: at most once.
     CommitsFirst,
     /// It reads these from now on, besides those that it has.
-    Took {
+    Assigned {
         /// The id by which its group knows it.
         id: String,
         /// The generation of a classic group, or the member's epoch.
@@ -60,7 +60,7 @@ pub enum MemberDid {
         partitions: Vec<PartitionName>,
     },
     /// It reads these no more.
-    GaveUp {
+    Revoked {
         /// Which.
         partitions: Vec<PartitionName>,
         /// They are others' already, as far as it knows.
@@ -75,7 +75,7 @@ pub enum MemberDid {
         /// In which generation or epoch it is.
         generation: i32,
         /// What.
-        offsets: BTreeMap<PartitionName, Committed>,
+        offsets: BTreeMap<PartitionName, CommitValue>,
     },
     /// The commit was accepted.
     CommitAcknowledged {
@@ -92,16 +92,16 @@ pub enum MemberDid {
         partitions: Vec<PartitionName>,
     },
     /// It was told.
-    FetchAnswered {
+    FetchCompleted {
         /// As it was invoked.
         attempt: u64,
         /// What; what is left out was never committed.
-        offsets: BTreeMap<PartitionName, Committed>,
+        offsets: BTreeMap<PartitionName, CommitValue>,
     },
     /// Its coordinator refuses it, though no other member has its `group.instance.id`.
-    Refused {
+    Rejected {
         /// The coordinator's error.
-        why: String,
+        error: String,
     },
     /// It polls no more, because the run ends. Closing its consumer may take seconds.
     StoppedPolling,
@@ -109,17 +109,17 @@ pub enum MemberDid {
     Ended,
 }
 
-impl MemberDid {
+impl MemberAction {
     /// The partitions that it is about.
     pub fn partitions(&self) -> Vec<&PartitionName> {
         match self {
-            Self::Took { partitions, .. } | Self::GaveUp { partitions, .. } | Self::FetchInvoked { partitions, .. } => {
-                partitions.iter().collect()
-            }
-            Self::CommitInvoked { offsets, .. } | Self::FetchAnswered { offsets, .. } => offsets.keys().collect(),
+            Self::Assigned { partitions, .. }
+            | Self::Revoked { partitions, .. }
+            | Self::FetchInvoked { partitions, .. } => partitions.iter().collect(),
+            Self::CommitInvoked { offsets, .. } | Self::FetchCompleted { offsets, .. } => offsets.keys().collect(),
             Self::CommitsFirst
             | Self::CommitAcknowledged { .. }
-            | Self::Refused { .. }
+            | Self::Rejected { .. }
             | Self::StoppedPolling
             | Self::Ended => Vec::new(),
         }
@@ -128,44 +128,45 @@ impl MemberDid {
 
 impl Event for MemberEvent {
     fn kind(&self) -> &'static str {
-        match self.what {
-            MemberDid::CommitsFirst => "member-commits-first",
-            MemberDid::Took { .. } => "member-took",
-            MemberDid::GaveUp { .. } => "member-gave-up",
-            MemberDid::CommitInvoked { .. } => "commit-invoked",
-            MemberDid::CommitAcknowledged { .. } => "commit-acknowledged",
-            MemberDid::FetchInvoked { .. } => "committed-asked",
-            MemberDid::FetchAnswered { .. } => "committed-told",
-            MemberDid::Refused { .. } => "member-refused",
-            MemberDid::StoppedPolling => "member-stopped-polling",
-            MemberDid::Ended => "member-ended",
+        match self.action {
+            MemberAction::CommitsFirst => "member-commits-first",
+            MemberAction::Assigned { .. } => "member-assigned",
+            MemberAction::Revoked { .. } => "member-revoked",
+            MemberAction::CommitInvoked { .. } => "commit-invoked",
+            MemberAction::CommitAcknowledged { .. } => "commit-acknowledged",
+            MemberAction::FetchInvoked { .. } => "offset-fetch-invoked",
+            MemberAction::FetchCompleted { .. } => "offset-fetch-completed",
+            MemberAction::Rejected { .. } => "member-refused",
+            MemberAction::StoppedPolling => "member-stopped-polling",
+            MemberAction::Ended => "member-ended",
         }
     }
 
     fn digest(&self, into: &mut Digest) {
         into.str(&self.member.group);
         into.u64(u64::from(self.member.reader));
-        for partition in self.what.partitions() {
+        for partition in self.action.partitions() {
             into.str(&partition.topic);
             into.i64(i64::from(partition.partition.0));
         }
-        match &self.what {
-            MemberDid::Took { generation, .. } => into.i64(i64::from(*generation)),
-            MemberDid::GaveUp { lost, .. } => into.u64(u64::from(*lost)),
-            MemberDid::CommitInvoked { attempt, offsets, .. } | MemberDid::FetchAnswered { attempt, offsets } => {
+        match &self.action {
+            MemberAction::Assigned { generation, .. } => into.i64(i64::from(*generation)),
+            MemberAction::Revoked { lost, .. } => into.u64(u64::from(*lost)),
+            MemberAction::CommitInvoked { attempt, offsets, .. }
+            | MemberAction::FetchCompleted { attempt, offsets } => {
                 into.u64(*attempt);
                 for (offset, metadata) in offsets.values() {
                     into.i64(offset.0);
                     into.str(metadata);
                 }
             }
-            MemberDid::CommitAcknowledged { attempt, generation } => {
+            MemberAction::CommitAcknowledged { attempt, generation } => {
                 into.u64(*attempt);
                 into.i64(i64::from(*generation));
             }
-            MemberDid::FetchInvoked { attempt, .. } => into.u64(*attempt),
-            MemberDid::Refused { why } => into.str(why),
-            MemberDid::CommitsFirst | MemberDid::StoppedPolling | MemberDid::Ended => {}
+            MemberAction::FetchInvoked { attempt, .. } => into.u64(*attempt),
+            MemberAction::Rejected { error } => into.str(error),
+            MemberAction::CommitsFirst | MemberAction::StoppedPolling | MemberAction::Ended => {}
         }
     }
 }

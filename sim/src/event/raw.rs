@@ -18,7 +18,7 @@ pub enum RawRequest {
     /// FindCoordinator for so many groups, as an admin client asks that describes all groups.
     ManyGroups(usize),
     /// Metadata whose count of topics is larger than the request.
-    AbsurdCount,
+    OversizedCount,
 }
 
 /// What is wrong with a batch. Unless it is the CRC, that is right.
@@ -50,9 +50,9 @@ pub enum BadBatch {
 
 impl BadBatch {
     /// What the header or the CRC shows.
-    pub const OUTSIDE: [Self; 5] = [Self::Crc, Self::RecordCount, Self::Control, Self::Codec, Self::Trailing];
+    pub const HEADER_DEFECTS: [Self; 5] = [Self::Crc, Self::RecordCount, Self::Control, Self::Codec, Self::Trailing];
     /// What only the records show.
-    pub const INSIDE: [Self; 6] = [
+    pub const RECORD_DEFECTS: [Self; 6] = [
         Self::KeyLength,
         Self::NegativeLength,
         Self::RepeatedOffset,
@@ -68,11 +68,11 @@ pub enum RawReply {
     /// It was done; a batch stands at this offset.
     Accepted(Offset),
     /// It was refused.
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
     /// The broker closed the connection, and answered others before and after.
     Closed,
     /// No reply came in time on a connection that was open all the while.
-    Silent,
+    TimedOut,
     /// Nothing can be said: the connection broke.
     Unknown,
 }
@@ -87,7 +87,7 @@ impl fmt::Display for RawRequest {
             }
             Self::FirstSequence => f.write_str("a new producer's batch whose sequence is not 0"),
             Self::ManyGroups(count) => write!(f, "the coordinators of {count} groups"),
-            Self::AbsurdCount => f.write_str("metadata of 2147483646 topics"),
+            Self::OversizedCount => f.write_str("metadata of 2147483646 topics"),
         }
     }
 }
@@ -96,9 +96,9 @@ impl fmt::Display for RawReply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Accepted(offset) => write!(f, "accepted at {offset}"),
-            Self::Refused(error) => write!(f, "refused with {error:?}"),
+            Self::Rejected(error) => write!(f, "refused with {error:?}"),
             Self::Closed => f.write_str("closed the connection"),
-            Self::Silent => f.write_str("no reply in time"),
+            Self::TimedOut => f.write_str("no reply in time"),
             Self::Unknown => f.write_str("no reply"),
         }
     }

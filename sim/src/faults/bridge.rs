@@ -1,15 +1,15 @@
 //! The nodes fall into two halves that only one of them can see both of.
 
-use super::{Begun, Ended, Fault, Kind};
-use crate::{event::Impairs, world::World};
+use super::{BeginResult, EndResult, Fault, FaultKind};
+use crate::{event::Impairment, world::SimCluster};
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "bridge",
-    about: "two halves of the nodes cannot reach each other; one node reaches both",
-    make: |target| Box::new(Bridge { node: target.node, cuts: Vec::new() }),
+    description: "two halves of the nodes cannot reach each other; one node reaches both",
+    create: |target| Box::new(Bridge { node: target.node, cuts: Vec::new() }),
     strength: None,
-    lasts_ms_max: 12_000,
+    max_duration_ms: 12_000,
 };
 
 struct Bridge {
@@ -18,25 +18,25 @@ struct Bridge {
 }
 
 impl Fault for Bridge {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        let others: Vec<i32> = world.nodes().into_iter().filter(|id| *id != self.node).collect();
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        let others: Vec<i32> = cluster.nodes().into_iter().filter(|id| *id != self.node).collect();
         if others.len() < 2 {
-            return Begun::No("there are not enough nodes");
+            return BeginResult::Skipped("there are not enough nodes");
         }
         // Every other one, so that brokers and controllers apart are on both sides.
         let odd = others.iter().step_by(2);
         let even = || others.iter().skip(1).step_by(2);
         self.cuts = odd.flat_map(|a| even().flat_map(|b| [(*a, *b), (*b, *a)])).collect();
-        self.cuts.iter().for_each(|(from, to)| world.cut(*from, *to));
-        Begun::Yes(format!("only {} sees everybody", self.node))
+        self.cuts.iter().for_each(|(from, to)| cluster.block(*from, *to));
+        BeginResult::Injected(format!("only {} sees everybody", self.node))
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        self.cuts.drain(..).for_each(|(from, to)| world.heal(from, to));
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        self.cuts.drain(..).for_each(|(from, to)| cluster.unblock(from, to));
+        EndResult::Done
     }
 
-    fn impairs(&self, world: &World) -> Impairs {
-        Impairs::Nodes(world.nodes())
+    fn impairs(&self, cluster: &SimCluster) -> Impairment {
+        Impairment::Nodes(cluster.nodes())
     }
 }

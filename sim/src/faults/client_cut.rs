@@ -1,15 +1,15 @@
 //! Clients cannot reach one node, while all nodes reach each other.
 
-use super::{Begun, Ended, Fault, Kind};
-use crate::{event::Impairs, world::World};
+use super::{BeginResult, EndResult, Fault, FaultKind};
+use crate::{event::Impairment, world::SimCluster};
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "client-cut",
-    about: "clients cannot reach one node; the nodes reach each other",
-    make: |target| Box::new(ClientCut { node: target.node, cuts: Vec::new() }),
+    description: "clients cannot reach one node; the nodes reach each other",
+    create: |target| Box::new(ClientCut { node: target.node, cuts: Vec::new() }),
     strength: None,
-    lasts_ms_max: 10_000,
+    max_duration_ms: 10_000,
 };
 
 struct ClientCut {
@@ -18,18 +18,18 @@ struct ClientCut {
 }
 
 impl Fault for ClientCut {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        self.cuts = world.clients().flat_map(|client| [(client, self.node), (self.node, client)]).collect();
-        self.cuts.iter().for_each(|(from, to)| world.cut(*from, *to));
-        Begun::Yes(format!("cut {} from all clients", self.node))
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        self.cuts = cluster.clients().flat_map(|client| [(client, self.node), (self.node, client)]).collect();
+        self.cuts.iter().for_each(|(from, to)| cluster.block(*from, *to));
+        BeginResult::Injected(format!("cut {} from all clients", self.node))
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        self.cuts.drain(..).for_each(|(from, to)| world.heal(from, to));
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        self.cuts.drain(..).for_each(|(from, to)| cluster.unblock(from, to));
+        EndResult::Done
     }
 
-    fn impairs(&self, _world: &World) -> Impairs {
-        Impairs::Nodes(vec![self.node])
+    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
+        Impairment::Nodes(vec![self.node])
     }
 }

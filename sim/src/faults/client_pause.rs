@@ -1,37 +1,39 @@
 //! A client stands still for a while and then goes on as if nothing had been: a zombie, if others took over meanwhile.
 
-use super::{Begun, Ended, Fault, Kind, Target};
-use crate::{event::Impairs, world::World};
+use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
+use crate::{event::Impairment, world::SimCluster};
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "client-pause",
-    about: "a client stands still and then goes on; the strength picks which",
-    make: |target| Box::new(ClientPause { target, client: None }),
+    description: "a client stands still and then goes on; the strength picks which",
+    create: |target| Box::new(ClientPause { target, client: None }),
     strength: Some((1, 1 << 20)),
-    lasts_ms_max: 15_000,
+    max_duration_ms: 15_000,
 };
 
 struct ClientPause {
-    target: Target,
+    target: FaultTarget,
     client: Option<i32>,
 }
 
 impl Fault for ClientPause {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        self.client = world.pause_client(self.target.client(world), self.target.strength.unwrap_or(1));
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        self.client = cluster.pause_client(self.target.client(cluster), self.target.strength.unwrap_or(1));
         match self.client {
-            Some(client) => Begun::Yes(format!("client {} stands still", client - crate::recording::FIRST_CLIENT)),
-            None => Begun::No("no client runs"),
+            Some(client) => {
+                BeginResult::Injected(format!("client {} stands still", client - crate::recording::FIRST_CLIENT))
+            }
+            None => BeginResult::Skipped("no client runs"),
         }
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        self.client.take().into_iter().for_each(|client| world.resume_client(client));
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        self.client.take().into_iter().for_each(|client| cluster.resume_client(client));
+        EndResult::Done
     }
 
-    fn impairs(&self, _world: &World) -> Impairs {
-        Impairs::Nodes(self.client.into_iter().collect())
+    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
+        Impairment::Nodes(self.client.into_iter().collect())
     }
 }

@@ -1,15 +1,15 @@
 //! One machine's wall clock is set to another time, as by an operator or a time server; the monotonic clock never jumps.
 
-use super::{Begun, Ended, Fault, Kind};
-use crate::{event::Impairs, world::World};
+use super::{BeginResult, EndResult, Fault, FaultKind};
+use crate::{event::Impairment, world::SimCluster};
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "clock-jump",
-    about: "a machine's wall clock is set wrong; the strength is by how many milliseconds, odd ones into the past",
-    make: |target| Box::new(ClockJump { node: target.node, millis: target.strength.unwrap_or(60_000) }),
+    description: "a machine's wall clock is set wrong; the strength is by how many milliseconds, odd ones into the past",
+    create: |target| Box::new(ClockJump { node: target.node, millis: target.strength.unwrap_or(60_000) }),
     strength: Some((1_000, 3_600_000)),
-    lasts_ms_max: 25_000,
+    max_duration_ms: 25_000,
 };
 
 struct ClockJump {
@@ -25,17 +25,17 @@ impl ClockJump {
 }
 
 impl Fault for ClockJump {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        world.skew(self.node, (self.offset_ms(), 0));
-        Begun::Yes(format!("the wall clock of {} jumps by {} ms", self.node, self.offset_ms()))
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        cluster.skew(self.node, (self.offset_ms(), 0));
+        BeginResult::Injected(format!("the wall clock of {} jumps by {} ms", self.node, self.offset_ms()))
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        world.unskew(self.node, (self.offset_ms(), 0));
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        cluster.unskew(self.node, (self.offset_ms(), 0));
+        EndResult::Done
     }
 
-    fn impairs(&self, _world: &World) -> Impairs {
-        Impairs::Nodes(Vec::new())
+    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
+        Impairment::Nodes(Vec::new())
     }
 }

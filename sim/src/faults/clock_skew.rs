@@ -2,19 +2,19 @@
 //!
 //! The strength is the rate's error in parts per million; odd ones are slow. The wall clock is off by 12 ms for each.
 
-use super::{Begun, Ended, Fault, Kind};
-use crate::{event::Impairs, world::World};
+use super::{BeginResult, EndResult, Fault, FaultKind};
+use crate::{event::Impairment, world::SimCluster};
 
 /// How far the wall clock is off for each part per million, in milliseconds: ten minutes at five percent.
 const WALL_MS: i64 = 12;
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "clock-skew",
-    about: "a machine's clocks are wrong and run wrong; the strength is the error in parts per million, odd ones too slow",
-    make: |target| Box::new(ClockSkew { node: target.node, ppm: target.strength.unwrap_or(20_000) }),
+    description: "a machine's clocks are wrong and run wrong; the strength is the error in parts per million, odd ones too slow",
+    create: |target| Box::new(ClockSkew { node: target.node, ppm: target.strength.unwrap_or(20_000) }),
     strength: Some((500, 50_000)),
-    lasts_ms_max: 25_000,
+    max_duration_ms: 25_000,
 };
 
 struct ClockSkew {
@@ -31,18 +31,18 @@ impl ClockSkew {
 }
 
 impl Fault for ClockSkew {
-    fn begin(&mut self, world: &mut World) -> Begun {
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         let rate = self.rate();
-        world.skew(self.node, (rate * WALL_MS, rate));
-        Begun::Yes(format!("clocks of {} off by {rate} ppm", self.node))
+        cluster.skew(self.node, (rate * WALL_MS, rate));
+        BeginResult::Injected(format!("clocks of {} off by {rate} ppm", self.node))
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        world.unskew(self.node, (self.rate() * WALL_MS, self.rate()));
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        cluster.unskew(self.node, (self.rate() * WALL_MS, self.rate()));
+        EndResult::Done
     }
 
-    fn impairs(&self, _world: &World) -> Impairs {
-        Impairs::Nodes(Vec::new())
+    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
+        Impairment::Nodes(Vec::new())
     }
 }

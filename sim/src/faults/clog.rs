@@ -1,35 +1,35 @@
 //! A link holds back all that one node sends to another, and then delivers it in one burst.
 
-use super::{Begun, Ended, Fault, Kind, Target};
-use crate::{event::Impairs, world::World};
+use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
+use crate::{event::Impairment, world::SimCluster};
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "clog",
-    about: "what one node sends to another is held back, and then arrives in one burst",
-    make: |target| Box::new(Clog { target }),
+    description: "what one node sends to another is held back, and then arrives in one burst",
+    create: |target| Box::new(Clog { target }),
     strength: None,
-    lasts_ms_max: 5_000,
+    max_duration_ms: 5_000,
 };
 
 struct Clog {
-    target: Target,
+    target: FaultTarget,
 }
 
 impl Fault for Clog {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        let other = world.other(self.target);
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        let other = cluster.peer(self.target);
         self.target.other = Some(other);
-        world.clog(self.target.node, other);
-        Begun::Yes(format!("clog {} to {other}", self.target.node))
+        cluster.clog(self.target.node, other);
+        BeginResult::Injected(format!("clog {} to {other}", self.target.node))
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        world.unclog(self.target.node, world.other(self.target));
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        cluster.unclog(self.target.node, cluster.peer(self.target));
+        EndResult::Done
     }
 
-    fn impairs(&self, world: &World) -> Impairs {
-        Impairs::Link(self.target.node, world.other(self.target))
+    fn impairs(&self, cluster: &SimCluster) -> Impairment {
+        Impairment::Link(self.target.node, cluster.peer(self.target))
     }
 }

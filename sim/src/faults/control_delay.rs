@@ -3,19 +3,19 @@
 //!
 //! Only where controllers have machines of their own: elsewhere the same links carry records.
 
-use super::{Begun, Ended, Fault, Kind};
-use crate::{event::Impairs, world::World};
+use super::{BeginResult, EndResult, Fault, FaultKind};
+use crate::{event::Impairment, world::SimCluster};
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "control-delay",
-    about: "what a broker and the controllers send each other takes long; the strength is the delay in milliseconds",
-    make: |target| {
+    description: "what a broker and the controllers send each other takes long; the strength is the delay in milliseconds",
+    create: |target| {
         let delay_ms = target.strength.unwrap_or(1_000);
         Box::new(ControlDelay { node: target.node, delay_ms, links: Vec::new() })
     },
     strength: Some((50, 2_500)),
-    lasts_ms_max: 20_000,
+    max_duration_ms: 20_000,
 };
 
 struct ControlDelay {
@@ -25,22 +25,22 @@ struct ControlDelay {
 }
 
 impl Fault for ControlDelay {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        let (node, controllers) = (self.node, world.controllers_apart());
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        let (node, controllers) = (self.node, cluster.dedicated_controllers());
         if controllers.is_empty() || controllers.contains(&node) {
-            return Begun::No("controllers share the brokers' links");
+            return BeginResult::Skipped("controllers share the brokers' links");
         }
         self.links = controllers.into_iter().flat_map(|other| [(node, other), (other, node)]).collect();
-        self.links.iter().for_each(|(from, to)| world.slow(*from, *to, Some(self.delay_ms)));
-        Begun::Yes(format!("{} ms between {node} and the controllers", self.delay_ms))
+        self.links.iter().for_each(|(from, to)| cluster.delay_link(*from, *to, Some(self.delay_ms)));
+        BeginResult::Injected(format!("{} ms between {node} and the controllers", self.delay_ms))
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        self.links.drain(..).for_each(|(from, to)| world.slow(from, to, None));
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        self.links.drain(..).for_each(|(from, to)| cluster.delay_link(from, to, None));
+        EndResult::Done
     }
 
-    fn impairs(&self, _world: &World) -> Impairs {
-        Impairs::Nodes(vec![self.node])
+    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
+        Impairment::Nodes(vec![self.node])
     }
 }

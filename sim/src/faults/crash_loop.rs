@@ -1,50 +1,50 @@
 //! A process is killed, and each time it starts it is killed again, three times, while it recovers.
 
-use super::{Begun, Ended, Fault, Kind};
-use crate::{event::Impairs, world::World};
+use super::{BeginResult, EndResult, Fault, FaultKind};
+use crate::{event::Impairment, world::SimCluster};
 
 /// How often it is killed again.
-const AGAIN: u32 = 3;
+const EXTRA_KILLS: u32 = 3;
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "crash-loop",
-    about: "the process is killed, and three times again just after it has started",
-    make: |target| Box::new(CrashLoop { node: target.node, left: AGAIN, up: false }),
+    description: "the process is killed, and three times again just after it has started",
+    create: |target| Box::new(CrashLoop { node: target.node, kills_left: EXTRA_KILLS, up: false }),
     strength: None,
-    lasts_ms_max: 3_000,
+    max_duration_ms: 3_000,
 };
 
 struct CrashLoop {
     node: i32,
-    left: u32,
+    kills_left: u32,
     up: bool,
 }
 
 impl Fault for CrashLoop {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        if !world.may_crash(self.node, false) {
-            return Begun::No("it would exceed the fault budget");
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        if !cluster.may_crash(self.node, false) {
+            return BeginResult::Skipped("it would exceed the fault budget");
         }
-        if world.crash(self.node, false) {
-            Begun::Yes(format!("kill {}, and again and again", self.node))
+        if cluster.crash(self.node, false) {
+            BeginResult::Injected(format!("kill {}, and again and again", self.node))
         } else {
-            Begun::No("it was down already")
+            BeginResult::Skipped("it was down already")
         }
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        if self.up && self.left > 0 && world.may_crash(self.node, false) {
-            self.left -= 1;
-            self.up = !world.crash(self.node, false);
-            return Ended::NotYet;
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        if self.up && self.kills_left > 0 && cluster.may_crash(self.node, false) {
+            self.kills_left -= 1;
+            self.up = !cluster.crash(self.node, false);
+            return EndResult::Pending;
         }
-        world.start(self.node);
+        cluster.start(self.node);
         self.up = true;
-        if self.left > 0 && world.may_crash(self.node, false) { Ended::NotYet } else { Ended::Yes }
+        if self.kills_left > 0 && cluster.may_crash(self.node, false) { EndResult::Pending } else { EndResult::Done }
     }
 
-    fn impairs(&self, _world: &World) -> Impairs {
-        Impairs::Nodes(vec![self.node])
+    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
+        Impairment::Nodes(vec![self.node])
     }
 }

@@ -2,16 +2,16 @@
 //!
 //! Only where controllers have machines of their own: elsewhere the same links carry heartbeats.
 
-use super::{Begun, Ended, Fault, Kind};
-use crate::{event::Impairs, world::World};
+use super::{BeginResult, EndResult, Fault, FaultKind};
+use crate::{event::Impairment, world::SimCluster};
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "data-cut",
-    about: "a broker and the other brokers cannot reach each other; the controllers reach all",
-    make: |target| Box::new(DataCut { node: target.node, cuts: Vec::new() }),
+    description: "a broker and the other brokers cannot reach each other; the controllers reach all",
+    create: |target| Box::new(DataCut { node: target.node, cuts: Vec::new() }),
     strength: None,
-    lasts_ms_max: 15_000,
+    max_duration_ms: 15_000,
 };
 
 struct DataCut {
@@ -20,23 +20,23 @@ struct DataCut {
 }
 
 impl Fault for DataCut {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        let (node, brokers) = (self.node, world.brokers());
-        if world.controllers_apart().is_empty() || !brokers.contains(&node) {
-            return Begun::No("controllers share the brokers' links");
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        let (node, brokers) = (self.node, cluster.brokers());
+        if cluster.dedicated_controllers().is_empty() || !brokers.contains(&node) {
+            return BeginResult::Skipped("controllers share the brokers' links");
         }
         let others = brokers.into_iter().filter(|other| *other != node);
         self.cuts = others.flat_map(|other| [(node, other), (other, node)]).collect();
-        self.cuts.iter().for_each(|(from, to)| world.cut(*from, *to));
-        Begun::Yes(format!("cut {node} from the other brokers"))
+        self.cuts.iter().for_each(|(from, to)| cluster.block(*from, *to));
+        BeginResult::Injected(format!("cut {node} from the other brokers"))
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        self.cuts.drain(..).for_each(|(from, to)| world.heal(from, to));
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        self.cuts.drain(..).for_each(|(from, to)| cluster.unblock(from, to));
+        EndResult::Done
     }
 
-    fn impairs(&self, _world: &World) -> Impairs {
-        Impairs::Nodes(vec![self.node])
+    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
+        Impairment::Nodes(vec![self.node])
     }
 }

@@ -1,47 +1,47 @@
 //! One of a broker's log directories answers nothing but errors, and the others work (KIP-112); everything is on it when it is
 //! back, unless the broker was started without it.
 
-use super::{Begun, Ended, Fault, Kind};
+use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{
-    event::Impairs,
-    world::{Which, World},
+    event::Impairment,
+    world::{DiskSelector, SimCluster},
 };
-use runtime::simulation::disk::Faults;
+use runtime::simulation::disk::DiskFaults;
 
 /// See above.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "directory-offline",
-    about: "every operation on one of several log directories fails with EIO, until the fault ends",
-    make: |target| Box::new(DirectoryOffline { node: target.node }),
+    description: "every operation on one of several log directories fails with EIO, until the fault ends",
+    create: |target| Box::new(DirectoryOffline { node: target.node }),
     strength: None,
-    lasts_ms_max: 12_000,
+    max_duration_ms: 12_000,
 };
 
 struct DirectoryOffline {
     node: i32,
 }
 
-fn faults() -> Faults {
-    Faults { offline: true, ..Faults::default() }
+fn faults() -> DiskFaults {
+    DiskFaults { offline: true, ..DiskFaults::default() }
 }
 
 impl Fault for DirectoryOffline {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        if world.log_directories(self.node) < 2 {
-            return Begun::No("it has one log directory only");
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        if cluster.log_directories(self.node) < 2 {
+            return BeginResult::Skipped("it has one log directory only");
         }
-        match world.ail_disks(self.node, Which::LastDirectory, faults(), false) {
-            Ok(()) => Begun::Yes(format!("a log directory of {} is gone", self.node)),
-            Err(why) => Begun::No(why),
+        match cluster.start_disk_errors(self.node, DiskSelector::LastDirectory, faults(), false) {
+            Ok(()) => BeginResult::Injected(format!("a log directory of {} is gone", self.node)),
+            Err(reason) => BeginResult::Skipped(reason),
         }
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        world.cure_disks(self.node, faults());
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        cluster.stop_disk_errors(self.node, faults());
+        EndResult::Done
     }
 
-    fn impairs(&self, _world: &World) -> Impairs {
-        Impairs::Nodes(vec![self.node])
+    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
+        Impairment::Nodes(vec![self.node])
     }
 }

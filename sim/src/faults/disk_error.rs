@@ -1,19 +1,19 @@
 //! Some reads and writes of a machine's disks fail, and some writes do so half-way. Nothing that is stored is lost.
 
-use super::{Begun, Ended, Fault, Kind};
+use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{
-    event::Impairs,
-    world::{Which, World},
+    event::Impairment,
+    world::{DiskSelector, SimCluster},
 };
-use runtime::simulation::disk::Faults;
+use runtime::simulation::disk::DiskFaults;
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "disk-error",
-    about: "reads and writes fail with EIO, some writes half-way; the strength is how many of a thousand",
-    make: |target| Box::new(DiskError { node: target.node, per_thousand: target.strength.unwrap_or(20) }),
+    description: "reads and writes fail with EIO, some writes half-way; the strength is how many of a thousand",
+    create: |target| Box::new(DiskError { node: target.node, per_thousand: target.strength.unwrap_or(20) }),
     strength: Some((1, 100)),
-    lasts_ms_max: 8000,
+    max_duration_ms: 8000,
 };
 
 struct DiskError {
@@ -22,26 +22,28 @@ struct DiskError {
 }
 
 impl DiskError {
-    fn faults(&self) -> Faults {
-        let often = self.per_thousand;
-        Faults { read_error: often, append_error: often, short_write: often, ..Faults::default() }
+    fn faults(&self) -> DiskFaults {
+        let rate = self.per_thousand;
+        DiskFaults { read_error: rate, append_error: rate, short_write: rate, ..DiskFaults::default() }
     }
 }
 
 impl Fault for DiskError {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        match world.ail_disks(self.node, Which::Data, self.faults(), false) {
-            Ok(()) => Begun::Yes(format!("{} of 1000 reads and writes of {} fail", self.per_thousand, self.node)),
-            Err(why) => Begun::No(why),
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        match cluster.start_disk_errors(self.node, DiskSelector::Data, self.faults(), false) {
+            Ok(()) => {
+                BeginResult::Injected(format!("{} of 1000 reads and writes of {} fail", self.per_thousand, self.node))
+            }
+            Err(reason) => BeginResult::Skipped(reason),
         }
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        world.cure_disks(self.node, self.faults());
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        cluster.stop_disk_errors(self.node, self.faults());
+        EndResult::Done
     }
 
-    fn impairs(&self, _world: &World) -> Impairs {
-        Impairs::Nodes(vec![self.node])
+    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
+        Impairment::Nodes(vec![self.node])
     }
 }

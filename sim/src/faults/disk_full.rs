@@ -1,19 +1,19 @@
 //! A machine's disks are full: writes and new files are refused, until somebody makes room. Nothing that is stored is lost.
 
-use super::{Begun, Ended, Fault, Kind};
+use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{
-    event::Impairs,
-    world::{Which, World},
+    event::Impairment,
+    world::{DiskSelector, SimCluster},
 };
-use runtime::simulation::disk::Faults;
+use runtime::simulation::disk::DiskFaults;
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "disk-full",
-    about: "writes fail with ENOSPC until the fault ends",
-    make: |target| Box::new(DiskFull { node: target.node }),
+    description: "writes fail with ENOSPC until the fault ends",
+    create: |target| Box::new(DiskFull { node: target.node }),
     strength: None,
-    lasts_ms_max: 8000,
+    max_duration_ms: 8000,
 };
 
 struct DiskFull {
@@ -21,25 +21,25 @@ struct DiskFull {
 }
 
 impl DiskFull {
-    fn faults(&self) -> Faults {
-        Faults { no_space: true, ..Faults::default() }
+    fn faults(&self) -> DiskFaults {
+        DiskFaults { no_space: true, ..DiskFaults::default() }
     }
 }
 
 impl Fault for DiskFull {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        match world.ail_disks(self.node, Which::All, self.faults(), false) {
-            Ok(()) => Begun::Yes(format!("the disks of {} are full", self.node)),
-            Err(why) => Begun::No(why),
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        match cluster.start_disk_errors(self.node, DiskSelector::All, self.faults(), false) {
+            Ok(()) => BeginResult::Injected(format!("the disks of {} are full", self.node)),
+            Err(reason) => BeginResult::Skipped(reason),
         }
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        world.cure_disks(self.node, self.faults());
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        cluster.stop_disk_errors(self.node, self.faults());
+        EndResult::Done
     }
 
-    fn impairs(&self, _world: &World) -> Impairs {
-        Impairs::Nodes(vec![self.node])
+    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
+        Impairment::Nodes(vec![self.node])
     }
 }

@@ -1,43 +1,43 @@
 //! A broker's disk answers nothing but errors, as one that was pulled out; everything is on it when it is back.
 
-use super::{Begun, Ended, Fault, Kind};
+use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{
-    event::Impairs,
-    world::{Which, World},
+    event::Impairment,
+    world::{DiskSelector, SimCluster},
 };
-use runtime::simulation::disk::Faults;
+use runtime::simulation::disk::DiskFaults;
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "disk-offline",
-    about: "every operation on a machine's data disk fails with EIO, until the fault ends",
-    make: |target| Box::new(DiskOffline { node: target.node }),
+    description: "every operation on a machine's data disk fails with EIO, until the fault ends",
+    create: |target| Box::new(DiskOffline { node: target.node }),
     strength: None,
-    lasts_ms_max: 8_000,
+    max_duration_ms: 8_000,
 };
 
 struct DiskOffline {
     node: i32,
 }
 
-fn faults() -> Faults {
-    Faults { offline: true, ..Faults::default() }
+fn faults() -> DiskFaults {
+    DiskFaults { offline: true, ..DiskFaults::default() }
 }
 
 impl Fault for DiskOffline {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        match world.ail_disks(self.node, Which::Data, faults(), false) {
-            Ok(()) => Begun::Yes(format!("the data disk of {} is gone", self.node)),
-            Err(why) => Begun::No(why),
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        match cluster.start_disk_errors(self.node, DiskSelector::Data, faults(), false) {
+            Ok(()) => BeginResult::Injected(format!("the data disk of {} is gone", self.node)),
+            Err(reason) => BeginResult::Skipped(reason),
         }
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        world.cure_disks(self.node, faults());
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        cluster.stop_disk_errors(self.node, faults());
+        EndResult::Done
     }
 
-    fn impairs(&self, _world: &World) -> Impairs {
-        Impairs::Nodes(vec![self.node])
+    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
+        Impairment::Nodes(vec![self.node])
     }
 }

@@ -2,16 +2,16 @@
 //!
 //! Within the fault budget only: it is a power loss in which nothing at all survives (KIP-966, KIP-858).
 
-use super::{Begun, Ended, Fault, Kind};
-use crate::{event::Impairs, world::World};
+use super::{BeginResult, EndResult, Fault, FaultKind};
+use crate::{event::Impairment, world::SimCluster};
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "disk-replaced",
-    about: "the machine loses power and its data disk; it starts again on an empty one",
-    make: |target| Box::new(DiskReplaced { node: target.node }),
+    description: "the machine loses power and its data disk; it starts again on an empty one",
+    create: |target| Box::new(DiskReplaced { node: target.node }),
     strength: None,
-    lasts_ms_max: 8_000,
+    max_duration_ms: 8_000,
 };
 
 struct DiskReplaced {
@@ -19,19 +19,19 @@ struct DiskReplaced {
 }
 
 impl Fault for DiskReplaced {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        match world.replace_disk(self.node) {
-            Ok(()) => Begun::Yes(format!("{} loses its data disk", self.node)),
-            Err(why) => Begun::No(why),
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        match cluster.replace_disk(self.node) {
+            Ok(()) => BeginResult::Injected(format!("{} loses its data disk", self.node)),
+            Err(reason) => BeginResult::Skipped(reason),
         }
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        world.start(self.node);
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        cluster.start(self.node);
+        EndResult::Done
     }
 
-    fn impairs(&self, _world: &World) -> Impairs {
-        Impairs::Nodes(vec![self.node])
+    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
+        Impairment::Nodes(vec![self.node])
     }
 }

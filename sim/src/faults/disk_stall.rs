@@ -1,19 +1,19 @@
 //! No sync of a machine ends for seconds, and then all of them do.
 
-use super::{Begun, Ended, Fault, Kind};
-use crate::{event::Impairs, world::World};
-use runtime::simulation::disk::Faults;
+use super::{BeginResult, EndResult, Fault, FaultKind};
+use crate::{event::Impairment, world::SimCluster};
+use runtime::simulation::disk::DiskFaults;
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "disk-stall",
-    about: "no sync of the machine ends until the fault does",
-    make: |target| Box::new(DiskStall { node: target.node }),
+    description: "no sync of the machine ends until the fault does",
+    create: |target| Box::new(DiskStall { node: target.node }),
     strength: None,
-    lasts_ms_max: 8_000,
+    max_duration_ms: 8_000,
 };
 
-const STALLED: Faults = Faults {
+const STALLED: DiskFaults = DiskFaults {
     read_error: 0,
     append_error: 0,
     short_write: 0,
@@ -31,17 +31,17 @@ struct DiskStall {
 }
 
 impl Fault for DiskStall {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        world.worsen_disks(self.node, STALLED);
-        Begun::Yes(format!("no sync of {} ends", self.node))
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        cluster.degrade_disks(self.node, STALLED);
+        BeginResult::Injected(format!("no sync of {} ends", self.node))
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        world.mend_disks(self.node, STALLED);
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        cluster.repair_disks(self.node, STALLED);
+        EndResult::Done
     }
 
-    fn impairs(&self, _world: &World) -> Impairs {
-        Impairs::Nodes(vec![self.node])
+    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
+        Impairment::Nodes(vec![self.node])
     }
 }

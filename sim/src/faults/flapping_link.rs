@@ -1,52 +1,56 @@
 //! A link between two nodes is cut and healed, over and over.
 
-use super::{Begun, Ended, Fault, Kind, Target};
-use crate::{event::Impairs, world::World};
+use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
+use crate::{event::Impairment, world::SimCluster};
 
 /// How often it changes after it was cut first.
-const CHANGES: u32 = 15;
+const TOGGLES: u32 = 15;
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "flapping-link",
-    about: "two nodes lose each other and find each other again, over and over",
-    make: |target| Box::new(FlappingLink { target, is_cut: false, left: CHANGES }),
+    description: "two nodes lose each other and find each other again, over and over",
+    create: |target| Box::new(FlappingLink { target, is_cut: false, toggles_left: TOGGLES }),
     strength: None,
-    lasts_ms_max: 2_000,
+    max_duration_ms: 2_000,
 };
 
 struct FlappingLink {
-    target: Target,
+    target: FaultTarget,
     is_cut: bool,
-    left: u32,
+    toggles_left: u32,
 }
 
 impl FlappingLink {
-    fn change(&mut self, world: &mut World) {
-        let (a, b) = (self.target.node, world.other(self.target));
+    fn toggle(&mut self, cluster: &mut SimCluster) {
+        let (a, b) = (self.target.node, cluster.peer(self.target));
         for (from, to) in [(a, b), (b, a)] {
-            if self.is_cut { world.heal(from, to) } else { world.cut(from, to) }
+            if self.is_cut { cluster.unblock(from, to) } else { cluster.block(from, to) }
         }
         self.is_cut = !self.is_cut;
     }
 }
 
 impl Fault for FlappingLink {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        self.target.other = Some(world.other(self.target));
-        self.change(world);
-        Begun::Yes(format!("{} and {} lose each other now and then", self.target.node, world.other(self.target)))
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        self.target.other = Some(cluster.peer(self.target));
+        self.toggle(cluster);
+        BeginResult::Injected(format!(
+            "{} and {} lose each other now and then",
+            self.target.node,
+            cluster.peer(self.target)
+        ))
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        if self.left > 0 {
-            self.left -= 1;
-            self.change(world);
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        if self.toggles_left > 0 {
+            self.toggles_left -= 1;
+            self.toggle(cluster);
         }
-        if self.left > 0 || self.is_cut { Ended::NotYet } else { Ended::Yes }
+        if self.toggles_left > 0 || self.is_cut { EndResult::Pending } else { EndResult::Done }
     }
 
-    fn impairs(&self, world: &World) -> Impairs {
-        Impairs::Link(self.target.node, world.other(self.target))
+    fn impairs(&self, cluster: &SimCluster) -> Impairment {
+        Impairment::Link(self.target.node, cluster.peer(self.target))
     }
 }

@@ -3,16 +3,16 @@
 //!
 //! Only where controllers have machines of their own: elsewhere the same links carry records.
 
-use super::{Begun, Ended, Fault, Kind};
-use crate::{event::Impairs, world::World};
+use super::{BeginResult, EndResult, Fault, FaultKind};
+use crate::{event::Impairment, world::SimCluster};
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "heartbeat-cut",
-    about: "what a broker sends to the controllers does not arrive; all else is fine",
-    make: |target| Box::new(HeartbeatCut { node: target.node, cuts: Vec::new() }),
+    description: "what a broker sends to the controllers does not arrive; all else is fine",
+    create: |target| Box::new(HeartbeatCut { node: target.node, cuts: Vec::new() }),
     strength: None,
-    lasts_ms_max: 15_000,
+    max_duration_ms: 15_000,
 };
 
 struct HeartbeatCut {
@@ -21,22 +21,22 @@ struct HeartbeatCut {
 }
 
 impl Fault for HeartbeatCut {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        let controllers = world.controllers_apart();
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        let controllers = cluster.dedicated_controllers();
         if controllers.is_empty() || controllers.contains(&self.node) {
-            return Begun::No("controllers share the brokers' links");
+            return BeginResult::Skipped("controllers share the brokers' links");
         }
         self.cuts = controllers.into_iter().map(|controller| (self.node, controller)).collect();
-        self.cuts.iter().for_each(|(from, to)| world.cut(*from, *to));
-        Begun::Yes(format!("cut {} to the controllers, one way", self.node))
+        self.cuts.iter().for_each(|(from, to)| cluster.block(*from, *to));
+        BeginResult::Injected(format!("cut {} to the controllers, one way", self.node))
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        self.cuts.drain(..).for_each(|(from, to)| world.heal(from, to));
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        self.cuts.drain(..).for_each(|(from, to)| cluster.unblock(from, to));
+        EndResult::Done
     }
 
-    fn impairs(&self, _world: &World) -> Impairs {
-        Impairs::Nodes(vec![self.node])
+    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
+        Impairment::Nodes(vec![self.node])
     }
 }

@@ -4,10 +4,10 @@
 //! Requests are held where they leave, answers where they arrive. Either may come after what was asked later on the same
 //! connection; whoever asked may have given up.
 
-use super::{Begun, Ended, Fault, Kind, Target};
-use crate::{event::Impairs, recording::FIRST_CLIENT, world::World};
+use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
+use crate::{event::Impairment, recording::FIRST_CLIENT, world::SimCluster};
 use protocol::api::{self, ApiKey};
-use runtime::hold::Held;
+use runtime::hold::HoldPoint;
 
 /// The APIs by which brokers speak to controllers and to each other: what the swarm holds back.
 pub const APIS: [&str; 4] = ["AlterPartition", "Fetch", "BrokerHeartbeat", "MetadataFetch"];
@@ -25,21 +25,21 @@ pub const OTHER_APIS: [&str; 8] = [
 ];
 
 /// Requests are held back.
-pub const REQUESTS: Kind = Kind {
+pub const REQUESTS: FaultKind = FaultKind {
     name: "hold-requests",
-    about: "requests of one API leave a node or client late; the strength is the delay in milliseconds",
-    make: |target| Box::new(Hold { target, at: Held::Leaving }),
+    description: "requests of one API leave a node or client late; the strength is the delay in milliseconds",
+    create: |target| Box::new(Hold { target, at: HoldPoint::Outbound }),
     strength: Some((50, 3_000)),
-    lasts_ms_max: 10_000,
+    max_duration_ms: 10_000,
 };
 
 /// Answers are held back.
-pub const ANSWERS: Kind = Kind {
+pub const RESPONSES: FaultKind = FaultKind {
     name: "hold-answers",
-    about: "responses of one API reach a node or client late; the strength is the delay in milliseconds",
-    make: |target| Box::new(Hold { target, at: Held::Arriving }),
+    description: "responses of one API reach a node or client late; the strength is the delay in milliseconds",
+    create: |target| Box::new(Hold { target, at: HoldPoint::Inbound }),
     strength: Some((50, 3_000)),
-    lasts_ms_max: 10_000,
+    max_duration_ms: 10_000,
 };
 
 /// The key of the API with this name.
@@ -52,8 +52,8 @@ fn name(key: ApiKey) -> &'static str {
 }
 
 struct Hold {
-    target: Target,
-    at: Held,
+    target: FaultTarget,
+    at: HoldPoint,
 }
 
 impl Hold {
@@ -63,26 +63,26 @@ impl Hold {
 }
 
 impl Fault for Hold {
-    fn begin(&mut self, world: &mut World) -> Begun {
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         let (api, delay_ms) = (self.api(), self.target.strength.unwrap_or(1_000));
-        world.hold(self.target.node, self.at, api, Some(delay_ms));
-        let what = match self.at {
-            Held::Leaving => "requests",
-            Held::Arriving => "answers",
+        cluster.hold(self.target.node, self.at, api, Some(delay_ms));
+        let direction = match self.at {
+            HoldPoint::Outbound => "requests",
+            HoldPoint::Inbound => "answers",
         };
-        let node = match self.target.client(world) {
+        let node = match self.target.client(cluster) {
             Some(client) => format!("client {}", client - FIRST_CLIENT),
             None => self.target.node.to_string(),
         };
-        Begun::Yes(format!("hold {} {what} of {node} for {delay_ms} ms", name(api)))
+        BeginResult::Injected(format!("hold {} {direction} of {node} for {delay_ms} ms", name(api)))
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        world.hold(self.target.node, self.at, self.api(), None);
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        cluster.hold(self.target.node, self.at, self.api(), None);
+        EndResult::Done
     }
 
-    fn impairs(&self, _world: &World) -> Impairs {
-        Impairs::Nodes(vec![self.target.node])
+    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
+        Impairment::Nodes(vec![self.target.node])
     }
 }

@@ -1,16 +1,16 @@
 //! One node cannot reach any other node, nor be reached; every second client is cut off with it, and so goes on talking to
 //! it alone.
 
-use super::{Begun, Ended, Fault, Kind};
-use crate::{event::Impairs, world::World};
+use super::{BeginResult, EndResult, Fault, FaultKind};
+use crate::{event::Impairment, world::SimCluster};
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "isolate",
-    about: "one node and every second client are cut off from everybody else",
-    make: |target| Box::new(Isolate { node: target.node, cuts: Vec::new() }),
+    description: "one node and every second client are cut off from everybody else",
+    create: |target| Box::new(Isolate { node: target.node, cuts: Vec::new() }),
     strength: None,
-    lasts_ms_max: 25_000,
+    max_duration_ms: 25_000,
 };
 
 struct Isolate {
@@ -19,25 +19,25 @@ struct Isolate {
 }
 
 impl Fault for Isolate {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        let inside = |id: i32| id == self.node || (world.is_client(id) && id % 2 == 0);
-        let everybody = world.everybody();
-        for a in &everybody {
-            for b in everybody.iter().filter(|b| inside(*a) != inside(**b)) {
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        let inside = |id: i32| id == self.node || (cluster.is_client(id) && id % 2 == 0);
+        let hosts = cluster.all_ids();
+        for a in &hosts {
+            for b in hosts.iter().filter(|b| inside(*a) != inside(**b)) {
                 self.cuts.push((*a, *b));
             }
         }
-        self.cuts.iter().for_each(|(from, to)| world.cut(*from, *to));
-        Begun::Yes(format!("isolate {}", self.node))
+        self.cuts.iter().for_each(|(from, to)| cluster.block(*from, *to));
+        BeginResult::Injected(format!("isolate {}", self.node))
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        self.cuts.drain(..).for_each(|(from, to)| world.heal(from, to));
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        self.cuts.drain(..).for_each(|(from, to)| cluster.unblock(from, to));
+        EndResult::Done
     }
 
-    fn impairs(&self, world: &World) -> Impairs {
+    fn impairs(&self, cluster: &SimCluster) -> Impairment {
         // The clients that went with it can do nothing, whatever the others do.
-        Impairs::Nodes(world.clients().filter(|id| id % 2 == 0).chain([self.node]).collect())
+        Impairment::Nodes(cluster.clients().filter(|id| id % 2 == 0).chain([self.node]).collect())
     }
 }

@@ -1,15 +1,15 @@
 //! The process dies at once; the machine lives on, closes its sockets and keeps its page cache.
 
-use super::{Begun, Ended, Fault, Kind};
-use crate::{event::Impairs, world::World};
+use super::{BeginResult, EndResult, Fault, FaultKind};
+use crate::{event::Impairment, world::SimCluster};
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "kill",
-    about: "the process dies without warning; the page cache survives",
-    make: |target| Box::new(Kill { node: target.node }),
+    description: "the process dies without warning; the page cache survives",
+    create: |target| Box::new(Kill { node: target.node }),
     strength: None,
-    lasts_ms_max: 6_000,
+    max_duration_ms: 6_000,
 };
 
 struct Kill {
@@ -17,23 +17,23 @@ struct Kill {
 }
 
 impl Fault for Kill {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        if !world.may_crash(self.node, false) {
-            return Begun::No("it would exceed the fault budget");
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        if !cluster.may_crash(self.node, false) {
+            return BeginResult::Skipped("it would exceed the fault budget");
         }
-        if world.crash(self.node, false) {
-            Begun::Yes(format!("kill {}", self.node))
+        if cluster.crash(self.node, false) {
+            BeginResult::Injected(format!("kill {}", self.node))
         } else {
-            Begun::No("it was down already")
+            BeginResult::Skipped("it was down already")
         }
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        world.start(self.node);
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        cluster.start(self.node);
+        EndResult::Done
     }
 
-    fn impairs(&self, _world: &World) -> Impairs {
-        Impairs::Nodes(vec![self.node])
+    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
+        Impairment::Nodes(vec![self.node])
     }
 }

@@ -1,35 +1,35 @@
 //! What one node sends to another does not arrive; the other way is fine.
 
-use super::{Begun, Ended, Fault, Kind, Target};
-use crate::{event::Impairs, world::World};
+use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
+use crate::{event::Impairment, world::SimCluster};
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "one-way-cut",
-    about: "what one node sends to another does not arrive; the other way is fine",
-    make: |target| Box::new(OneWayCut { target }),
+    description: "what one node sends to another does not arrive; the other way is fine",
+    create: |target| Box::new(OneWayCut { target }),
     strength: None,
-    lasts_ms_max: 25_000,
+    max_duration_ms: 25_000,
 };
 
 struct OneWayCut {
-    target: Target,
+    target: FaultTarget,
 }
 
 impl Fault for OneWayCut {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        let other = world.other(self.target);
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        let other = cluster.peer(self.target);
         self.target.other = Some(other);
-        world.cut(self.target.node, other);
-        Begun::Yes(format!("cut {} to {other}, one way", self.target.node))
+        cluster.block(self.target.node, other);
+        BeginResult::Injected(format!("cut {} to {other}, one way", self.target.node))
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        world.heal(self.target.node, world.other(self.target));
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        cluster.unblock(self.target.node, cluster.peer(self.target));
+        EndResult::Done
     }
 
-    fn impairs(&self, world: &World) -> Impairs {
-        Impairs::Link(self.target.node, world.other(self.target))
+    fn impairs(&self, cluster: &SimCluster) -> Impairment {
+        Impairment::Link(self.target.node, cluster.peer(self.target))
     }
 }

@@ -1,38 +1,38 @@
 //! Two nodes cannot reach each other, in either direction; everybody else reaches both.
 
-use super::{Begun, Ended, Fault, Kind, Target};
-use crate::{event::Impairs, world::World};
+use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
+use crate::{event::Impairment, world::SimCluster};
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "partition",
-    about: "two nodes cannot reach each other",
-    make: |target| Box::new(Partition { target }),
+    description: "two nodes cannot reach each other",
+    create: |target| Box::new(Partition { target }),
     strength: None,
-    lasts_ms_max: 25_000,
+    max_duration_ms: 25_000,
 };
 
 struct Partition {
-    target: Target,
+    target: FaultTarget,
 }
 
 impl Fault for Partition {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        let other = world.other(self.target);
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        let other = cluster.peer(self.target);
         self.target.other = Some(other);
-        world.cut(self.target.node, other);
-        world.cut(other, self.target.node);
-        Begun::Yes(format!("cut {} from {other}", self.target.node))
+        cluster.block(self.target.node, other);
+        cluster.block(other, self.target.node);
+        BeginResult::Injected(format!("cut {} from {other}", self.target.node))
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        let other = world.other(self.target);
-        world.heal(self.target.node, other);
-        world.heal(other, self.target.node);
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        let other = cluster.peer(self.target);
+        cluster.unblock(self.target.node, other);
+        cluster.unblock(other, self.target.node);
+        EndResult::Done
     }
 
-    fn impairs(&self, world: &World) -> Impairs {
-        Impairs::Link(self.target.node, world.other(self.target))
+    fn impairs(&self, cluster: &SimCluster) -> Impairment {
+        Impairment::Link(self.target.node, cluster.peer(self.target))
     }
 }

@@ -1,15 +1,15 @@
 //! The process stands still, as in a long garbage collection or under SIGSTOP: its sockets stay open, its clock runs on.
 
-use super::{Begun, Ended, Fault, Kind};
-use crate::{event::Impairs, world::World};
+use super::{BeginResult, EndResult, Fault, FaultKind};
+use crate::{event::Impairment, world::SimCluster};
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "pause",
-    about: "the process stands still, longer than a session if it lasts; then it goes on as if nothing had been",
-    make: |target| Box::new(Pause { node: target.node }),
+    description: "the process stands still, longer than a session if it lasts; then it goes on as if nothing had been",
+    create: |target| Box::new(Pause { node: target.node }),
     strength: None,
-    lasts_ms_max: 8_000,
+    max_duration_ms: 8_000,
 };
 
 struct Pause {
@@ -17,20 +17,20 @@ struct Pause {
 }
 
 impl Fault for Pause {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        if world.pause(self.node) {
-            Begun::Yes(format!("pause {}", self.node))
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        if cluster.pause(self.node) {
+            BeginResult::Injected(format!("pause {}", self.node))
         } else {
-            Begun::No("it was not running")
+            BeginResult::Skipped("it was not running")
         }
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        world.resume(self.node);
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        cluster.resume(self.node);
+        EndResult::Done
     }
 
-    fn impairs(&self, _world: &World) -> Impairs {
-        Impairs::Nodes(vec![self.node])
+    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
+        Impairment::Nodes(vec![self.node])
     }
 }

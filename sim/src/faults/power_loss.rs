@@ -3,16 +3,16 @@
 //! Within the fault budget only: where one more lossy replica would break the promise of `min.insync.replicas` for some
 //! partition (KIP-966), the fault does not begin.
 
-use super::{Begun, Ended, Fault, Kind};
-use crate::{event::Impairs, world::World};
+use super::{BeginResult, EndResult, Fault, FaultKind};
+use crate::{event::Impairment, world::SimCluster};
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "power-loss",
-    about: "the machine loses power; un-synced bytes and directory entries may be lost or torn",
-    make: |target| Box::new(PowerLoss { node: target.node }),
+    description: "the machine loses power; un-synced bytes and directory entries may be lost or torn",
+    create: |target| Box::new(PowerLoss { node: target.node }),
     strength: None,
-    lasts_ms_max: 8_000,
+    max_duration_ms: 8_000,
 };
 
 struct PowerLoss {
@@ -20,23 +20,23 @@ struct PowerLoss {
 }
 
 impl Fault for PowerLoss {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        if !world.may_crash(self.node, true) {
-            return Begun::No("it would exceed the fault budget");
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        if !cluster.may_crash(self.node, true) {
+            return BeginResult::Skipped("it would exceed the fault budget");
         }
-        if world.crash(self.node, true) {
-            Begun::Yes(format!("power loss on {}", self.node))
+        if cluster.crash(self.node, true) {
+            BeginResult::Injected(format!("power loss on {}", self.node))
         } else {
-            Begun::No("it was down already")
+            BeginResult::Skipped("it was down already")
         }
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        world.start(self.node);
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        cluster.start(self.node);
+        EndResult::Done
     }
 
-    fn impairs(&self, _world: &World) -> Impairs {
-        Impairs::Nodes(vec![self.node])
+    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
+        Impairment::Nodes(vec![self.node])
     }
 }

@@ -1,34 +1,34 @@
 //! Every connection between two nodes is broken off, as by a middlebox that forgot them: both ends see a reset.
 
-use super::{Begun, Ended, Fault, Kind, Target};
-use crate::{event::Impairs, world::World};
+use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
+use crate::{event::Impairment, world::SimCluster};
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "reset",
-    about: "all connections between two nodes are reset; new ones work",
-    make: |target| Box::new(Reset { target }),
+    description: "all connections between two nodes are reset; new ones work",
+    create: |target| Box::new(Reset { target }),
     strength: None,
-    lasts_ms_max: 1_000,
+    max_duration_ms: 1_000,
 };
 
 struct Reset {
-    target: Target,
+    target: FaultTarget,
 }
 
 impl Fault for Reset {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        let other = world.other(self.target);
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        let other = cluster.peer(self.target);
         self.target.other = Some(other);
-        world.reset(self.target.node, other);
-        Begun::Yes(format!("connections between {} and {other} are reset", self.target.node))
+        cluster.reset(self.target.node, other);
+        BeginResult::Injected(format!("connections between {} and {other} are reset", self.target.node))
     }
 
-    fn end(&mut self, _world: &mut World) -> Ended {
-        Ended::Yes
+    fn end(&mut self, _cluster: &mut SimCluster) -> EndResult {
+        EndResult::Done
     }
 
-    fn impairs(&self, world: &World) -> Impairs {
-        Impairs::Link(self.target.node, world.other(self.target))
+    fn impairs(&self, cluster: &SimCluster) -> Impairment {
+        Impairment::Link(self.target.node, cluster.peer(self.target))
     }
 }

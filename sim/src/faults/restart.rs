@@ -1,15 +1,15 @@
 //! An operator stops the node in good order; it starts again when the fault ends.
 
-use super::{Begun, Ended, Fault, Kind};
-use crate::{event::Impairs, world::World};
+use super::{BeginResult, EndResult, Fault, FaultKind};
+use crate::{event::Impairment, world::SimCluster};
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "restart",
-    about: "the node is stopped in good order and started again",
-    make: |target| Box::new(Restart { node: target.node }),
+    description: "the node is stopped in good order and started again",
+    create: |target| Box::new(Restart { node: target.node }),
     strength: None,
-    lasts_ms_max: 6_000,
+    max_duration_ms: 6_000,
 };
 
 struct Restart {
@@ -17,24 +17,28 @@ struct Restart {
 }
 
 impl Fault for Restart {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        if world.stop(self.node) { Begun::Yes(format!("stop {}", self.node)) } else { Begun::No("it was not running") }
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        if cluster.stop(self.node) {
+            BeginResult::Injected(format!("stop {}", self.node))
+        } else {
+            BeginResult::Skipped("it was not running")
+        }
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        if world.is_up(self.node) {
-            return Ended::Yes; // another fault has started it again already
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        if cluster.is_up(self.node) {
+            return EndResult::Done; // another fault has started it again already
         }
         // Whoever has not stopped by now is not waited for any longer, if the fault budget allows for it.
-        if world.is_stopping(self.node) && !world.may_crash(self.node, false) {
-            return Ended::NotYet;
+        if cluster.is_stopping(self.node) && !cluster.may_crash(self.node, false) {
+            return EndResult::Pending;
         }
-        world.crash(self.node, false);
-        world.start(self.node);
-        Ended::Yes
+        cluster.crash(self.node, false);
+        cluster.start(self.node);
+        EndResult::Done
     }
 
-    fn impairs(&self, _world: &World) -> Impairs {
-        Impairs::Nodes(vec![self.node])
+    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
+        Impairment::Nodes(vec![self.node])
     }
 }

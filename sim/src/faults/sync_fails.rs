@@ -3,20 +3,20 @@
 //! The error is told once and the pages count as clean, as in Linux since 4.13: whoever tries again is told of success and
 //! has nothing. So a failed sync must be final, and the machine loses what was not on the device.
 
-use super::{Begun, Ended, Fault, Kind};
+use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{
-    event::Impairs,
-    world::{Which, World},
+    event::Impairment,
+    world::{DiskSelector, SimCluster},
 };
-use runtime::simulation::disk::Faults;
+use runtime::simulation::disk::DiskFaults;
 
 /// See the module.
-pub const KIND: Kind = Kind {
+pub const KIND: FaultKind = FaultKind {
     name: "sync-fails",
-    about: "syncs fail with EIO and drop what they covered; the strength is how many of a thousand",
-    make: |target| Box::new(SyncFails { node: target.node, per_thousand: target.strength.unwrap_or(1000) }),
+    description: "syncs fail with EIO and drop what they covered; the strength is how many of a thousand",
+    create: |target| Box::new(SyncFails { node: target.node, per_thousand: target.strength.unwrap_or(1000) }),
     strength: Some((50, 1_000)),
-    lasts_ms_max: 8000,
+    max_duration_ms: 8000,
 };
 
 struct SyncFails {
@@ -25,25 +25,25 @@ struct SyncFails {
 }
 
 impl SyncFails {
-    fn faults(&self) -> Faults {
-        Faults { sync_error: self.per_thousand, ..Faults::default() }
+    fn faults(&self) -> DiskFaults {
+        DiskFaults { sync_error: self.per_thousand, ..DiskFaults::default() }
     }
 }
 
 impl Fault for SyncFails {
-    fn begin(&mut self, world: &mut World) -> Begun {
-        match world.ail_disks(self.node, Which::Data, self.faults(), true) {
-            Ok(()) => Begun::Yes(format!("{} of 1000 syncs of {} fail", self.per_thousand, self.node)),
-            Err(why) => Begun::No(why),
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        match cluster.start_disk_errors(self.node, DiskSelector::Data, self.faults(), true) {
+            Ok(()) => BeginResult::Injected(format!("{} of 1000 syncs of {} fail", self.per_thousand, self.node)),
+            Err(reason) => BeginResult::Skipped(reason),
         }
     }
 
-    fn end(&mut self, world: &mut World) -> Ended {
-        world.cure_disks(self.node, self.faults());
-        Ended::Yes
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        cluster.stop_disk_errors(self.node, self.faults());
+        EndResult::Done
     }
 
-    fn impairs(&self, _world: &World) -> Impairs {
-        Impairs::Nodes(vec![self.node])
+    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
+        Impairment::Nodes(vec![self.node])
     }
 }

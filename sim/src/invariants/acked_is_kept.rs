@@ -1,7 +1,7 @@
 //! Pure. No. 25, lost write: a record that was acknowledged with acks=all is read by the final drain, where it was said to
 //! be, within the fault budget (Jepsen, `kafka.clj`; KIP-966 for the budget). No. 35, unseen, falls out of the same reading.
 
-use super::{End, Invariant};
+use super::{Invariant, RunEnd};
 use crate::{event::NamedPartition, ledger::Ledger};
 use protocol::ids::Offset;
 
@@ -13,19 +13,20 @@ impl Invariant for AckedIsKept {
         "acked_is_kept"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "25: a record that was acknowledged by all in-sync replicas is never lost"
     }
 
-    fn at_end(&mut self, ledger: &mut Ledger, end: &End) -> Result<(), String> {
+    fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
         if !end.drained {
             return Ok(());
         }
-        let missing = ledger.sent.all().filter(|(_, sent)| sent.promised && !sent.drained);
+        let missing = ledger.sent.all().filter(|(_, sent)| sent.acked && !sent.drained);
         // What a topic had goes with it.
-        let is_there = |at: &NamedPartition| ledger.is_history_alone() || ledger.image.partition(at.by_id()).is_some();
-        let missing = missing.map(|(tag, sent)| (tag, &sent.to, sent.lies));
-        let missing = missing.filter(|(_, partition, _)| is_there(partition));
+        let exists =
+            |at: &NamedPartition| ledger.has_only_client_history() || ledger.image.partition(at.by_id()).is_some();
+        let missing = missing.map(|(tag, sent)| (tag, &sent.to, sent.offset));
+        let missing = missing.filter(|(_, partition, _)| exists(partition));
         // What was deleted, which No. 62 judges, is not lost, nor what a cleaner took out, which No. 63 does.
         let mut lost = missing.filter(|(_, partition, offset)| match offset {
             Some(offset) => *offset >= ledger.deleted_below(partition) && !ledger.is_removed(partition, *offset),
@@ -40,26 +41,26 @@ impl Invariant for AckedIsKept {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::stories::Story, *};
+    use super::{super::fixture::Fixture, *};
     use crate::{
         event::ClientEvent,
-        invariants::stories::{named_partition, tag},
+        invariants::fixture::{named_partition, tag},
     };
 
     #[test]
-    fn an_acknowledged_record_that_the_drain_does_not_read_is_found() {
-        let end = End { drained: true, ..End::default() };
-        let story = || Story::new(AckedIsKept).acknowledged(1, 5).acknowledged(2, 6);
-        assert!(story().polled(1, 5, ClientEvent::DRAIN).polled(2, 6, ClientEvent::DRAIN).end(&end).is_ok());
-        assert!(story().polled(1, 5, ClientEvent::DRAIN).polled(2, 6, 0).end(&end).is_err());
+    fn check_fails_when_drain_misses_acknowledged_record() {
+        let end = RunEnd { drained: true, ..RunEnd::default() };
+        let fixture = || Fixture::new(AckedIsKept).acknowledged(1, 5).acknowledged(2, 6);
+        assert!(fixture().polled(1, 5, ClientEvent::DRAIN).polled(2, 6, ClientEvent::DRAIN).end(&end).is_ok());
+        assert!(fixture().polled(1, 5, ClientEvent::DRAIN).polled(2, 6, 0).end(&end).is_err());
     }
 
     #[test]
-    fn lost_record_that_was_acknowledged_without_an_offset_is_found() {
-        let end = End { drained: true, ..End::default() };
+    fn check_fails_when_record_acknowledged_without_offset_is_lost() {
+        let end = RunEnd { drained: true, ..RunEnd::default() };
         let acknowledged = |safe| {
             let event = ClientEvent::SendAcknowledged { to: named_partition(), tag: tag(1), offset: None, safe };
-            Story::new(AckedIsKept).invoked(1).client(event)
+            Fixture::new(AckedIsKept).invoked(1).client(event)
         };
         assert!(acknowledged(true).end(&end).is_err());
         assert!(acknowledged(true).polled(1, 5, ClientEvent::DRAIN).end(&end).is_ok());
@@ -67,10 +68,10 @@ mod tests {
     }
 
     #[test]
-    fn lost_record_of_a_producer_without_idempotence_is_found() {
-        let end = End { drained: true, ..End::default() };
+    fn check_fails_when_record_of_non_idempotent_producer_is_lost() {
+        let end = RunEnd { drained: true, ..RunEnd::default() };
         let sent = ClientEvent::SendInvoked { to: named_partition(), tag: tag(1), safe: false, keyed: None };
-        let fixture = || Story::new(AckedIsKept).client(sent.clone()).acknowledged(1, 5);
+        let fixture = || Fixture::new(AckedIsKept).client(sent.clone()).acknowledged(1, 5);
         assert!(fixture().end(&end).is_err());
         assert!(fixture().polled(1, 5, ClientEvent::DRAIN).end(&end).is_ok());
     }

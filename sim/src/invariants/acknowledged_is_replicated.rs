@@ -4,7 +4,7 @@
 use super::Invariant;
 use crate::{
     ledger::{Ledger, Replica},
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use protocol::ids::BrokerId;
@@ -17,16 +17,16 @@ impl Invariant for AcknowledgedIsReplicated {
         "acknowledged_is_replicated"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "20: what acks=all acknowledges is below the high watermark and on enough replicas"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let Fact::Replica(ReplicaEvent::Acknowledged {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Replica(ReplicaEvent::Acknowledged {
             partition,
             leader_epoch,
             base_offset,
@@ -34,28 +34,32 @@ impl Invariant for AcknowledgedIsReplicated {
             acks,
             high_watermark,
             duplicate,
-        }) = observed.fact
+        }) = observed.event
         else {
             return Ok(());
         };
         let leader = observed.broker;
-        let told = |why: String| Err(format!("{partition}: leader {leader} acknowledged offset {base_offset}, {why}"));
-        let Some(replica) = ledger.replica(leader, *partition) else { return told("and has no log".into()) };
+        let violation =
+            |reason: String| Err(format!("{partition}: leader {leader} acknowledged offset {base_offset}, {reason}"));
+        let Some(replica) = ledger.replica(leader, *partition) else { return violation("and has no log".into()) };
         // A coordinator waits for its last record, which may be anywhere in a batch.
-        let batch = replica.log.holding(*base_offset);
+        let batch = replica.log.containing(*base_offset);
         // Producer state outlives retention: a leader recognizes the retry of a batch that was deleted before it copied the log.
         let is_deleted = ledger.deleted.get(partition).is_some_and(|deleted| deleted > last_offset);
         if batch.is_none() && !(*duplicate && is_deleted && replica.log_start_offset > *last_offset) {
-            return told("which is not in its log".into());
+            return violation("which is not in its log".into());
         }
         if *acks != -1 {
             return Ok(());
         }
         if high_watermark <= last_offset {
-            return told(format!("and its high watermark is {high_watermark}"));
+            return violation(format!("and its high watermark is {high_watermark}"));
         }
         if replica.leading != Some(*leader_epoch) {
-            return told(format!("appended in leader epoch {leader_epoch}, and it leads {:?} now", replica.leading));
+            return violation(format!(
+                "appended in leader epoch {leader_epoch}, and it leads {:?} now",
+                replica.leading
+            ));
         }
         // Whoever has heard that the topic is deleted has no copy any more.
         if ledger.is_topic_deleted(*partition) {
@@ -66,15 +70,15 @@ impl Invariant for AcknowledgedIsReplicated {
         // A replica that lost what it held after the leader had counted it is within the fault budget, and counts: by a power
         // loss, or because recovery cut its log at a corrupt batch.
         let holds = |(id, other): &(&BrokerId, &Replica)| {
-            (other.damaged && *last_offset < other.lost_below)
-                || ledger.lost_by_rot(**id, *partition, *last_offset)
-                || other.log.holding(*base_offset).is_some_and(|held| held.crc == batch.crc)
+            (other.lost_data && *last_offset < other.lost_below)
+                || ledger.lost_to_corruption(**id, *partition, *last_offset)
+                || other.log.containing(*base_offset).is_some_and(|held| held.crc == batch.crc)
         };
         let replicas = ledger.nodes.iter().filter_map(|(id, node)| Some((id, node.replicas.get(partition)?)));
         let holders = replicas.filter(holds).count();
-        let needed = ledger.min_isr.get(partition).copied().unwrap_or(1).max(ledger.in_sync_at_least(*partition));
+        let needed = ledger.min_isr.get(partition).copied().unwrap_or(1).max(ledger.min_isr_lower_bound(*partition));
         if holders < needed {
-            return told(format!("which is on {holders} replicas of the {needed} that it needs"));
+            return violation(format!("which is on {holders} replicas of the {needed} that it needs"));
         }
         Ok(())
     }
@@ -83,13 +87,13 @@ impl Invariant for AcknowledgedIsReplicated {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, orders},
+        super::fixture::{Fixture, orders},
         *,
     };
-    use crate::event::WorldEvent;
+    use crate::event::ClusterEvent;
     use metadata::record::Record;
     use protocol::ids::{LeaderEpoch, Offset};
-    use storage::event::{LogEvent, Origin};
+    use storage::event::{AppendOrigin, LogEvent};
 
     fn acknowledge(leader_epoch: i32, high_watermark: i64) -> ReplicaEvent {
         ReplicaEvent::Acknowledged {
@@ -103,25 +107,26 @@ mod tests {
         }
     }
 
-    fn story() -> Story<AcknowledgedIsReplicated> {
-        let story = Story::new(AcknowledgedIsReplicated).cluster().lead(1, 0, 0).append(1, 0, 0, 9, Origin::Leader);
-        story.append(2, 0, 0, 9, Origin::Follower).high_watermark(1, 0, 1, &[1, 2], &[1, 2])
+    fn fixture() -> Fixture<AcknowledgedIsReplicated> {
+        let fixture =
+            Fixture::new(AcknowledgedIsReplicated).cluster().lead(1, 0, 0).append(1, 0, 0, 9, AppendOrigin::Leader);
+        fixture.append(2, 0, 0, 9, AppendOrigin::Follower).high_watermark(1, 0, 1, &[1, 2], &[1, 2])
     }
 
     #[test]
-    fn an_early_acknowledgement_is_found() {
-        assert!(story().replica(1, acknowledge(0, 1)).verdict.is_ok());
-        assert!(story().replica(1, acknowledge(0, 0)).verdict.is_err());
+    fn check_fails_when_ack_precedes_high_watermark() {
+        assert!(fixture().replica(1, acknowledge(0, 1)).verdict.is_ok());
+        assert!(fixture().replica(1, acknowledge(0, 0)).verdict.is_err());
     }
 
     #[test]
-    fn an_acknowledgement_after_stepping_down_is_found() {
-        assert!(story().lead(1, 2, 1).replica(1, acknowledge(0, 1)).verdict.is_err());
+    fn check_fails_when_ack_is_from_earlier_leader_epoch() {
+        assert!(fixture().lead(1, 2, 1).replica(1, acknowledge(0, 1)).verdict.is_err());
     }
 
     #[test]
-    fn where_a_move_leaves_fewer_replicas_fewer_copies_will_do() {
-        let moved = story().truncate(2, 1, 0).record(Record::PartitionChange {
+    fn check_requires_fewer_copies_after_reassignment_to_fewer_replicas() {
+        let reassigned = fixture().truncate(2, 1, 0).record(Record::PartitionChange {
             topic_id: orders().topic_id,
             partition: orders().partition,
             isr: Some(vec![BrokerId(1)]),
@@ -134,12 +139,12 @@ mod tests {
             removing_replicas: None,
         });
         // The leader has not heard of it.
-        let moved = moved.high_watermark(1, 0, 1, &[1, 2], &[1, 2]);
-        assert!(moved.replica(1, acknowledge(0, 1)).verdict.is_ok());
+        let reassigned = reassigned.high_watermark(1, 0, 1, &[1, 2], &[1, 2]);
+        assert!(reassigned.replica(1, acknowledge(0, 1)).verdict.is_ok());
     }
 
     #[test]
-    fn leader_may_lack_an_acknowledged_batch_only_when_it_is_a_deleted_duplicate() {
+    fn check_allows_batch_missing_on_leader_only_for_deleted_duplicate() {
         let verdict = |deleted_by: i32, duplicate: bool| {
             let deletion = LogEvent::StartAdvanced { partition: orders(), to: Offset(1), kept_bytes: 0 };
             let acknowledged = ReplicaEvent::Acknowledged {
@@ -151,7 +156,7 @@ mod tests {
                 high_watermark: Offset(1),
                 duplicate,
             };
-            story().truncate(1, 1, 0).log(deleted_by, deletion).replica(1, acknowledged).verdict
+            fixture().truncate(1, 1, 0).log(deleted_by, deletion).replica(1, acknowledged).verdict
         };
         assert_eq!(verdict(1, true), Ok(()));
         assert!(verdict(1, false).is_err());
@@ -159,16 +164,16 @@ mod tests {
     }
 
     #[test]
-    fn an_acknowledgement_of_too_few_copies_is_found() {
-        assert!(story().truncate(2, 1, 0).replica(1, acknowledge(0, 1)).verdict.is_err());
+    fn check_fails_when_acked_batch_has_too_few_copies() {
+        assert!(fixture().truncate(2, 1, 0).replica(1, acknowledge(0, 1)).verdict.is_err());
     }
 
     #[test]
-    fn replica_that_lost_power_counts_only_for_what_it_had() {
+    fn check_counts_replica_after_power_loss_only_for_offsets_it_had() {
         let acknowledged = |had: i64| {
-            let fixture = story().append(1, 1, 0, 9, Origin::Leader);
-            let fixture = (0..had).fold(fixture, |fixture, at| fixture.append(3, at, 0, 9, Origin::Follower));
-            let fixture = fixture.world(WorldEvent::Crashed { broker: 3, power: true });
+            let fixture = fixture().append(1, 1, 0, 9, AppendOrigin::Leader);
+            let fixture = (0..had).fold(fixture, |fixture, at| fixture.append(3, at, 0, 9, AppendOrigin::Follower));
+            let fixture = fixture.inject(ClusterEvent::Crashed { broker: 3, power: true });
             let fixture = fixture.high_watermark(1, 0, 2, &[1, 2], &[1, 2]);
             let acknowledged = ReplicaEvent::Acknowledged {
                 partition: orders(),
@@ -186,15 +191,15 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_was_cut_at_a_corrupt_batch_counts() {
-        let rotted = WorldEvent::Rotted { broker: 2, partition: orders(), offset: Offset(0) };
-        assert!(story().world(rotted).truncate(2, 1, 0).replica(1, acknowledge(0, 1)).verdict.is_ok());
+    fn check_counts_replica_truncated_at_corrupt_batch() {
+        let corrupted = ClusterEvent::Corrupted { broker: 2, partition: orders(), offset: Offset(0) };
+        assert!(fixture().inject(corrupted).truncate(2, 1, 0).replica(1, acknowledge(0, 1)).verdict.is_ok());
     }
 
     #[test]
-    fn replica_that_rotted_has_nothing_that_it_never_had() {
-        let rotted = WorldEvent::Rotted { broker: 2, partition: orders(), offset: Offset(0) };
-        let fixture = story().world(rotted).append(1, 1, 0, 9, Origin::Leader);
+    fn check_ignores_corrupt_replica_for_offsets_it_never_had() {
+        let corrupted = ClusterEvent::Corrupted { broker: 2, partition: orders(), offset: Offset(0) };
+        let fixture = fixture().inject(corrupted).append(1, 1, 0, 9, AppendOrigin::Leader);
         let acknowledged = ReplicaEvent::Acknowledged {
             partition: orders(),
             leader_epoch: LeaderEpoch(0),

@@ -7,7 +7,7 @@ use super::Invariant;
 use crate::{
     event::{ClientEvent, RawReply, RawRequest},
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use protocol::error_code::ErrorCode;
 
@@ -19,19 +19,19 @@ impl Invariant for BadRequestsAreRefused {
         "bad_requests_are_refused"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "80: malformed batches and clients' writes to internal topics are refused, and large requests are served"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::CLIENT
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::CLIENT
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let Fact::Client(ClientEvent::RawReplied { at, request, reply }) = observed.fact else { return Ok(()) };
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Client(ClientEvent::RawReplied { at, request, reply }) = observed.event else { return Ok(()) };
         let is_wrong = matches!(
             (request, reply),
-            (_, RawReply::Refused(ErrorCode::UnknownServerError))
+            (_, RawReply::Rejected(ErrorCode::UnknownServerError))
                 | (RawRequest::Batch(_) | RawRequest::ToInternalTopic { .. }, RawReply::Accepted(_))
                 | (
                     RawRequest::ManyGroups(_) | RawRequest::Batch(_) | RawRequest::ToInternalTopic { .. },
@@ -39,7 +39,7 @@ impl Invariant for BadRequestsAreRefused {
                 )
         );
         // Faults delay replies.
-        let is_wrong = is_wrong || (*reply == RawReply::Silent && ledger.faults.is_empty());
+        let is_wrong = is_wrong || (*reply == RawReply::TimedOut && ledger.faults.is_empty());
         if is_wrong { Err(format!("{at}: the leader was sent {request}: {reply}")) } else { Ok(()) }
     }
 }
@@ -47,52 +47,52 @@ impl Invariant for BadRequestsAreRefused {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, named_partition},
+        super::fixture::{Fixture, named_partition},
         *,
     };
-    use crate::event::{BadBatch, Impairs, WorldEvent};
+    use crate::event::{BadBatch, ClusterEvent, Impairment};
     use protocol::ids::Offset;
 
     fn verdict(request: RawRequest, reply: RawReply) -> Result<(), String> {
         let at = named_partition();
-        Story::new(BadRequestsAreRefused).client(ClientEvent::RawReplied { at, request, reply }).verdict
+        Fixture::new(BadRequestsAreRefused).client(ClientEvent::RawReplied { at, request, reply }).verdict
     }
 
     #[test]
-    fn an_accepted_malformed_batch_is_found() {
+    fn check_fails_when_malformed_batch_is_accepted() {
         let request = RawRequest::Batch(BadBatch::KeyLength);
         assert!(verdict(request, RawReply::Accepted(Offset(3))).is_err());
-        assert!(verdict(request, RawReply::Refused(ErrorCode::UnknownServerError)).is_err());
-        assert!(verdict(request, RawReply::Refused(ErrorCode::InvalidRecord)).is_ok());
+        assert!(verdict(request, RawReply::Rejected(ErrorCode::UnknownServerError)).is_err());
+        assert!(verdict(request, RawReply::Rejected(ErrorCode::InvalidRecord)).is_ok());
         assert!(verdict(request, RawReply::Unknown).is_ok());
     }
 
     #[test]
-    fn an_accepted_write_to_an_internal_topic_is_found() {
+    fn check_fails_when_write_to_internal_topic_is_accepted() {
         let request = RawRequest::ToInternalTopic { as_admin: true };
         assert!(verdict(request, RawReply::Accepted(Offset(3))).is_err());
-        assert!(verdict(request, RawReply::Refused(ErrorCode::InvalidTopicException)).is_ok());
+        assert!(verdict(request, RawReply::Rejected(ErrorCode::InvalidTopicException)).is_ok());
         assert!(verdict(RawRequest::FirstSequence, RawReply::Accepted(Offset(3))).is_ok());
     }
 
     #[test]
-    fn a_connection_closed_over_a_large_request_is_found() {
+    fn check_fails_when_large_or_produce_request_closes_connection() {
         assert!(verdict(RawRequest::ManyGroups(10_500), RawReply::Closed).is_err());
-        assert!(verdict(RawRequest::AbsurdCount, RawReply::Closed).is_ok());
+        assert!(verdict(RawRequest::OversizedCount, RawReply::Closed).is_ok());
         assert!(verdict(RawRequest::Batch(BadBatch::KeyLength), RawReply::Closed).is_err());
         assert!(verdict(RawRequest::ToInternalTopic { as_admin: false }, RawReply::Closed).is_err());
     }
 
     #[test]
-    fn silence_is_found_where_no_fault_explains_it() {
-        let silent = || ClientEvent::RawReplied {
+    fn check_fails_when_request_times_out_without_fault() {
+        let timed_out = || ClientEvent::RawReplied {
             at: named_partition(),
             request: RawRequest::Batch(BadBatch::KeyLength),
-            reply: RawReply::Silent,
+            reply: RawReply::TimedOut,
         };
         let fault =
-            WorldEvent::FaultBegan { id: 1, kind: "kill", what: String::new(), impairs: Impairs::Nodes(vec![1]) };
-        assert!(Story::new(BadRequestsAreRefused).client(silent()).verdict.is_err());
-        assert!(Story::new(BadRequestsAreRefused).world(fault).client(silent()).verdict.is_ok());
+            ClusterEvent::FaultBegan { id: 1, kind: "kill", what: String::new(), impairs: Impairment::Nodes(vec![1]) };
+        assert!(Fixture::new(BadRequestsAreRefused).client(timed_out()).verdict.is_err());
+        assert!(Fixture::new(BadRequestsAreRefused).inject(fault).client(timed_out()).verdict.is_ok());
     }
 }

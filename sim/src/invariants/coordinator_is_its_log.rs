@@ -8,10 +8,10 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
-use groups::shard::{Config, GroupShard, Recorded};
+use groups::shard::{GroupCoordinatorConfig, GroupShard, ReplayedState};
 use protocol::ids::{BrokerId, Offset, ProducerId, TopicPartition};
 use std::collections::BTreeSet;
 use storage::event::LogEvent;
@@ -28,23 +28,23 @@ impl Invariant for CoordinatorIsItsLog {
         "coordinator_is_its_log"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "59: a coordinator begins with what was written of its groups, compacted or not"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::LOG
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::LOG
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        if let Fact::Log(LogEvent::Failed { partition, .. }) = observed.fact {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let AnyEvent::Log(LogEvent::Failed { partition, .. }) = observed.event {
             self.failed.insert(*partition);
         }
-        let Fact::Replica(ReplicaEvent::CoordinatorLoaded { partition, end, recorded, .. }) = observed.fact else {
+        let AnyEvent::Replica(ReplicaEvent::CoordinatorLoaded { partition, end, recorded, .. }) = observed.event else {
             return Ok(());
         };
-        let Some(written) = self.written(ledger, observed.broker, *partition, *end) else { return Ok(()) };
-        match recorded.difference(&written) {
+        let Some(expected) = self.replay(ledger, observed.broker, *partition, *end) else { return Ok(()) };
+        match recorded.difference(&expected) {
             Some(difference) => Err(format!(
                 "{} has read {partition} up to {end}, and {difference}, in what was written",
                 observed.broker
@@ -57,8 +57,14 @@ impl Invariant for CoordinatorIsItsLog {
 impl CoordinatorIsItsLog {
     /// What a reading of this replica's log would come to had no cleaner been there. Nothing where it has a batch that may be of a
     /// coordinator and was not reported.
-    fn written(&self, ledger: &Ledger, broker: BrokerId, partition: TopicPartition, end: Offset) -> Option<Recorded> {
-        let mut groups = GroupShard::new(Config::default());
+    fn replay(
+        &self,
+        ledger: &Ledger,
+        broker: BrokerId,
+        partition: TopicPartition,
+        end: Offset,
+    ) -> Option<ReplayedState> {
+        let mut groups = GroupShard::new(GroupCoordinatorConfig::default());
         let log = ledger.replica(broker, partition).map(|replica| replica.log.between(Offset::ZERO, end));
         for batch in log.into_iter().flatten() {
             match ledger.groups.written(partition, batch.leader_epoch, batch.base_offset) {
@@ -67,57 +73,59 @@ impl CoordinatorIsItsLog {
                 None => {}
             }
         }
-        Some(groups.recorded())
+        Some(groups.replayed_state())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, commit, epoch, orders},
+        super::fixture::{Fixture, commit, epoch, orders},
         *,
     };
     use groups::record::Record;
     use protocol::ids::LeaderEpoch;
     use std::sync::Arc;
-    use storage::event::Origin;
+    use storage::event::AppendOrigin;
 
     /// Two batches, of which broker 2 has copied some.
-    fn copied(batches: i64) -> Story<CoordinatorIsItsLog> {
-        let story = Story::new(CoordinatorIsItsLog::default()).cluster();
-        let story = story.groups(0, 1, vec![commit(5, "a")]).groups(1, 1, vec![epoch(3)]);
-        (0..batches).fold(story, |story, at| story.append(2, at, 1, at as u32, Origin::Follower))
+    fn replicated(batches: i64) -> Fixture<CoordinatorIsItsLog> {
+        let fixture = Fixture::new(CoordinatorIsItsLog::default()).cluster();
+        let fixture = fixture.groups(0, 1, vec![commit(5, "a")]).groups(1, 1, vec![epoch(3)]);
+        (0..batches).fold(fixture, |fixture, at| fixture.append(2, at, 1, at as u32, AppendOrigin::Follower))
     }
 
-    fn loads(story: Story<CoordinatorIsItsLog>, end: i64, records: Vec<Record>) -> Result<(), String> {
-        let mut groups = GroupShard::new(Config::default());
+    fn loads(fixture: Fixture<CoordinatorIsItsLog>, end: i64, records: Vec<Record>) -> Result<(), String> {
+        let mut groups = GroupShard::new(GroupCoordinatorConfig::default());
         records.into_iter().for_each(|record| groups.load(record));
         let (partition, leader_epoch) = (orders(), LeaderEpoch(2));
-        let recorded = Arc::new(groups.recorded());
-        story
+        let recorded = Arc::new(groups.replayed_state());
+        fixture
             .replica(2, ReplicaEvent::CoordinatorLoaded { partition, leader_epoch, end: Offset(end), recorded })
             .verdict
     }
 
     #[test]
-    fn a_coordinator_that_begins_with_less_or_with_something_else_is_found() {
-        assert!(loads(copied(2), 2, vec![epoch(3), commit(5, "a")]).is_ok());
-        assert!(loads(copied(1), 1, vec![commit(5, "a")]).is_ok());
-        assert!(loads(copied(2), 2, vec![commit(5, "a")]).is_err());
-        assert!(loads(copied(2), 2, vec![commit(5, "a"), epoch(4)]).is_err());
-        assert!(loads(copied(1), 1, vec![commit(5, "a"), epoch(3)]).is_err());
-        assert!(loads(copied(2), 2, vec![]).is_err());
+    fn check_fails_when_loaded_state_is_incomplete_or_different() {
+        assert!(loads(replicated(2), 2, vec![epoch(3), commit(5, "a")]).is_ok());
+        assert!(loads(replicated(1), 1, vec![commit(5, "a")]).is_ok());
+        assert!(loads(replicated(2), 2, vec![commit(5, "a")]).is_err());
+        assert!(loads(replicated(2), 2, vec![commit(5, "a"), epoch(4)]).is_err());
+        assert!(loads(replicated(1), 1, vec![commit(5, "a"), epoch(3)]).is_err());
+        assert!(loads(replicated(2), 2, vec![]).is_err());
     }
 
     #[test]
-    fn it_is_its_own_log_that_counts() {
+    fn check_compares_loaded_state_with_coordinators_own_log() {
         // The next leader wrote something else there, and another wrote over it again.
-        let story = || copied(1).groups(1, 2, vec![epoch(9)]);
-        assert!(loads(story().append(2, 1, 2, 7, Origin::Follower), 2, vec![commit(5, "a"), epoch(9)]).is_ok());
-        assert!(loads(story().append(2, 1, 1, 1, Origin::Follower), 2, vec![commit(5, "a"), epoch(3)]).is_ok());
-        assert!(loads(story().append(2, 1, 2, 7, Origin::Follower), 2, vec![commit(5, "a"), epoch(3)]).is_err());
+        let fixture = || replicated(1).groups(1, 2, vec![epoch(9)]);
+        assert!(loads(fixture().append(2, 1, 2, 7, AppendOrigin::Follower), 2, vec![commit(5, "a"), epoch(9)]).is_ok());
+        assert!(loads(fixture().append(2, 1, 1, 1, AppendOrigin::Follower), 2, vec![commit(5, "a"), epoch(3)]).is_ok());
+        assert!(
+            loads(fixture().append(2, 1, 2, 7, AppendOrigin::Follower), 2, vec![commit(5, "a"), epoch(3)]).is_err()
+        );
         // A batch that no coordinator has written says nothing, and one whose write has failed may say anything.
-        let unknown = || story().append(2, 1, 3, 7, Origin::Follower);
+        let unknown = || fixture().append(2, 1, 3, 7, AppendOrigin::Follower);
         assert!(loads(unknown(), 2, vec![commit(5, "a")]).is_ok());
         assert!(loads(unknown(), 2, vec![commit(5, "a"), epoch(3)]).is_err());
         let failed = unknown().log(1, LogEvent::Failed { partition: orders(), writing: Offset(2) });

@@ -4,7 +4,7 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 
@@ -16,17 +16,17 @@ impl Invariant for DamageIsNeverInvented {
         "damage_is_never_invented"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "68: a replica is found damaged only where something rotted"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let Fact::Replica(ReplicaEvent::Damaged { partition }) = observed.fact else { return Ok(()) };
-        if ledger.has_rotted(observed.broker, *partition) {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Replica(ReplicaEvent::CorruptionFound { partition }) = observed.event else { return Ok(()) };
+        if ledger.is_corrupt(observed.broker, *partition) {
             return Ok(());
         }
         Err(format!("{partition}: broker {} finds its replica damaged, and nothing rotted there", observed.broker))
@@ -36,21 +36,21 @@ impl Invariant for DamageIsNeverInvented {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, orders},
+        super::fixture::{Fixture, orders},
         *,
     };
-    use crate::event::WorldEvent;
+    use crate::event::ClusterEvent;
     use protocol::ids::Offset;
-    use storage::event::Origin;
+    use storage::event::AppendOrigin;
 
     #[test]
-    fn a_sound_replica_that_is_called_damaged_is_found() {
-        let found = |broker: i32| {
-            let story = Story::new(DamageIsNeverInvented).append(1, 0, 0, 9, Origin::Leader);
-            let story = story.world(WorldEvent::Rotted { broker: 1, partition: orders(), offset: Offset(0) });
-            story.replica(broker, ReplicaEvent::Damaged { partition: orders() }).verdict
+    fn check_fails_when_intact_replica_is_reported_corrupt() {
+        let reports = |broker: i32| {
+            let fixture = Fixture::new(DamageIsNeverInvented).append(1, 0, 0, 9, AppendOrigin::Leader);
+            let fixture = fixture.inject(ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(0) });
+            fixture.replica(broker, ReplicaEvent::CorruptionFound { partition: orders() }).verdict
         };
-        assert!(found(1).is_ok());
-        assert!(found(2).is_err());
+        assert!(reports(1).is_ok());
+        assert!(reports(2).is_err());
     }
 }

@@ -11,7 +11,7 @@ use super::Invariant;
 use crate::{
     event::ClientEvent,
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use protocol::ids::{BrokerId, TopicPartition};
@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
 /// For so long a response may be under way, in nanoseconds.
-const ARRIVES_WITHIN: u64 = 30_000_000_000;
+const IN_FLIGHT_MAX: u64 = 30_000_000_000;
 
 /// See the module.
 #[derive(Default)]
@@ -31,9 +31,9 @@ pub struct DamageIsNeverSent {
 }
 
 impl DamageIsNeverSent {
-    fn is_excused(&self, ledger: &Ledger, partition: TopicPartition) -> bool {
-        let has_rot = self.led.iter().any(|(id, of)| *of == partition && ledger.has_rotted(*id, partition));
-        !has_rot && self.truncated_at.get(&partition).is_some_and(|at| ledger.now <= at + ARRIVES_WITHIN)
+    fn is_exempt(&self, ledger: &Ledger, partition: TopicPartition) -> bool {
+        let is_corrupt = self.led.iter().any(|(id, tp)| *tp == partition && ledger.is_corrupt(*id, partition));
+        !is_corrupt && self.truncated_at.get(&partition).is_some_and(|at| ledger.now <= at + IN_FLIGHT_MAX)
     }
 }
 
@@ -42,21 +42,21 @@ impl Invariant for DamageIsNeverSent {
         "damage_is_never_sent"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "68: what rots on a disk is noticed there, and sent to nobody"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::LOG | Kinds::REPLICA | Kinds::CLIENT
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG | EventKinds::REPLICA | EventKinds::CLIENT
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let (partition, whom) = match observed.fact {
-            Fact::Replica(ReplicaEvent::BecameLeader { partition, .. }) => {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let (partition, receiver) = match observed.event {
+            AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, .. }) => {
                 self.led.insert((observed.broker, *partition));
                 return Ok(());
             }
-            Fact::Log(
+            AnyEvent::Log(
                 LogEvent::Truncated { partition, .. }
                 | LogEvent::Restarted { partition, .. }
                 | LogEvent::Deleted { partition },
@@ -66,16 +66,16 @@ impl Invariant for DamageIsNeverSent {
                 }
                 return Ok(());
             }
-            Fact::Replica(ReplicaEvent::BrokenBatch { partition }) => {
+            AnyEvent::Replica(ReplicaEvent::CorruptBatch { partition }) => {
                 (*partition, format!("broker {}", observed.broker))
             }
-            Fact::Client(ClientEvent::GotDamaged { from, offset }) => {
+            AnyEvent::Client(ClientEvent::PolledCorrupt { from, offset }) => {
                 (from.by_id(), format!("a reader at offset {offset}"))
             }
             _ => return Ok(()),
         };
-        if !self.is_excused(ledger, partition) {
-            return Err(format!("{partition}: {whom} was sent a batch that is not what was written"));
+        if !self.is_exempt(ledger, partition) {
+            return Err(format!("{partition}: {receiver} was sent a batch that is not what was written"));
         }
         Ok(())
     }
@@ -84,43 +84,47 @@ impl Invariant for DamageIsNeverSent {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, named_partition, orders},
+        super::fixture::{Fixture, named_partition, orders},
         *,
     };
-    use crate::event::WorldEvent;
+    use crate::event::ClusterEvent;
     use protocol::ids::Offset;
 
-    fn rotted() -> Story<DamageIsNeverSent> {
-        let story = Story::new(DamageIsNeverSent::default()).cluster();
-        story.world(WorldEvent::Rotted { broker: 1, partition: orders(), offset: Offset(4) })
+    fn corrupted() -> Fixture<DamageIsNeverSent> {
+        let fixture = Fixture::new(DamageIsNeverSent::default()).cluster();
+        fixture.inject(ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(4) })
     }
 
     #[test]
-    fn a_follower_that_got_damage_is_found() {
-        let event = || ReplicaEvent::BrokenBatch { partition: orders() };
-        assert!(rotted().replica(2, event()).verdict.is_err());
-        let sound = || Story::new(DamageIsNeverSent::default()).cluster();
-        assert!(sound().replica(2, event()).verdict.is_err(), "no disk is damaged, and no log was truncated");
-        assert!(sound().lead(1, 1, 0).truncate(1, 1, 0).replica(2, event()).verdict.is_ok());
-        assert!(sound().truncate(3, 1, 0).replica(2, event()).verdict.is_err(), "it never led");
+    fn check_fails_when_follower_receives_corrupt_batch() {
+        let event = || ReplicaEvent::CorruptBatch { partition: orders() };
+        assert!(corrupted().replica(2, event()).verdict.is_err());
+        let intact = || Fixture::new(DamageIsNeverSent::default()).cluster();
+        assert!(intact().replica(2, event()).verdict.is_err(), "no disk is damaged, and no log was truncated");
+        assert!(intact().lead(1, 1, 0).truncate(1, 1, 0).replica(2, event()).verdict.is_ok());
+        assert!(intact().truncate(3, 1, 0).replica(2, event()).verdict.is_err(), "it never led");
     }
 
     #[test]
-    fn truncation_is_no_excuse_where_a_disk_rotted_of_a_replica_that_has_led() {
-        let sent = |rots| {
-            let story =
-                Story::new(DamageIsNeverSent::default()).cluster().lead(1, 1, 0).lead(2, 2, 0).truncate(1, 5, 4);
-            let story = story.world(WorldEvent::Rotted { broker: rots, partition: orders(), offset: Offset(2) });
-            story.replica(3, ReplicaEvent::BrokenBatch { partition: orders() }).verdict
+    fn check_fails_despite_truncation_when_former_leader_is_corrupt() {
+        let sent = |corrupt_broker| {
+            let fixture =
+                Fixture::new(DamageIsNeverSent::default()).cluster().lead(1, 1, 0).lead(2, 2, 0).truncate(1, 5, 4);
+            let fixture = fixture.inject(ClusterEvent::Corrupted {
+                broker: corrupt_broker,
+                partition: orders(),
+                offset: Offset(2),
+            });
+            fixture.replica(3, ReplicaEvent::CorruptBatch { partition: orders() }).verdict
         };
         assert!(sent(1).is_err());
         assert!(sent(3).is_ok(), "it never led");
     }
 
     #[test]
-    fn a_reader_that_got_damage_is_found() {
-        let event = || ClientEvent::GotDamaged { from: named_partition(), offset: Offset(4) };
-        assert!(rotted().client(event()).verdict.is_err());
-        assert!(Story::new(DamageIsNeverSent::default()).cluster().client(event()).verdict.is_err());
+    fn check_fails_when_consumer_receives_corrupt_batch() {
+        let event = || ClientEvent::PolledCorrupt { from: named_partition(), offset: Offset(4) };
+        assert!(corrupted().client(event()).verdict.is_err());
+        assert!(Fixture::new(DamageIsNeverSent::default()).cluster().client(event()).verdict.is_err());
     }
 }

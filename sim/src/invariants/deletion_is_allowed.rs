@@ -5,9 +5,9 @@
 
 use super::Invariant;
 use crate::{
-    event::{ClientEvent, Tag, WorldEvent},
+    event::{ClientEvent, ClusterEvent, RecordTag},
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use metadata::record::{ConfigResource, Record};
@@ -17,21 +17,21 @@ use storage::event::LogEvent;
 
 /// A request to delete records may be carried out for so long after it was sent, in nanoseconds: the client repeats it for 10
 /// seconds, networks and paused brokers delay it.
-const ARRIVES_WITHIN: u64 = 40_000_000_000;
+const IN_FLIGHT_MAX: u64 = 40_000_000_000;
 
 /// See the module.
 #[derive(Default)]
 pub struct DeletionIsAllowed {
     /// How far deletion was ever asked for.
-    asked: BTreeMap<TopicPartition, Offset>,
+    requested: BTreeMap<TopicPartition, Offset>,
     /// An operator asked to delete all committed records: until when that may be carried out.
-    all_until: BTreeMap<TopicPartition, u64>,
+    delete_all_until: BTreeMap<TopicPartition, u64>,
     /// Topics that ever had a retention, with the shortest: brokers learn late that it changed.
     retention: BTreeMap<TopicId, Retention>,
     /// Who must carry out the deletion that was asked for last before it is acknowledged.
-    pending: BTreeMap<TopicPartition, Option<Awaited>>,
+    pending: BTreeMap<TopicPartition, Option<PendingDeletion>>,
     /// When each record was sent of which no acknowledgement is known, in nanoseconds.
-    sent_at: BTreeMap<Tag, u64>,
+    sent_at: BTreeMap<RecordTag, u64>,
     /// When each record was sent that was acknowledged with acks=all and not deleted since.
     kept: BTreeMap<TopicPartition, BTreeMap<Offset, u64>>,
     /// Up to where a broker with an unknown clock has deleted. An acknowledgement from below may still arrive.
@@ -39,13 +39,13 @@ pub struct DeletionIsAllowed {
     /// Where each log begins, in this life of its broker.
     starts: BTreeMap<(BrokerId, TopicPartition), Offset>,
     /// Where each replica that lived through acknowledged deletions must begin if it leads.
-    owed: BTreeMap<(BrokerId, TopicPartition), Offset>,
+    min_start: BTreeMap<(BrokerId, TopicPartition), Offset>,
     /// Up to where any replica has deleted by now.
-    first: BTreeMap<TopicPartition, Offset>,
+    max_deleted: BTreeMap<TopicPartition, Offset>,
     /// The faults that set clocks to another time and are not over.
-    clocks_set: BTreeSet<u32>,
+    clock_jumps: BTreeSet<u32>,
     /// The brokers that started while a clock was wrong: nothing tells them which.
-    misled: BTreeSet<i32>,
+    wrong_clock: BTreeSet<i32>,
 }
 
 /// What a topic keeps at least.
@@ -83,7 +83,7 @@ impl Retention {
 }
 
 /// A deletion that was asked for when every replica's broker knew all metadata.
-struct Awaited {
+struct PendingDeletion {
     /// The epoch of the leader that was asked.
     leader_epoch: LeaderEpoch,
     /// The replicas that have been in sync since, with the epochs of their brokers.
@@ -91,62 +91,62 @@ struct Awaited {
 }
 
 impl DeletionIsAllowed {
-    fn advanced(
+    fn check_start_advanced(
         &mut self,
         ledger: &Ledger,
         broker: BrokerId,
-        of: TopicPartition,
+        tp: TopicPartition,
         (to, kept_bytes): (Offset, u64),
     ) -> Result<(), String> {
-        let committed = ledger.committed.get(&of).map_or(Offset::ZERO, |committed| committed.true_high_watermark);
+        let committed = ledger.committed.get(&tp).map_or(Offset::ZERO, |committed| committed.true_high_watermark);
         if to > committed {
             return Err(format!(
-                "{of}: broker {broker} deletes up to {to}, and offsets from {committed} on are not committed"
+                "{tp}: broker {broker} deletes up to {to}, and offsets from {committed} on are not committed"
             ));
         }
-        let before = self.starts.insert((broker, of), to);
+        let before = self.starts.insert((broker, tp), to);
         if before.is_some_and(|before| before > to) {
-            return Err(format!("{of}: the log start of broker {broker} went back from {before:?} to {to}"));
+            return Err(format!("{tp}: the log start of broker {broker} went back from {before:?} to {to}"));
         }
-        if self.all_until.get(&of).is_some_and(|until| ledger.now <= *until) {
-            self.ask(of, to);
+        if self.delete_all_until.get(&tp).is_some_and(|until| ledger.now <= *until) {
+            self.note_request(tp, to);
         }
-        let asked = self.asked.get(&of).is_some_and(|asked| *asked >= to);
+        let requested = self.requested.get(&tp).is_some_and(|requested| *requested >= to);
         // Topics without a retention of their own have that of their brokers.
-        let brokers_forget = ledger
+        let has_broker_retention = ledger
             .server_properties
             .iter()
             .any(|name| name.starts_with("log.retention.") && name != "log.retention.check.interval.ms");
         // A follower deletes what its leader has deleted, and may keep less: its segments begin elsewhere.
-        let is_first = self.first.get(&of).is_none_or(|first| *first < to);
+        let is_first = self.max_deleted.get(&tp).is_none_or(|max_deleted| *max_deleted < to);
         if is_first {
-            self.first.insert(of, to);
+            self.max_deleted.insert(tp, to);
         }
-        let youngest_ms = self.youngest_deleted(ledger, broker, of, to);
-        if asked || brokers_forget || ledger.image.topic(of.topic_id).is_none() {
+        let youngest_ms = self.youngest_deleted(ledger, broker, tp, to);
+        if requested || has_broker_retention || ledger.image.topic(tp.topic_id).is_none() {
             return Ok(());
         }
-        let retention = self.retention.get(&of.topic_id).copied().unwrap_or_default();
+        let retention = self.retention.get(&tp.topic_id).copied().unwrap_or_default();
         match retention.forbids(is_first.then_some(kept_bytes), youngest_ms) {
-            Some(why) => Err(format!("{of}: broker {broker} deletes up to {to}, {why}")),
+            Some(reason) => Err(format!("{tp}: broker {broker} deletes up to {to}, {reason}")),
             None => Ok(()),
         }
     }
 
     fn client_event(&mut self, ledger: &Ledger, event: &ClientEvent, at: u64) -> Result<(), String> {
         match event {
-            ClientEvent::DeletionInvoked { of, before } => {
-                let Some(of) = ledger.named(of) else { return Ok(()) };
+            ClientEvent::DeletionInvoked { tp, before } => {
+                let Some(tp) = ledger.resolve_name(tp) else { return Ok(()) };
                 match before {
-                    Some(before) => self.ask(of, *before),
-                    None => drop(self.all_until.insert(of, at + ARRIVES_WITHIN)),
+                    Some(before) => self.note_request(tp, *before),
+                    None => drop(self.delete_all_until.insert(tp, at + IN_FLIGHT_MAX)),
                 }
-                self.pending.insert(of, awaited(ledger, of));
+                self.pending.insert(tp, awaited(ledger, tp));
             }
-            ClientEvent::DeletionAcknowledged { of, low_watermark } => {
-                let Some(of) = ledger.named(of) else { return Ok(()) };
-                self.owe(ledger, of, *low_watermark);
-                return self.acknowledged(ledger, of, *low_watermark);
+            ClientEvent::DeletionAcknowledged { tp, low_watermark } => {
+                let Some(tp) = ledger.resolve_name(tp) else { return Ok(()) };
+                self.raise_min_start(ledger, tp, *low_watermark);
+                return self.acknowledged(ledger, tp, *low_watermark);
             }
             ClientEvent::SendInvoked { tag, .. } => drop(self.sent_at.insert(*tag, at)),
             ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), safe: true } => {
@@ -162,26 +162,26 @@ impl DeletionIsAllowed {
     /// The age in milliseconds of the youngest record that the first deletion up to an offset takes. Unknown where clocks have run at
     /// different rates, where the clock of a broker stamped the records that may have been wrong, and for who started with a wrong
     /// one. Whoever's clock is set to another time while it runs has to notice.
-    fn youngest_deleted(&mut self, ledger: &Ledger, broker: BrokerId, of: TopicPartition, to: Offset) -> Option<u64> {
-        let kept = self.kept.entry(of).or_default();
+    fn youngest_deleted(&mut self, ledger: &Ledger, broker: BrokerId, tp: TopicPartition, to: Offset) -> Option<u64> {
+        let kept = self.kept.entry(tp).or_default();
         let rest = kept.split_off(&to);
         let deleted = std::mem::replace(kept, rest);
-        let were_set = ledger.faults.contains_key("clock-jump");
+        let has_jumped = ledger.faults.contains_key("clock-jump");
         let is_unknown = ledger.faults.contains_key("clock-skew")
-            || self.misled.contains(&broker.0)
-            || (were_set && is_stamped_by_leaders(ledger, of));
-        let excused = self.deleted_by_unknown_clock.entry(of).or_default();
+            || self.wrong_clock.contains(&broker.0)
+            || (has_jumped && uses_log_append_time(ledger, tp));
+        let exempt = self.deleted_by_unknown_clock.entry(tp).or_default();
         if is_unknown {
-            *excused = to.max(*excused);
+            *exempt = to.max(*exempt);
         }
-        let sent_at = deleted.range(*excused..).map(|(_, sent_at)| *sent_at).max()?;
+        let sent_at = deleted.range(*exempt..).map(|(_, sent_at)| *sent_at).max()?;
         Some(ledger.now.saturating_sub(sent_at) / 1_000_000)
     }
 
     /// Records before an offset may be deleted from now on.
-    fn ask(&mut self, of: TopicPartition, before: Offset) {
-        let asked = self.asked.entry(of).or_default();
-        *asked = (*asked).max(before);
+    fn note_request(&mut self, tp: TopicPartition, before: Offset) {
+        let requested = self.requested.entry(tp).or_default();
+        *requested = (*requested).max(before);
     }
 
     /// Notes a topic that lets go of records by itself.
@@ -200,30 +200,30 @@ impl DeletionIsAllowed {
     }
 
     /// Who has left the in-sync replicas may come back before it has deleted anything.
-    fn in_sync_changed(&mut self, ledger: &Ledger) {
+    fn isr_changed(&mut self, ledger: &Ledger) {
         let Some((_, Record::PartitionChange { topic_id, partition, isr: Some(isr), .. }, _)) = &ledger.new_record
         else {
             return;
         };
-        let of = TopicPartition { topic_id: *topic_id, partition: *partition };
-        for awaited in self.pending.get_mut(&of).into_iter().flatten() {
+        let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
+        for awaited in self.pending.get_mut(&tp).into_iter().flatten() {
             awaited.in_sync.retain(|replica, _| isr.contains(replica));
         }
     }
 
     /// Whoever was in sync all the while has deleted what the leader says that it has.
-    fn acknowledged(&mut self, ledger: &Ledger, of: TopicPartition, low_watermark: Offset) -> Result<(), String> {
-        let Some(awaited) = self.pending.get_mut(&of).and_then(Option::take) else { return Ok(()) };
-        if ledger.image.partition(of).is_none_or(|state| state.leader_epoch != awaited.leader_epoch) {
+    fn acknowledged(&mut self, ledger: &Ledger, tp: TopicPartition, low_watermark: Offset) -> Result<(), String> {
+        let Some(awaited) = self.pending.get_mut(&tp).and_then(Option::take) else { return Ok(()) };
+        if ledger.image.partition(tp).is_none_or(|state| state.leader_epoch != awaited.leader_epoch) {
             return Ok(());
         }
-        let lives =
-            |replica: &BrokerId, epoch| ledger.nodes.get(replica).is_some_and(|of| of.broker_epoch == Some(epoch));
-        for (replica, _) in awaited.in_sync.into_iter().filter(|(replica, epoch)| lives(replica, *epoch)) {
-            let start = ledger.replica(replica, of).map_or(Offset::ZERO, |replica| replica.log_start_offset);
+        let is_live =
+            |replica: &BrokerId, epoch| ledger.nodes.get(replica).is_some_and(|node| node.broker_epoch == Some(epoch));
+        for (replica, _) in awaited.in_sync.into_iter().filter(|(replica, epoch)| is_live(replica, *epoch)) {
+            let start = ledger.replica(replica, tp).map_or(Offset::ZERO, |replica| replica.log_start_offset);
             if start < low_watermark {
                 return Err(format!(
-                    "{of}: a deletion up to {low_watermark} was acknowledged, and the log of broker {replica}, which was in \
+                    "{tp}: a deletion up to {low_watermark} was acknowledged, and the log of broker {replica}, which was in \
                      sync all the while, begins at {start}"
                 ));
             }
@@ -231,39 +231,39 @@ impl DeletionIsAllowed {
         Ok(())
     }
 
-    fn owe(&mut self, ledger: &Ledger, of: TopicPartition, low_watermark: Offset) {
-        let Some(state) = ledger.image.partition(of) else { return };
-        let begins_at = |leader| ledger.replica(leader, of).map(|replica| replica.log_start_offset);
-        let is_carried_out = ledger.deleted.get(&of).is_some_and(|deleted| *deleted >= low_watermark);
-        if is_carried_out && state.leader.and_then(begins_at).is_some_and(|start| start < low_watermark) {
+    fn raise_min_start(&mut self, ledger: &Ledger, tp: TopicPartition, low_watermark: Offset) {
+        let Some(state) = ledger.image.partition(tp) else { return };
+        let start_of = |leader| ledger.replica(leader, tp).map(|replica| replica.log_start_offset);
+        let is_applied = ledger.deleted.get(&tp).is_some_and(|deleted| *deleted >= low_watermark);
+        if is_applied && state.leader.and_then(start_of).is_some_and(|start| start < low_watermark) {
             // A leader that does not know of its successor carried it out, for itself alone.
             return;
         }
         for replica in state.replicas.iter().filter(|replica| ledger.is_current(**replica)) {
             // Only who is live for the controllers is waited for.
             if ledger.image.is_active(*replica) && state.isr.contains(replica) {
-                let owed = self.owed.entry((*replica, of)).or_default();
-                *owed = (*owed).max(low_watermark);
+                let min_start = self.min_start.entry((*replica, tp)).or_default();
+                *min_start = (*min_start).max(low_watermark);
             }
         }
     }
 }
 
 /// Whether the records of a topic have the time of whoever appended them.
-fn is_stamped_by_leaders(ledger: &Ledger, of: TopicPartition) -> bool {
-    let topic = ledger.image.topic(of.topic_id).map(|topic| ConfigResource::Topic(topic.name.to_string()));
+fn uses_log_append_time(ledger: &Ledger, tp: TopicPartition) -> bool {
+    let topic = ledger.image.topic(tp.topic_id).map(|topic| ConfigResource::Topic(topic.name.to_string()));
     let own = topic.and_then(|topic| ledger.image.configs.get(&topic, "message.timestamp.type"));
     own == Some("LogAppendTime") || ledger.server_properties.contains("log.message.timestamp.type")
 }
 
 /// Who must carry out a deletion that is being asked for. Not known while a broker lags behind: it may be the one that is asked, and
 /// count on others than those who are in sync.
-fn awaited(ledger: &Ledger, of: TopicPartition) -> Option<Awaited> {
-    let state = ledger.image.partition(of)?;
-    let knows_all = state.replicas.iter().all(|replica| ledger.has_all_metadata(*replica));
+fn awaited(ledger: &Ledger, tp: TopicPartition) -> Option<PendingDeletion> {
+    let state = ledger.image.partition(tp)?;
+    let is_up_to_date = state.replicas.iter().all(|replica| ledger.has_all_metadata(*replica));
     let epoch = |replica: &BrokerId| Some((*replica, ledger.nodes.get(replica)?.broker_epoch?));
     let in_sync = state.isr.iter().filter(|replica| ledger.is_current(**replica)).filter_map(epoch).collect();
-    knows_all.then_some(Awaited { leader_epoch: state.leader_epoch, in_sync })
+    is_up_to_date.then_some(PendingDeletion { leader_epoch: state.leader_epoch, in_sync })
 }
 
 impl Invariant for DeletionIsAllowed {
@@ -271,76 +271,76 @@ impl Invariant for DeletionIsAllowed {
         "deletion_is_allowed"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "62: what is deleted is committed and not retained, and stays deleted"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::LOG | Kinds::REPLICA | Kinds::CONTROLLER | Kinds::CLIENT | Kinds::WORLD
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG | EventKinds::REPLICA | EventKinds::CONTROLLER | EventKinds::CLIENT | EventKinds::SIMULATOR
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let broker = observed.broker;
         self.config_changed(ledger);
-        self.in_sync_changed(ledger);
-        match observed.fact {
-            Fact::Client(event) => self.client_event(ledger, event, observed.at),
-            Fact::World(WorldEvent::Started { broker }) => {
-                self.starts.retain(|(of, _), _| of.0 != *broker);
-                match self.clocks_set.is_empty() {
-                    true => drop(self.misled.remove(broker)),
-                    false => drop(self.misled.insert(*broker)),
+        self.isr_changed(ledger);
+        match observed.event {
+            AnyEvent::Client(event) => self.client_event(ledger, event, observed.at),
+            AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
+                self.starts.retain(|(id, _), _| id.0 != *broker);
+                match self.clock_jumps.is_empty() {
+                    true => drop(self.wrong_clock.remove(broker)),
+                    false => drop(self.wrong_clock.insert(*broker)),
                 }
                 Ok(())
             }
-            Fact::World(WorldEvent::FaultBegan { id, kind: "clock-jump", .. }) => {
-                self.clocks_set.insert(*id);
+            AnyEvent::Simulator(ClusterEvent::FaultBegan { id, kind: "clock-jump", .. }) => {
+                self.clock_jumps.insert(*id);
                 Ok(())
             }
-            Fact::World(WorldEvent::FaultEnded { id, .. }) => {
-                self.clocks_set.remove(id);
+            AnyEvent::Simulator(ClusterEvent::FaultEnded { id, .. }) => {
+                self.clock_jumps.remove(id);
                 Ok(())
             }
             // A clean stop writes down where the logs begin.
-            Fact::World(
-                WorldEvent::Crashed { broker, .. }
-                | WorldEvent::DiskReplaced { broker }
-                | WorldEvent::DiskChanged { broker, .. },
+            AnyEvent::Simulator(
+                ClusterEvent::Crashed { broker, .. }
+                | ClusterEvent::DiskReplaced { broker }
+                | ClusterEvent::DiskChanged { broker, .. },
             ) => {
-                self.starts.retain(|(of, _), _| of.0 != *broker);
-                self.owed.retain(|(of, _), _| of.0 != *broker);
+                self.starts.retain(|(id, _), _| id.0 != *broker);
+                self.min_start.retain(|(id, _), _| id.0 != *broker);
                 Ok(())
             }
             // The log of a follower may end before it began: it follows a leader that lacks what was deleted.
-            Fact::Log(LogEvent::Truncated { partition, to, .. }) => {
+            AnyEvent::Log(LogEvent::Truncated { partition, to, .. }) => {
                 self.starts.remove(&(broker, *partition));
-                if let Some(owed) = self.owed.get_mut(&(broker, *partition)) {
-                    *owed = (*owed).min(*to);
+                if let Some(min_start) = self.min_start.get_mut(&(broker, *partition)) {
+                    *min_start = (*min_start).min(*to);
                 }
                 Ok(())
             }
-            Fact::Log(LogEvent::StartAdvanced { partition, to, kept_bytes }) => {
-                self.advanced(ledger, broker, *partition, (*to, *kept_bytes))
+            AnyEvent::Log(LogEvent::StartAdvanced { partition, to, kept_bytes }) => {
+                self.check_start_advanced(ledger, broker, *partition, (*to, *kept_bytes))
             }
-            Fact::Log(LogEvent::Restarted { partition, at })
+            AnyEvent::Log(LogEvent::Restarted { partition, at })
                 if *at > ledger.deleted.get(partition).copied().unwrap_or(Offset::ZERO) =>
             {
                 Err(format!("{partition}: broker {broker} begins its log at {at}, and no replica deleted up to there"))
             }
-            Fact::Log(LogEvent::Restarted { partition, .. } | LogEvent::Deleted { partition }) => {
+            AnyEvent::Log(LogEvent::Restarted { partition, .. } | LogEvent::Deleted { partition }) => {
                 self.starts.remove(&(broker, *partition));
-                self.owed.remove(&(broker, *partition));
+                self.min_start.remove(&(broker, *partition));
                 Ok(())
             }
-            Fact::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch_start_offset, .. }) => {
+            AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch_start_offset, .. }) => {
                 // After an unclean election, new records take the offsets of deleted ones.
-                if let Some(excused) = self.deleted_by_unknown_clock.get_mut(partition) {
-                    *excused = (*excused).min(*leader_epoch_start_offset);
+                if let Some(exempt) = self.deleted_by_unknown_clock.get_mut(partition) {
+                    *exempt = (*exempt).min(*leader_epoch_start_offset);
                 }
                 let start = ledger.replica(broker, *partition).map_or(Offset::ZERO, |replica| replica.log_start_offset);
-                match self.owed.get(&(broker, *partition)) {
-                    Some(owed) if start < *owed => Err(format!(
-                        "{partition}: records before {owed} were deleted on every live replica, and broker {broker} leads \
+                match self.min_start.get(&(broker, *partition)) {
+                    Some(min_start) if start < *min_start => Err(format!(
+                        "{partition}: records before {min_start} were deleted on every live replica, and broker {broker} leads \
                          with those from {start} on"
                     )),
                     _ => Ok(()),
@@ -354,11 +354,11 @@ impl Invariant for DeletionIsAllowed {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, elected, in_sync, named, orders},
+        super::fixture::{Fixture, elected, in_sync, orders, orders_name},
         *,
     };
-    use crate::event::Impairs;
-    use storage::event::Origin;
+    use crate::event::Impairment;
+    use storage::event::AppendOrigin;
 
     fn to(offset: i64) -> LogEvent {
         leaves(offset, 0)
@@ -375,26 +375,26 @@ mod tests {
     }
 
     /// Three records, of which two are committed.
-    fn three_records() -> Story<DeletionIsAllowed> {
-        let fixture = Story::new(DeletionIsAllowed::default()).cluster();
-        let fixture = (0..3).fold(fixture, |fixture, offset| fixture.append(1, offset, 0, 9, Origin::Leader));
+    fn three_records() -> Fixture<DeletionIsAllowed> {
+        let fixture = Fixture::new(DeletionIsAllowed::default()).cluster();
+        let fixture = (0..3).fold(fixture, |fixture, offset| fixture.append(1, offset, 0, 9, AppendOrigin::Leader));
         fixture.high_watermark(1, 0, 2, &[1, 2], &[1, 2])
     }
 
-    fn asked(before: Option<i64>) -> Story<DeletionIsAllowed> {
-        three_records().client(ClientEvent::DeletionInvoked { of: named(), before: before.map(Offset) })
+    fn requested(before: Option<i64>) -> Fixture<DeletionIsAllowed> {
+        three_records().client(ClientEvent::DeletionInvoked { tp: orders_name(), before: before.map(Offset) })
     }
 
     #[test]
-    fn a_deletion_that_nobody_asked_for_is_found() {
-        assert!(asked(Some(2)).log(1, to(2)).verdict.is_ok());
-        assert!(asked(Some(1)).log(1, to(2)).verdict.is_err());
+    fn check_fails_when_deletion_has_no_request_or_retention() {
+        assert!(requested(Some(2)).log(1, to(2)).verdict.is_ok());
+        assert!(requested(Some(1)).log(1, to(2)).verdict.is_err());
         assert!(three_records().log(1, to(1)).verdict.is_err());
         assert!(three_records().record(retention("retention.ms", "100")).log(1, to(1)).verdict.is_ok());
     }
 
     #[test]
-    fn deletion_that_leaves_less_than_retention_bytes_is_found() {
+    fn check_fails_when_deletion_leaves_less_than_retention_bytes() {
         let deletes =
             |kept_bytes| three_records().record(retention("retention.bytes", "1000")).log(1, leaves(1, kept_bytes));
         assert!(deletes(1000).verdict.is_ok());
@@ -405,41 +405,44 @@ mod tests {
     }
 
     /// Everyone knows who is in sync when a deletion is asked for, which broker 1 carries out.
-    fn awaited() -> Story<DeletionIsAllowed> {
+    fn awaited() -> Fixture<DeletionIsAllowed> {
         let fixture = three_records();
         let next = fixture.ledger.image.offset();
-        let knows = |fixture: Story<_>, id| fixture.replica(id, ReplicaEvent::MetadataSnapshot { next, digest: 0 });
-        let fixture = (1..=3).fold(fixture, knows);
-        fixture.client(ClientEvent::DeletionInvoked { of: named(), before: Some(Offset(2)) }).log(1, to(2))
+        let catch_up =
+            |fixture: Fixture<_>, id| fixture.replica(id, ReplicaEvent::MetadataSnapshot { next, digest: 0 });
+        let fixture = (1..=3).fold(fixture, catch_up);
+        fixture.client(ClientEvent::DeletionInvoked { tp: orders_name(), before: Some(Offset(2)) }).log(1, to(2))
     }
 
     #[test]
-    fn deletion_that_is_acknowledged_before_an_in_sync_replica_has_deleted_is_found() {
-        let acknowledge = |fixture: Story<_>| {
-            fixture.client(ClientEvent::DeletionAcknowledged { of: named(), low_watermark: Offset(2) }).verdict
+    fn check_fails_when_deletion_is_acknowledged_before_isr_member_applies_it() {
+        let acknowledge = |fixture: Fixture<_>| {
+            fixture.client(ClientEvent::DeletionAcknowledged { tp: orders_name(), low_watermark: Offset(2) }).verdict
         };
         assert!(acknowledge(awaited().log(2, to(2)).log(3, to(2))).is_ok());
         assert!(acknowledge(awaited().log(2, to(2))).is_err());
-        let refused = ClientEvent::DeletionInvoked { of: named(), before: Some(Offset(9)) };
-        let asks_again = ClientEvent::DeletionInvoked { of: named(), before: Some(Offset(2)) };
+        let out_of_range = ClientEvent::DeletionInvoked { tp: orders_name(), before: Some(Offset(9)) };
+        let retry = ClientEvent::DeletionInvoked { tp: orders_name(), before: Some(Offset(2)) };
         let again = awaited().log(2, to(2)).record(in_sync(&[1, 2])).record(in_sync(&[1, 2, 3]));
         let next = again.ledger.image.offset();
-        let knows = |fixture: Story<_>, id| fixture.replica(id, ReplicaEvent::MetadataSnapshot { next, digest: 0 });
-        let again = (1..=3).fold(again, knows).client(refused).client(asks_again);
+        let catch_up =
+            |fixture: Fixture<_>, id| fixture.replica(id, ReplicaEvent::MetadataSnapshot { next, digest: 0 });
+        let again = (1..=3).fold(again, catch_up).client(out_of_range).client(retry);
         assert!(acknowledge(again).is_err());
         // One that was out of sync in between begins where it began when it comes back.
         assert!(acknowledge(awaited().log(2, to(2)).record(in_sync(&[1, 2])).record(in_sync(&[1, 2, 3]))).is_ok());
-        assert!(acknowledge(awaited().log(2, to(2)).world(WorldEvent::Crashed { broker: 3, power: false })).is_ok());
+        assert!(acknowledge(awaited().log(2, to(2)).inject(ClusterEvent::Crashed { broker: 3, power: false })).is_ok());
     }
 
     #[test]
-    fn replica_that_was_stopped_cleanly_leads_with_nothing_that_was_deleted() {
+    fn check_fails_when_leader_has_deleted_records_after_clean_restart() {
         let begins_at = |offset| {
-            let acknowledged = ClientEvent::DeletionAcknowledged { of: named(), low_watermark: Offset(2) };
-            let deleted = asked(Some(2)).log(1, to(2)).log(2, to(2)).client(acknowledged);
-            let restarted = deleted.world(WorldEvent::Stopped { broker: 2 }).world(WorldEvent::Started { broker: 2 });
+            let acknowledged = ClientEvent::DeletionAcknowledged { tp: orders_name(), low_watermark: Offset(2) };
+            let deleted = requested(Some(2)).log(1, to(2)).log(2, to(2)).client(acknowledged);
+            let restarted =
+                deleted.inject(ClusterEvent::Stopped { broker: 2 }).inject(ClusterEvent::Started { broker: 2 });
             let (log_start_offset, log_end_offset) = (Offset(offset), Offset(3));
-            let opened = LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, cut_bytes: 0 };
+            let opened = LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, truncated_bytes: 0 };
             restarted.log(2, opened).lead(2, 1, 3).verdict
         };
         assert!(begins_at(2).is_ok());
@@ -447,14 +450,14 @@ mod tests {
     }
 
     #[test]
-    fn deletion_of_newer_records_long_after_all_were_deleted_is_found() {
-        let deletes = |broker, offset| asked(None).log(1, to(1)).wait(60).log(broker, to(offset)).verdict;
+    fn check_fails_when_newer_records_are_deleted_long_after_delete_all() {
+        let deletes = |broker, offset| requested(None).log(1, to(1)).wait(60).log(broker, to(offset)).verdict;
         assert!(deletes(2, 1).is_ok());
         assert!(deletes(1, 2).is_err());
     }
 
     #[test]
-    fn deletion_of_records_younger_than_the_retention_is_found() {
+    fn check_fails_when_deleted_records_are_younger_than_retention_ms() {
         let deletes = |after_s| {
             three_records()
                 .record(retention("retention.ms", "5000"))
@@ -469,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn topic_has_the_retention_of_its_brokers() {
+    fn check_allows_deletion_under_broker_default_retention() {
         let deletes = |property: &str| {
             let mut fixture = three_records();
             fixture.ledger.server_properties.insert(property.into());
@@ -480,46 +483,47 @@ mod tests {
     }
 
     #[test]
-    fn a_deletion_of_what_is_not_committed_is_found() {
-        assert!(asked(None).log(1, to(2)).verdict.is_ok());
-        assert!(asked(None).log(1, to(3)).verdict.is_err());
+    fn check_fails_when_uncommitted_records_are_deleted() {
+        assert!(requested(None).log(1, to(2)).verdict.is_ok());
+        assert!(requested(None).log(1, to(3)).verdict.is_err());
     }
 
     #[test]
-    fn replica_that_begins_after_records_that_were_not_deleted_is_found() {
-        let begins = |fixture: Story<_>| fixture.log(2, LogEvent::Restarted { partition: orders(), at: Offset(2) });
-        assert!(begins(asked(Some(2)).log(1, to(2))).verdict.is_ok());
-        assert!(begins(asked(Some(2)).log(1, to(1))).verdict.is_err());
+    fn check_fails_when_log_is_reset_past_undeleted_records() {
+        let begins = |fixture: Fixture<_>| fixture.log(2, LogEvent::Restarted { partition: orders(), at: Offset(2) });
+        assert!(begins(requested(Some(2)).log(1, to(2))).verdict.is_ok());
+        assert!(begins(requested(Some(2)).log(1, to(1))).verdict.is_err());
     }
 
     #[test]
-    fn a_log_start_that_goes_back_is_found() {
-        assert!(asked(None).log(1, to(2)).log(1, to(1)).verdict.is_err());
+    fn check_fails_when_log_start_offset_decreases() {
+        assert!(requested(None).log(1, to(2)).log(1, to(1)).verdict.is_err());
     }
 
     #[test]
-    fn a_leader_that_still_has_what_was_deleted_is_found() {
-        let acknowledged = ClientEvent::DeletionAcknowledged { of: named(), low_watermark: Offset(2) };
-        let fixture = asked(Some(2)).log(1, to(2)).client(acknowledged);
+    fn check_fails_when_new_leader_still_has_deleted_records() {
+        let acknowledged = ClientEvent::DeletionAcknowledged { tp: orders_name(), low_watermark: Offset(2) };
+        let fixture = requested(Some(2)).log(1, to(2)).client(acknowledged);
         assert!(fixture.lead(2, 1, 3).verdict.is_err());
-        let acknowledged = ClientEvent::DeletionAcknowledged { of: named(), low_watermark: Offset(2) };
-        assert!(asked(Some(2)).log(1, to(2)).log(2, to(2)).client(acknowledged).lead(2, 1, 3).verdict.is_ok());
-        let acknowledged = ClientEvent::DeletionAcknowledged { of: named(), low_watermark: Offset(2) };
-        let by_a_former_leader = asked(Some(2)).record(elected(2, None)).log(1, to(2)).client(acknowledged);
+        let acknowledged = ClientEvent::DeletionAcknowledged { tp: orders_name(), low_watermark: Offset(2) };
+        assert!(requested(Some(2)).log(1, to(2)).log(2, to(2)).client(acknowledged).lead(2, 1, 3).verdict.is_ok());
+        let acknowledged = ClientEvent::DeletionAcknowledged { tp: orders_name(), low_watermark: Offset(2) };
+        let by_a_former_leader = requested(Some(2)).record(elected(2, None)).log(1, to(2)).client(acknowledged);
         assert!(by_a_former_leader.lead(2, 1, 3).verdict.is_ok());
-        let acknowledged = ClientEvent::DeletionAcknowledged { of: named(), low_watermark: Offset(2) };
-        let by_no_broker = asked(Some(2)).record(elected(2, None)).client(acknowledged);
+        let acknowledged = ClientEvent::DeletionAcknowledged { tp: orders_name(), low_watermark: Offset(2) };
+        let by_no_broker = requested(Some(2)).record(elected(2, None)).client(acknowledged);
         assert!(by_no_broker.lead(2, 1, 3).verdict.is_err());
     }
 
     #[test]
-    fn deletion_of_young_records_for_a_clock_that_was_set_ahead_is_found() {
+    fn check_fails_when_running_broker_deletes_young_records_after_clock_jump() {
         let deletes = |restarts: bool| {
             let kind = "clock-jump";
-            let jump = WorldEvent::FaultBegan { id: 1, kind, what: String::new(), impairs: Impairs::Nodes(vec![]) };
+            let jump =
+                ClusterEvent::FaultBegan { id: 1, kind, what: String::new(), impairs: Impairment::Nodes(vec![]) };
             let fixture =
-                three_records().record(retention("retention.ms", "5000")).invoked(1).acknowledged(1, 0).world(jump);
-            let fixture = if restarts { fixture.world(WorldEvent::Started { broker: 1 }) } else { fixture };
+                three_records().record(retention("retention.ms", "5000")).invoked(1).acknowledged(1, 0).inject(jump);
+            let fixture = if restarts { fixture.inject(ClusterEvent::Started { broker: 1 }) } else { fixture };
             fixture.wait(1).log(1, to(1)).verdict
         };
         assert!(deletes(false).is_err());
@@ -527,12 +531,13 @@ mod tests {
     }
 
     #[test]
-    fn follower_may_delete_a_young_record_when_a_leader_with_a_wrong_clock_did_before_the_acknowledgement() {
+    fn check_allows_follower_to_repeat_deletion_by_leader_with_wrong_clock() {
         let follower_deletes = |up_to, new_leader_end| {
             let kind = "clock-jump";
-            let jump = WorldEvent::FaultBegan { id: 1, kind, what: String::new(), impairs: Impairs::Nodes(vec![]) };
-            let fixture = three_records().record(retention("retention.ms", "5000")).invoked(1).invoked(2).world(jump);
-            let fixture = fixture.world(WorldEvent::Started { broker: 1 }).log(1, to(1)).lead(3, 1, new_leader_end);
+            let jump =
+                ClusterEvent::FaultBegan { id: 1, kind, what: String::new(), impairs: Impairment::Nodes(vec![]) };
+            let fixture = three_records().record(retention("retention.ms", "5000")).invoked(1).invoked(2).inject(jump);
+            let fixture = fixture.inject(ClusterEvent::Started { broker: 1 }).log(1, to(1)).lead(3, 1, new_leader_end);
             fixture.acknowledged(1, 0).acknowledged(2, 1).log(2, to(up_to)).verdict
         };
         assert!(follower_deletes(1, 2).is_ok());

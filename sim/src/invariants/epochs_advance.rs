@@ -4,9 +4,9 @@
 
 use super::Invariant;
 use crate::{
-    event::WorldEvent,
+    event::ClusterEvent,
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use metadata::record::Record;
@@ -21,7 +21,7 @@ pub struct EpochsAdvance {
 }
 
 impl EpochsAdvance {
-    fn replica(
+    fn check_replica(
         &mut self,
         broker: BrokerId,
         partition: TopicPartition,
@@ -35,17 +35,17 @@ impl EpochsAdvance {
         }
     }
 
-    fn record(ledger: &Ledger) -> Result<(), String> {
+    fn check_record(ledger: &Ledger) -> Result<(), String> {
         let Some((offset, Record::PartitionChange { topic_id, partition, .. }, before)) = &ledger.new_record else {
             return Ok(());
         };
-        let of = TopicPartition { topic_id: *topic_id, partition: *partition };
-        let (Some(before), Some(after)) = (before.partition(of), ledger.image.partition(of)) else {
-            return Err(format!("metadata offset {offset} changes {of}, which does not exist"));
+        let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
+        let (Some(before), Some(after)) = (before.partition(tp), ledger.image.partition(tp)) else {
+            return Err(format!("metadata offset {offset} changes {tp}, which does not exist"));
         };
         if after.partition_epoch != before.partition_epoch.next() {
             return Err(format!(
-                "{of}: partition epoch went from {} to {} at metadata offset {offset}",
+                "{tp}: partition epoch went from {} to {} at metadata offset {offset}",
                 before.partition_epoch, after.partition_epoch
             ));
         }
@@ -53,7 +53,7 @@ impl EpochsAdvance {
         let kept = after.leader_epoch == before.leader_epoch;
         if !bumped && (!kept || before.leader != after.leader) {
             return Err(format!(
-                "{of}: leader {:?} epoch {} became leader {:?} epoch {} at metadata offset {offset}",
+                "{tp}: leader {:?} epoch {} became leader {:?} epoch {} at metadata offset {offset}",
                 before.leader, before.leader_epoch, after.leader, after.leader_epoch
             ));
         }
@@ -66,24 +66,24 @@ impl Invariant for EpochsAdvance {
         "epochs_advance"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "6: partition epochs rise by one with each change, leader epochs with each leader"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::CONTROLLER | Kinds::WORLD
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CONTROLLER | EventKinds::SIMULATOR
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        match observed.fact {
-            Fact::World(WorldEvent::Started { broker }) => {
-                self.on_replica.retain(|(of, _), _| *of != BrokerId(*broker));
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
+                self.on_replica.retain(|(id, _), _| *id != BrokerId(*broker));
                 Ok(())
             }
-            Fact::Replica(ReplicaEvent::BecameFollower { partition, leader_epoch, .. }) => {
-                self.replica(observed.broker, *partition, *leader_epoch)
+            AnyEvent::Replica(ReplicaEvent::BecameFollower { partition, leader_epoch, .. }) => {
+                self.check_replica(observed.broker, *partition, *leader_epoch)
             }
-            Fact::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch, .. }) => {
+            AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch, .. }) => {
                 let first = *self.leaders.entry((*partition, *leader_epoch)).or_insert(observed.broker);
                 if first != observed.broker {
                     let second = observed.broker;
@@ -91,26 +91,26 @@ impl Invariant for EpochsAdvance {
                         "{partition}: brokers {first} and {second} both lead in leader epoch {leader_epoch}"
                     ));
                 }
-                self.replica(observed.broker, *partition, *leader_epoch)
+                self.check_replica(observed.broker, *partition, *leader_epoch)
             }
-            _ => Self::record(ledger),
+            _ => Self::check_record(ledger),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{super::stories::Story, *};
+    use super::{super::fixture::Fixture, *};
 
     #[test]
-    fn a_leader_epoch_that_goes_back_is_found() {
-        let story = || Story::new(EpochsAdvance::default()).cluster().lead(1, 3, 0);
-        assert!(story().lead(1, 4, 0).verdict.is_ok());
-        assert!(story().lead(1, 2, 0).verdict.is_err());
+    fn check_fails_when_leader_epoch_decreases() {
+        let fixture = || Fixture::new(EpochsAdvance::default()).cluster().lead(1, 3, 0);
+        assert!(fixture().lead(1, 4, 0).verdict.is_ok());
+        assert!(fixture().lead(1, 2, 0).verdict.is_err());
     }
 
     #[test]
-    fn two_leaders_of_one_epoch_are_found() {
-        assert!(Story::new(EpochsAdvance::default()).lead(1, 3, 0).lead(2, 3, 0).verdict.is_err());
+    fn check_fails_when_leader_epoch_has_two_leaders() {
+        assert!(Fixture::new(EpochsAdvance::default()).lead(1, 3, 0).lead(2, 3, 0).verdict.is_err());
     }
 }

@@ -4,8 +4,8 @@
 
 use super::Invariant;
 use crate::{
-    ledger::{Batch, Cleaned, Ledger, Replica},
-    observed::{Fact, Kinds, Observed},
+    ledger::{Batch, CompactionHistory, Ledger, Replica},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use storage::event::LogEvent;
 #[derive(Default)]
 pub struct EpochsAreTheLogs {
     /// Where a log was cut whose epochs have not been told since.
-    cut: BTreeMap<(BrokerId, TopicPartition), Offset>,
+    truncated: BTreeMap<(BrokerId, TopicPartition), Offset>,
 }
 
 /// The epochs of a replica's batches from an offset on.
@@ -31,25 +31,25 @@ fn recomputed(replica: &Replica, start: Offset) -> Vec<(LeaderEpoch, Offset)> {
 
 /// What a log that was copied after a cleaning knows: nothing of epochs of which all batches are gone, and others from the first
 /// batch that is not.
-fn as_cleaned(
+fn adjust_for_compaction(
     expected: &mut Vec<(LeaderEpoch, Offset)>,
-    known: &[(LeaderEpoch, Offset)],
+    cached: &[(LeaderEpoch, Offset)],
     replica: &Replica,
-    cleaned: &Cleaned,
+    cleaned: &CompactionHistory,
 ) {
-    let start_of = |epoch| known.iter().find(|(known, _)| *known == epoch).map(|(_, start)| *start);
-    let are_gone = |from: Offset, to: Offset, epoch| {
+    let start_of = |epoch| cached.iter().find(|(cached, _)| *cached == epoch).map(|(_, start)| *start);
+    let are_removed = |from: Offset, to: Offset, epoch| {
         let mut batches = replica.log.between(from, to).iter().filter(|batch| batch.leader_epoch == epoch);
-        batches.all(|batch| cleaned.is_gone(batch.base_offset))
+        batches.all(|batch| cleaned.is_batch_removed(batch.base_offset))
     };
     expected.retain_mut(|(epoch, start)| match start_of(*epoch) {
         Some(later) => {
-            if later > *start && are_gone(*start, later, *epoch) {
+            if later > *start && are_removed(*start, later, *epoch) {
                 *start = later;
             }
             true
         }
-        None => !are_gone(*start, replica.log_end_offset, *epoch),
+        None => !are_removed(*start, replica.log_end_offset, *epoch),
     });
     // What lay between two parts of one epoch is gone.
     expected.dedup_by_key(|(epoch, _)| *epoch);
@@ -60,60 +60,62 @@ impl Invariant for EpochsAreTheLogs {
         "epochs_are_the_logs"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "19: the leader epochs that a log knows are those of its batches"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::LOG
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let (partition, entries) = match observed.fact {
-            Fact::Log(LogEvent::Truncated { partition, to, .. }) => {
-                self.cut.insert((observed.broker, *partition), *to);
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let (partition, entries) = match observed.event {
+            AnyEvent::Log(LogEvent::Truncated { partition, to, .. }) => {
+                self.truncated.insert((observed.broker, *partition), *to);
                 return Ok(());
             }
-            Fact::Log(LogEvent::Epochs { partition, entries }) => (partition, entries),
+            AnyEvent::Log(LogEvent::Epochs { partition, entries }) => (partition, entries),
             _ => return Ok(()),
         };
-        let cut = self.cut.remove(&(observed.broker, *partition));
+        let truncated = self.truncated.remove(&(observed.broker, *partition));
         let Some(replica) = ledger.replica(observed.broker, *partition) else { return Ok(()) };
-        let known: Vec<_> = entries.iter().map(|entry| (entry.leader_epoch, entry.start_offset)).collect();
+        let cached: Vec<_> = entries.iter().map(|entry| (entry.leader_epoch, entry.start_offset)).collect();
         // A log that was just opened begins with its first segment, until its log start is read; the epochs know better.
         let deleted = ledger.deleted.get(partition).copied().unwrap_or(Offset::ZERO);
-        let begins = known.first().map_or(replica.log_end_offset, |(_, start)| *start);
-        let first = Some(begins).filter(|start| *start <= deleted);
+        let first_start = cached.first().map_or(replica.log_end_offset, |(_, start)| *start);
+        let first = Some(first_start).filter(|start| *start <= deleted);
         let start = replica.log_start_offset.max(first.unwrap_or(Offset::ZERO));
         let (mut expected, end) = (recomputed(replica, start), replica.log_end_offset);
         if let Some(cleaned) = ledger.cleaned(*partition) {
-            as_cleaned(&mut expected, &known, replica, cleaned);
+            adjust_for_compaction(&mut expected, &cached, replica, cleaned);
         }
         // An epoch may begin with batches that a cleaner took out, and of which only those of another leader are known any more.
-        let is_gone = |batch: &Batch| ledger.cleaned(*partition).is_some_and(|of| of.is_gone(batch.base_offset));
+        let is_removed = |batch: &Batch| {
+            ledger.cleaned(*partition).is_some_and(|cleaned| cleaned.is_batch_removed(batch.base_offset))
+        };
         for (epoch, start) in &mut expected {
-            let earlier = known.iter().find(|(known, earlier)| known == epoch && *earlier < *start);
+            let earlier = cached.iter().find(|(cached, earlier)| cached == epoch && *earlier < *start);
             if let Some((_, earlier)) =
-                earlier.filter(|(_, earlier)| replica.log.between(*earlier, *start).iter().all(is_gone))
+                earlier.filter(|(_, earlier)| replica.log.between(*earlier, *start).iter().all(is_removed))
             {
                 *start = *earlier;
             }
         }
         // Of what a log lacks it may know the epochs, or where they began.
         let is_missing = |offset: Offset| replica.missing.iter().any(|(from, to)| (*from..=*to).contains(&offset));
-        let known: Vec<_> = known.into_iter().filter(|(_, start)| !is_missing(*start)).collect();
+        let cached: Vec<_> = cached.into_iter().filter(|(_, start)| !is_missing(*start)).collect();
         expected.retain(|(_, start)| !is_missing(*start));
-        let rising = known.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 < pair[1].1);
-        let same = known.strip_prefix(&*expected).is_some_and(|more| match more {
+        let is_increasing = cached.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 < pair[1].1);
+        let same = cached.strip_prefix(&*expected).is_some_and(|more| match more {
             [] => true,
-            [(_, start)] => *start == end && cut.is_none_or(|cut| *start < cut),
+            [(_, start)] => *start == end && truncated.is_none_or(|truncated| *start < truncated),
             _ => false,
         });
-        if rising && same {
+        if is_increasing && same {
             return Ok(());
         }
         Err(format!(
-            "{partition}: broker {} knows epochs {known:?} of a log that has {expected:?} and ends at {end}",
+            "{partition}: broker {} knows epochs {cached:?} of a log that has {expected:?} and ends at {end}",
             observed.broker
         ))
     }
@@ -122,100 +124,101 @@ impl Invariant for EpochsAreTheLogs {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, orders},
+        super::fixture::{Fixture, orders},
         *,
     };
-    use storage::{EpochEntry, event::Origin};
+    use storage::{EpochEntry, event::AppendOrigin};
 
-    fn verdict(known: &[(i32, i64)]) -> Result<(), String> {
-        let story = Story::new(EpochsAreTheLogs::default()).append(1, 0, 2, 9, Origin::Leader).append(
+    fn verdict(cached: &[(i32, i64)]) -> Result<(), String> {
+        let fixture = Fixture::new(EpochsAreTheLogs::default()).append(1, 0, 2, 9, AppendOrigin::Leader).append(
             1,
             1,
             2,
             9,
-            Origin::Leader,
+            AppendOrigin::Leader,
         );
-        let story = story.append(1, 2, 5, 9, Origin::Leader);
-        tell(story, known)
+        let fixture = fixture.append(1, 2, 5, 9, AppendOrigin::Leader);
+        check_epochs(fixture, cached)
     }
 
-    fn tell(story: Story<EpochsAreTheLogs>, known: &[(i32, i64)]) -> Result<(), String> {
-        told(story, known).verdict
+    fn check_epochs(fixture: Fixture<EpochsAreTheLogs>, cached: &[(i32, i64)]) -> Result<(), String> {
+        report_epochs(fixture, cached).verdict
     }
 
-    fn told(story: Story<EpochsAreTheLogs>, known: &[(i32, i64)]) -> Story<EpochsAreTheLogs> {
+    fn report_epochs(fixture: Fixture<EpochsAreTheLogs>, cached: &[(i32, i64)]) -> Fixture<EpochsAreTheLogs> {
         let entry = |(epoch, start): &(i32, i64)| EpochEntry {
             leader_epoch: LeaderEpoch(*epoch),
             start_offset: Offset(*start),
         };
-        let entries = known.iter().map(entry).collect();
-        story.log(1, LogEvent::Epochs { partition: orders(), entries })
+        let entries = cached.iter().map(entry).collect();
+        fixture.log(1, LogEvent::Epochs { partition: orders(), entries })
     }
 
     #[test]
-    fn of_an_epoch_whose_first_batches_are_gone_less_is_known_and_of_no_other() {
-        let cleaned = |gone: &[i64]| {
-            let story = Story::new(EpochsAreTheLogs::default()).append(1, 0, 2, 9, Origin::Leader);
-            let story = story.append(1, 1, 2, 9, Origin::Leader).append(1, 2, 5, 9, Origin::Leader);
+    fn check_allows_later_epoch_start_only_when_first_batches_are_compacted() {
+        let cleaned = |removed: &[i64]| {
+            let fixture = Fixture::new(EpochsAreTheLogs::default()).append(1, 0, 2, 9, AppendOrigin::Leader);
+            let fixture = fixture.append(1, 1, 2, 9, AppendOrigin::Leader).append(1, 2, 5, 9, AppendOrigin::Leader);
             let batch = |at: &i64| storage::event::CleanedBatch {
                 base_offset: Offset(*at),
                 last_offset: Offset(*at),
                 crc: None,
                 removed: vec![],
             };
-            let batches = gone.iter().map(batch).collect();
-            story.log(1, LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(2), batches })
+            let batches = removed.iter().map(batch).collect();
+            fixture.log(1, LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(2), batches })
         };
-        assert!(tell(cleaned(&[0]), &[(2, 0), (5, 2)]).is_ok());
-        assert!(tell(cleaned(&[0]), &[(2, 1), (5, 2)]).is_ok());
-        assert!(tell(cleaned(&[0]), &[(5, 2)]).is_err());
-        assert!(tell(cleaned(&[0, 1]), &[(5, 2)]).is_ok());
-        assert!(tell(cleaned(&[1]), &[(2, 1), (5, 2)]).is_err());
+        assert!(check_epochs(cleaned(&[0]), &[(2, 0), (5, 2)]).is_ok());
+        assert!(check_epochs(cleaned(&[0]), &[(2, 1), (5, 2)]).is_ok());
+        assert!(check_epochs(cleaned(&[0]), &[(5, 2)]).is_err());
+        assert!(check_epochs(cleaned(&[0, 1]), &[(5, 2)]).is_ok());
+        assert!(check_epochs(cleaned(&[1]), &[(2, 1), (5, 2)]).is_err());
     }
 
     #[test]
-    fn an_epoch_of_what_was_cut_off_is_found() {
-        let cut = || {
-            let story = Story::new(EpochsAreTheLogs::default()).append(1, 0, 2, 9, Origin::Leader);
-            let story = story.append(1, 1, 5, 9, Origin::Leader);
-            story.log(1, LogEvent::Truncated { partition: orders(), to: Offset(1), from: Offset(2) })
+    fn check_fails_when_cache_keeps_truncated_epoch() {
+        let truncated = || {
+            let fixture = Fixture::new(EpochsAreTheLogs::default()).append(1, 0, 2, 9, AppendOrigin::Leader);
+            let fixture = fixture.append(1, 1, 5, 9, AppendOrigin::Leader);
+            fixture.log(1, LogEvent::Truncated { partition: orders(), to: Offset(1), from: Offset(2) })
         };
-        assert!(tell(cut(), &[(2, 0)]).is_ok());
-        assert!(tell(cut(), &[(2, 0), (5, 1)]).is_err());
+        assert!(check_epochs(truncated(), &[(2, 0)]).is_ok());
+        assert!(check_epochs(truncated(), &[(2, 0), (5, 1)]).is_err());
     }
 
     #[test]
-    fn a_log_that_is_opened_after_all_of_it_was_deleted_knows_no_epoch() {
+    fn check_allows_empty_cache_when_all_records_were_deleted() {
         let opened = LogEvent::Opened {
             partition: orders(),
             log_start_offset: Offset(0),
             log_end_offset: Offset(1),
-            cut_bytes: 0,
+            truncated_bytes: 0,
         };
-        let story = |to| {
-            let story = Story::new(EpochsAreTheLogs::default()).append(1, 0, 2, 9, Origin::Leader);
-            let story = story.log(1, LogEvent::StartAdvanced { partition: orders(), to: Offset(to), kept_bytes: 0 });
-            tell(story.log(1, opened.clone()), &[])
+        let fixture = |to| {
+            let fixture = Fixture::new(EpochsAreTheLogs::default()).append(1, 0, 2, 9, AppendOrigin::Leader);
+            let fixture =
+                fixture.log(1, LogEvent::StartAdvanced { partition: orders(), to: Offset(to), kept_bytes: 0 });
+            check_epochs(fixture.log(1, opened.clone()), &[])
         };
-        assert!(story(1).is_ok());
-        assert!(story(0).is_err());
+        assert!(fixture(1).is_ok());
+        assert!(fixture(0).is_err());
     }
 
     #[test]
-    fn a_log_that_is_cut_before_its_start_begins_where_it_was_cut() {
-        let cut = || {
-            let story = Story::new(EpochsAreTheLogs::default()).append(1, 0, 2, 9, Origin::Leader);
-            let story = story.append(1, 1, 2, 9, Origin::Leader);
-            let story = story.log(1, LogEvent::StartAdvanced { partition: orders(), to: Offset(1), kept_bytes: 0 });
-            let story = story.log(1, LogEvent::Truncated { partition: orders(), to: Offset(0), from: Offset(2) });
-            told(story, &[]).append(1, 0, 6, 9, Origin::Follower)
+    fn check_lowers_log_start_when_log_is_truncated_below_it() {
+        let truncated = || {
+            let fixture = Fixture::new(EpochsAreTheLogs::default()).append(1, 0, 2, 9, AppendOrigin::Leader);
+            let fixture = fixture.append(1, 1, 2, 9, AppendOrigin::Leader);
+            let fixture = fixture.log(1, LogEvent::StartAdvanced { partition: orders(), to: Offset(1), kept_bytes: 0 });
+            let fixture = fixture.log(1, LogEvent::Truncated { partition: orders(), to: Offset(0), from: Offset(2) });
+            report_epochs(fixture, &[]).append(1, 0, 6, 9, AppendOrigin::Follower)
         };
-        assert!(tell(cut(), &[(6, 0)]).is_ok());
-        assert!(tell(cut(), &[(5, 0)]).is_err());
+        assert!(check_epochs(truncated(), &[(6, 0)]).is_ok());
+        assert!(check_epochs(truncated(), &[(5, 0)]).is_err());
     }
 
     #[test]
-    fn an_epoch_that_the_log_does_not_have_is_found() {
+    fn check_fails_when_cache_does_not_match_batches() {
         assert!(verdict(&[(2, 0), (5, 2)]).is_ok());
         assert!(verdict(&[(2, 0), (5, 2), (7, 3)]).is_ok(), "a leader that has written nothing yet");
         assert!(verdict(&[(2, 0), (5, 2), (7, 4)]).is_err());

@@ -5,7 +5,7 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use protocol::ids::{BrokerId, TopicPartition};
 use runtime::observe::Event;
@@ -23,16 +23,16 @@ impl Invariant for FailureIsFinal {
         "failure_is_final"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "69: after a failed write or sync a log takes nothing more before it is opened again"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::LOG
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG
     }
 
-    fn check(&mut self, _ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let Fact::Log(event) = observed.fact else { return Ok(()) };
+    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Log(event) = observed.event else { return Ok(()) };
         let broker = observed.broker;
         match event {
             LogEvent::Failed { partition, .. } => {
@@ -45,8 +45,8 @@ impl Invariant for FailureIsFinal {
             | LogEvent::Synced { partition, up_to: offset }
                 if self.failed.contains(&(broker, *partition)) =>
             {
-                let what = event.kind();
-                return Err(format!("{partition}: {what} at {offset} on broker {broker} after a failure"));
+                let kind = event.kind();
+                return Err(format!("{partition}: {kind} at {offset} on broker {broker} after a failure"));
             }
             _ => {}
         }
@@ -57,35 +57,35 @@ impl Invariant for FailureIsFinal {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, orders},
+        super::fixture::{Fixture, orders},
         *,
     };
     use protocol::ids::Offset;
-    use storage::event::Origin;
+    use storage::event::AppendOrigin;
 
-    fn failed() -> Story<FailureIsFinal> {
-        let story = Story::new(FailureIsFinal::default()).append(1, 0, 0, 9, Origin::Leader);
-        story.log(1, LogEvent::Failed { partition: orders(), writing: Offset(1) })
+    fn failed() -> Fixture<FailureIsFinal> {
+        let fixture = Fixture::new(FailureIsFinal::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+        fixture.log(1, LogEvent::Failed { partition: orders(), writing: Offset(1) })
     }
 
     #[test]
-    fn an_append_after_a_failure_is_found() {
+    fn check_fails_when_append_follows_io_error() {
         assert!(failed().verdict.is_ok());
-        assert!(failed().append(1, 1, 0, 9, Origin::Leader).verdict.is_err());
-        assert!(failed().append(2, 0, 0, 9, Origin::Follower).verdict.is_ok(), "another broker's log is another");
+        assert!(failed().append(1, 1, 0, 9, AppendOrigin::Leader).verdict.is_err());
+        assert!(failed().append(2, 0, 0, 9, AppendOrigin::Follower).verdict.is_ok(), "another broker's log is another");
     }
 
     #[test]
-    fn a_sync_that_succeeds_after_one_that_failed_is_found() {
+    fn check_fails_when_sync_succeeds_after_io_error() {
         let synced = LogEvent::Synced { partition: orders(), up_to: Offset(1) };
         assert!(failed().log(1, synced).verdict.is_err());
     }
 
     #[test]
-    fn a_log_that_was_opened_again_goes_on() {
+    fn check_allows_append_after_log_is_reopened() {
         let (start, end) = (Offset(0), Offset(1));
         let opened =
-            LogEvent::Opened { partition: orders(), log_start_offset: start, log_end_offset: end, cut_bytes: 0 };
-        assert!(failed().log(1, opened).append(1, 1, 0, 9, Origin::Leader).verdict.is_ok());
+            LogEvent::Opened { partition: orders(), log_start_offset: start, log_end_offset: end, truncated_bytes: 0 };
+        assert!(failed().log(1, opened).append(1, 1, 0, 9, AppendOrigin::Leader).verdict.is_ok());
     }
 }

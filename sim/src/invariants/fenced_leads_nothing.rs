@@ -4,7 +4,7 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Kinds, Observed},
+    observed::{EventKinds, ObservedEvent},
 };
 use metadata::record::Record;
 use protocol::ids::BrokerId;
@@ -21,35 +21,35 @@ impl Invariant for FencedLeadsNothing {
         "fenced_leads_nothing"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "8: a fenced broker, or one that is shutting down, is in no in-sync set and leads nothing"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::CONTROLLER
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CONTROLLER
     }
 
-    fn looks_before(&self) -> Kinds {
-        Kinds::ALL
+    fn precheck_kinds(&self) -> EventKinds {
+        EventKinds::ALL
     }
 
-    fn before(&mut self, ledger: &Ledger, observed: &Observed<'_>) -> Result<(), String> {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         if self.changed_at.is_none_or(|at| at == observed.at) {
             return Ok(());
         }
         self.changed_at = None;
-        let out: BTreeSet<BrokerId> = ledger
+        let inactive: BTreeSet<BrokerId> = ledger
             .image
             .brokers()
             .filter(|(_, broker)| broker.fenced || broker.controlled_shutdown)
             .map(|(id, _)| id)
             .collect();
-        if out.is_empty() {
+        if inactive.is_empty() {
             return Ok(());
         }
         for topic in ledger.image.topics() {
             for (partition, state) in topic.partitions() {
-                if let Some(broker) = state.isr.iter().chain(&state.leader).find(|broker| out.contains(broker)) {
+                if let Some(broker) = state.isr.iter().chain(&state.leader).find(|broker| inactive.contains(broker)) {
                     return Err(format!(
                         "broker {broker} is fenced or shutting down, and {}-{partition} has leader {:?} and in-sync replicas {:?}",
                         topic.name, state.leader, state.isr
@@ -60,8 +60,8 @@ impl Invariant for FencedLeadsNothing {
         Ok(())
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let matters = |record: &Record| {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let is_relevant = |record: &Record| {
             matches!(
                 record,
                 Record::RegisterBroker { .. }
@@ -71,7 +71,7 @@ impl Invariant for FencedLeadsNothing {
                     | Record::PartitionChange { .. }
             )
         };
-        if ledger.new_record.as_ref().is_some_and(|(_, record, _)| matters(record)) {
+        if ledger.new_record.as_ref().is_some_and(|(_, record, _)| is_relevant(record)) {
             self.changed_at = Some(observed.at);
         }
         Ok(())
@@ -80,14 +80,14 @@ impl Invariant for FencedLeadsNothing {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::stories::Story, *};
+    use super::{super::fixture::Fixture, *};
     use protocol::ids::BrokerEpoch;
 
     #[test]
-    fn a_fenced_broker_in_an_in_sync_set_is_found() {
-        let story = || Story::new(FencedLeadsNothing::default()).cluster();
+    fn check_fails_when_fenced_broker_is_in_isr() {
+        let fixture = || Fixture::new(FencedLeadsNothing::default()).cluster();
         let fence = Record::FenceBroker { broker_id: BrokerId(3), broker_epoch: BrokerEpoch(2) };
-        assert!(story().record(Record::NoOp).record(Record::NoOp).verdict.is_ok());
-        assert!(story().record(fence).record(Record::NoOp).verdict.is_err());
+        assert!(fixture().record(Record::NoOp).record(Record::NoOp).verdict.is_ok());
+        assert!(fixture().record(fence).record(Record::NoOp).verdict.is_err());
     }
 }

@@ -5,7 +5,7 @@ use super::Invariant;
 use crate::{
     event::{Budget, ClientEvent},
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use metadata::record::{ConfigResource, Record};
@@ -16,13 +16,13 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Default)]
 pub struct FlushedBeforeVisible {
     /// The topics that have flushed every record from the first one on.
-    flushes: BTreeSet<TopicId>,
+    flushing_topics: BTreeSet<TopicId>,
     /// The broker that last began to lead each partition. Restored metadata may name one that led long before.
     last_leaders: BTreeMap<TopicPartition, BrokerId>,
 }
 
 impl FlushedBeforeVisible {
-    fn configured(&mut self, ledger: &Ledger) {
+    fn config_changed(&mut self, ledger: &Ledger) {
         let Some((_, Record::Config { resource: ConfigResource::Topic(topic), name, value }, _)) = &ledger.new_record
         else {
             return;
@@ -31,10 +31,10 @@ impl FlushedBeforeVisible {
         let is_empty = ledger
             .committed
             .iter()
-            .all(|(of, committed)| of.topic_id != topic.id || committed.true_high_watermark == Offset::ZERO);
+            .all(|(tp, committed)| tp.topic_id != topic.id || committed.true_high_watermark == Offset::ZERO);
         match value.as_deref() == Some("1") && is_empty {
-            true => drop(self.flushes.insert(topic.id)),
-            false => drop(self.flushes.remove(&topic.id)),
+            true => drop(self.flushing_topics.insert(topic.id)),
+            false => drop(self.flushing_topics.remove(&topic.id)),
         }
     }
 }
@@ -44,31 +44,31 @@ impl Invariant for FlushedBeforeVisible {
         "flushed_before_visible"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "79: where every record is flushed, consumers read only what is on the device"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::CONTROLLER | Kinds::CLIENT
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CONTROLLER | EventKinds::CLIENT
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        self.configured(ledger);
-        if let Fact::Replica(ReplicaEvent::BecameLeader { partition, .. }) = observed.fact {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        self.config_changed(ledger);
+        if let AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, .. }) = observed.event {
             self.last_leaders.insert(*partition, observed.broker);
         }
-        let Fact::Client(ClientEvent::Polled { from, offset, .. }) = observed.fact else { return Ok(()) };
-        let of = from.by_id();
+        let AnyEvent::Client(ClientEvent::Polled { from, offset, .. }) = observed.event else { return Ok(()) };
+        let tp = from.by_id();
         // Where faults may destroy what was flushed, its next leader does not have it.
-        if !self.flushes.contains(&of.topic_id) || ledger.budget == Budget::Beyond {
+        if !self.flushing_topics.contains(&tp.topic_id) || ledger.budget == Budget::Beyond {
             return Ok(());
         }
         let leader = match ledger.is_quorum_restored() {
-            true => self.last_leaders.get(&of).copied(),
-            false => ledger.image.partition(of).and_then(|state| state.leader),
+            true => self.last_leaders.get(&tp).copied(),
+            false => ledger.image.partition(tp).and_then(|state| state.leader),
         };
         let Some(leader) = leader else { return Ok(()) };
-        let synced = ledger.replica(leader, of).map_or(Offset::ZERO, |replica| replica.synced);
+        let synced = ledger.replica(leader, tp).map_or(Offset::ZERO, |replica| replica.synced);
         if *offset < synced {
             return Ok(());
         }
@@ -81,23 +81,23 @@ impl Invariant for FlushedBeforeVisible {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, orders},
+        super::fixture::{Fixture, orders},
         *,
     };
-    use storage::event::{LogEvent, Origin};
+    use storage::event::{AppendOrigin, LogEvent};
 
     #[test]
-    fn consumer_that_reads_before_the_flush_is_found_where_every_record_is_flushed() {
-        let advances = |interval: &str, flushed| {
-            let fixture = Story::new(FlushedBeforeVisible::default()).cluster();
+    fn check_fails_when_consumer_reads_unflushed_record_with_flush_messages_1() {
+        let reads = |interval: &str, flushed| {
+            let fixture = Fixture::new(FlushedBeforeVisible::default()).cluster();
             let resource = ConfigResource::Topic("orders".into());
             let flush = Record::Config { resource, name: "flush.messages".into(), value: Some(interval.into()) };
-            let fixture = fixture.record(flush).append(1, 0, 0, 7, Origin::Leader);
+            let fixture = fixture.record(flush).append(1, 0, 0, 7, AppendOrigin::Leader);
             let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(flushed) });
             fixture.polled(1, 0, 7).verdict
         };
-        assert!(advances("1", 1).is_ok());
-        assert!(advances("1", 0).is_err());
-        assert!(advances("5", 0).is_ok());
+        assert!(reads("1", 1).is_ok());
+        assert!(reads("1", 0).is_err());
+        assert!(reads("5", 0).is_ok());
     }
 }

@@ -4,7 +4,7 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use protocol::ids::Offset;
@@ -17,17 +17,17 @@ impl Invariant for FollowerHighWatermarkIsCommitted {
         "follower_high_watermark_is_committed"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "23: a follower's high watermark is within what was committed and what it shares with it"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let (Fact::Replica(ReplicaEvent::HighWatermark { partition, high_watermark, leading: false, .. })
-        | Fact::Replica(ReplicaEvent::BecameFollower { partition, high_watermark, .. })) = observed.fact
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let (AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, high_watermark, leading: false, .. })
+        | AnyEvent::Replica(ReplicaEvent::BecameFollower { partition, high_watermark, .. })) = observed.event
         else {
             return Ok(());
         };
@@ -40,7 +40,7 @@ impl Invariant for FollowerHighWatermarkIsCommitted {
                 "{partition}: follower {broker} has high watermark {high_watermark}, and {committed} was ever committed"
             ));
         }
-        ledger.agrees(broker, *partition, *high_watermark).map_err(|difference| {
+        ledger.matches_committed(broker, *partition, *high_watermark).map_err(|difference| {
             format!("{partition}: follower {broker} with high watermark {high_watermark} holds {difference}")
         })
     }
@@ -48,24 +48,26 @@ impl Invariant for FollowerHighWatermarkIsCommitted {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::stories::Story, *};
-    use storage::event::Origin;
+    use super::{super::fixture::Fixture, *};
+    use storage::event::AppendOrigin;
 
-    fn story(crc: u32) -> Story<FollowerHighWatermarkIsCommitted> {
-        Story::new(FollowerHighWatermarkIsCommitted)
-            .append(1, 0, 0, 9, Origin::Leader)
-            .append(2, 0, 0, crc, Origin::Follower)
+    fn fixture(crc: u32) -> Fixture<FollowerHighWatermarkIsCommitted> {
+        Fixture::new(FollowerHighWatermarkIsCommitted)
+            .append(1, 0, 0, 9, AppendOrigin::Leader)
+            .append(2, 0, 0, crc, AppendOrigin::Follower)
             .high_watermark(1, 0, 1, &[1, 2], &[1, 2])
     }
 
     #[test]
-    fn a_follower_ahead_of_what_was_committed_is_found() {
-        assert!(story(9).follower_high_watermark(2, 0, 1).verdict.is_ok());
-        assert!(story(9).append(2, 1, 0, 9, Origin::Follower).follower_high_watermark(2, 0, 2).verdict.is_err());
+    fn check_fails_when_follower_high_watermark_exceeds_committed_offset() {
+        assert!(fixture(9).follower_high_watermark(2, 0, 1).verdict.is_ok());
+        assert!(
+            fixture(9).append(2, 1, 0, 9, AppendOrigin::Follower).follower_high_watermark(2, 0, 2).verdict.is_err()
+        );
     }
 
     #[test]
-    fn a_follower_with_other_records_than_were_committed_is_found() {
-        assert!(story(8).follower_high_watermark(2, 0, 1).verdict.is_err());
+    fn check_fails_when_follower_diverges_below_high_watermark() {
+        assert!(fixture(8).follower_high_watermark(2, 0, 1).verdict.is_err());
     }
 }

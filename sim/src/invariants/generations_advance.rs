@@ -4,9 +4,9 @@
 
 use super::Invariant;
 use crate::{
-    event::{MemberDid, MemberEvent},
+    event::{MemberAction, MemberEvent},
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use groups::{ids::MemberEpoch, record::Record};
@@ -20,29 +20,31 @@ impl Invariant for GenerationsAdvance {
         "generations_advance"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "56: a group's generation or epoch never goes back, and is committed before anybody is told"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::MEMBER
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::MEMBER
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        match observed.fact {
-            Fact::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, records, .. })
-                if ledger.groups.is_latest(*partition, *leader_epoch) =>
-            {
-                records.iter().try_for_each(|record| goes_on(ledger, *base_offset, record))
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Replica(ReplicaEvent::GroupsWritten {
+                partition, leader_epoch, base_offset, records, ..
+            }) if ledger.groups.is_latest(*partition, *leader_epoch) => {
+                records.iter().try_for_each(|record| check_monotonic(ledger, *base_offset, record))
             }
             // One that has learned meanwhile that it is no member is in none.
-            Fact::Member(MemberEvent { member, what: MemberDid::Took { id, generation, .. } }) if *generation >= 0 => {
-                let committed = ledger.group_committed(&member.group);
+            AnyEvent::Member(MemberEvent { member, action: MemberAction::Assigned { id, generation, .. } })
+                if *generation >= 0 =>
+            {
+                let committed = ledger.group_high_watermark(&member.group);
                 let classic = ledger.groups.classic(&member.group).filter(|(end, _)| *end <= committed);
-                let given = ledger.groups.given(&member.group);
-                let given = given.filter(|(end, of, _)| *end <= committed && ***of == **id);
+                let assignments = ledger.groups.assignments(&member.group);
+                let assignments = assignments.filter(|(end, owner, _)| *end <= committed && ***owner == **id);
                 let generations = classic.filter_map(|(_, value)| Some(value?.generation.0));
-                let mut known = generations.chain(given.filter_map(|(_, _, value)| Some(value?.member_epoch.0)));
+                let mut known = generations.chain(assignments.filter_map(|(_, _, value)| Some(value?.member_epoch.0)));
                 if !known.any(|known| known == *generation) {
                     return Err(format!("{member} is in generation {generation}, which is not committed"));
                 }
@@ -53,9 +55,9 @@ impl Invariant for GenerationsAdvance {
     }
 }
 
-fn goes_on(ledger: &Ledger, base_offset: Offset, record: &Record) -> Result<(), String> {
+fn check_monotonic(ledger: &Ledger, base_offset: Offset, record: &Record) -> Result<(), String> {
     let groups = &ledger.groups;
-    let (what, before, after) = match record {
+    let (subject, before, after) = match record {
         Record::ClassicGroup { group, value: Some(value) } => {
             let before = groups.classic(group).rev().find(|(end, _)| *end <= base_offset);
             (
@@ -70,14 +72,14 @@ fn goes_on(ledger: &Ledger, base_offset: Offset, record: &Record) -> Result<(), 
         }
         // One that leaves for a while, by the name that it keeps, has no epoch until it is back.
         Record::CurrentAssignment { group, member, value: Some(value) } if value.member_epoch >= MemberEpoch::JOIN => {
-            let before = groups.given(group).rev().find(|(end, id, _)| *end <= base_offset && *id == member);
+            let before = groups.assignments(group).rev().find(|(end, id, _)| *end <= base_offset && *id == member);
             let before = before.and_then(|(_, _, value)| Some(value?.member_epoch.0));
             (format!("the epoch of {member} in {group}"), before, value.member_epoch.0)
         }
         _ => return Ok(()),
     };
     match before {
-        Some(before) if before > after => Err(format!("{what} was {before} and is {after} now")),
+        Some(before) if before > after => Err(format!("{subject} was {before} and is {after} now")),
         Some(_) | None => Ok(()),
     }
 }
@@ -85,58 +87,61 @@ fn goes_on(ledger: &Ledger, base_offset: Offset, record: &Record) -> Result<(), 
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, epoch, generation, given, member},
+        super::fixture::{Fixture, assignment, epoch, generation, member},
         *,
     };
 
-    fn took(generation: i32) -> MemberEvent {
-        MemberEvent { member: member(1), what: MemberDid::Took { id: "a".into(), generation, partitions: vec![] } }
+    fn assigned(generation: i32) -> MemberEvent {
+        MemberEvent {
+            member: member(1),
+            action: MemberAction::Assigned { id: "a".into(), generation, partitions: vec![] },
+        }
     }
 
     #[test]
-    fn a_generation_that_goes_back_is_found() {
-        let story = || Story::new(GenerationsAdvance).cluster().groups(0, 1, vec![generation(4)]);
-        assert!(story().groups(1, 1, vec![generation(4)]).groups(2, 1, vec![generation(5)]).verdict.is_ok());
-        assert!(story().groups(1, 1, vec![generation(3)]).verdict.is_err());
+    fn check_fails_when_generation_decreases() {
+        let fixture = || Fixture::new(GenerationsAdvance).cluster().groups(0, 1, vec![generation(4)]);
+        assert!(fixture().groups(1, 1, vec![generation(4)]).groups(2, 1, vec![generation(5)]).verdict.is_ok());
+        assert!(fixture().groups(1, 1, vec![generation(3)]).verdict.is_err());
         // The next coordinator never had it, and nobody was told.
-        assert!(story().groups(0, 2, vec![generation(3)]).verdict.is_ok());
-        let replaced = story().groups(0, 2, vec![generation(5)]).groups(1, 2, vec![generation(6)]);
+        assert!(fixture().groups(0, 2, vec![generation(3)]).verdict.is_ok());
+        let replaced = fixture().groups(0, 2, vec![generation(5)]).groups(1, 2, vec![generation(6)]);
         assert!(replaced.groups(2, 1, vec![generation(5)]).verdict.is_ok(), "it is never committed");
     }
 
     #[test]
-    fn an_epoch_that_goes_back_is_found() {
-        let of_a = |epoch| given("a", epoch, &[], &[]);
-        let story = || Story::new(GenerationsAdvance).cluster().groups(0, 1, vec![epoch(4), of_a(4)]);
-        assert!(story().groups(2, 1, vec![epoch(5), of_a(5)]).groups(4, 1, vec![of_a(-2)]).verdict.is_ok());
-        assert!(story().groups(2, 1, vec![epoch(3)]).verdict.is_err());
-        assert!(story().groups(2, 1, vec![of_a(3)]).verdict.is_err());
-        assert!(story().groups(2, 1, vec![given("b", 3, &[], &[])]).verdict.is_ok());
+    fn check_fails_when_group_or_member_epoch_decreases() {
+        let member_a = |epoch| assignment("a", epoch, &[], &[]);
+        let fixture = || Fixture::new(GenerationsAdvance).cluster().groups(0, 1, vec![epoch(4), member_a(4)]);
+        assert!(fixture().groups(2, 1, vec![epoch(5), member_a(5)]).groups(4, 1, vec![member_a(-2)]).verdict.is_ok());
+        assert!(fixture().groups(2, 1, vec![epoch(3)]).verdict.is_err());
+        assert!(fixture().groups(2, 1, vec![member_a(3)]).verdict.is_err());
+        assert!(fixture().groups(2, 1, vec![assignment("b", 3, &[], &[])]).verdict.is_ok());
     }
 
     #[test]
-    fn an_epoch_is_committed_before_a_member_is_in_it() {
-        let written = || Story::new(GenerationsAdvance).cluster().groups(0, 1, vec![given("a", 4, &[], &[])]);
-        assert!(written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(took(4)).verdict.is_ok());
-        assert!(written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(took(5)).verdict.is_err());
-        assert!(written().member(took(4)).verdict.is_err());
+    fn check_fails_when_member_is_assigned_in_uncommitted_epoch() {
+        let written = || Fixture::new(GenerationsAdvance).cluster().groups(0, 1, vec![assignment("a", 4, &[], &[])]);
+        assert!(written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(assigned(4)).verdict.is_ok());
+        assert!(written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(assigned(5)).verdict.is_err());
+        assert!(written().member(assigned(4)).verdict.is_err());
     }
 
     #[test]
-    fn a_generation_is_committed_before_a_member_is_in_it() {
-        let written = || Story::new(GenerationsAdvance).cluster().groups(0, 1, vec![generation(4)]);
-        assert!(written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(took(4)).verdict.is_ok());
-        assert!(written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(took(5)).verdict.is_err());
-        assert!(written().member(took(4)).verdict.is_err());
+    fn check_fails_when_member_is_assigned_in_uncommitted_generation() {
+        let written = || Fixture::new(GenerationsAdvance).cluster().groups(0, 1, vec![generation(4)]);
+        assert!(written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(assigned(4)).verdict.is_ok());
+        assert!(written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(assigned(5)).verdict.is_err());
+        assert!(written().member(assigned(4)).verdict.is_err());
     }
 
     #[test]
-    fn an_epoch_of_another_member_is_none_of_its_own() {
-        let of = |id: &str| {
-            let story = Story::new(GenerationsAdvance).cluster().groups(0, 1, vec![given(id, 4, &[], &[])]);
-            story.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(took(4)).verdict
+    fn check_fails_when_epoch_is_committed_only_for_another_member() {
+        let verdict = |id: &str| {
+            let fixture = Fixture::new(GenerationsAdvance).cluster().groups(0, 1, vec![assignment(id, 4, &[], &[])]);
+            fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(assigned(4)).verdict
         };
-        assert!(of("a").is_ok());
-        assert!(of("b").is_err());
+        assert!(verdict("a").is_ok());
+        assert!(verdict("b").is_err());
     }
 }

@@ -7,7 +7,7 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use groups::ids::GroupId;
@@ -26,16 +26,16 @@ impl Invariant for GroupsKeepTheirPartition {
         "groups_keep_their_partition"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "60: a group stays in one partition of __consumer_offsets, with its members and offsets"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA
     }
 
-    fn check(&mut self, _ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let Fact::Replica(ReplicaEvent::GroupsWritten { partition, records, .. }) = observed.fact else {
+    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, records, .. }) = observed.event else {
             return Ok(());
         };
         for record in records.iter() {
@@ -55,20 +55,20 @@ impl Invariant for GroupsKeepTheirPartition {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, commit, orders},
+        super::fixture::{Fixture, commit, orders},
         *,
     };
     use protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
 
     #[test]
-    fn a_group_that_is_written_of_in_two_partitions_is_found() {
+    fn check_fails_when_group_is_written_to_two_partitions() {
         let written = |partition| {
-            let story = Story::new(GroupsKeepTheirPartition::default()).cluster().groups(0, 1, vec![commit(5, "")]);
+            let fixture = Fixture::new(GroupsKeepTheirPartition::default()).cluster().groups(0, 1, vec![commit(5, "")]);
             let partition = TopicPartition { partition: PartitionIndex(partition), ..orders() };
             let (leader_epoch, base_offset, end) = (LeaderEpoch(1), Offset(7), Offset(8));
             let records = vec![commit(6, "")].into();
             let event = ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, end, records };
-            story.replica(2, event).verdict
+            fixture.replica(2, event).verdict
         };
         assert!(written(0).is_ok());
         assert!(written(1).is_err());

@@ -8,11 +8,11 @@
 //! consumer does; `offsets_belong_to_topic` judges the coordinator's part. And a request of a
 //! producer that was killed may arrive after the last owner has stopped polling: such a record was never acknowledged, and need not be read.
 
-use super::{End, Invariant};
+use super::{Invariant, RunEnd};
 use crate::{
-    event::{ClientEvent, Member, MemberDid, MemberEvent, NamedPartition, PartitionName, Tag},
+    event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName, RecordTag},
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use groups::record::Record;
@@ -21,7 +21,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
-use storage::event::{LogEvent, Origin};
+use storage::event::{AppendOrigin, LogEvent};
 
 /// See the module.
 #[derive(Default)]
@@ -33,7 +33,7 @@ pub struct GroupsSkipNothing {
     /// One past the last record before that which was acknowledged.
     acknowledged_end: BTreeMap<TopicPartition, Offset>,
     /// The member that took each partition last, until it gives the partition up.
-    owners: BTreeMap<TopicPartition, Member>,
+    owners: BTreeMap<TopicPartition, GroupMember>,
     /// The first record that was appended to a partition since it has no owner.
     first_late: BTreeMap<TopicPartition, Offset>,
 }
@@ -43,55 +43,55 @@ impl Invariant for GroupsSkipNothing {
         "groups_skip_nothing"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "71: a group commits only what it has read all of, and reads everything in the end"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::CLIENT | Kinds::MEMBER | Kinds::LOG
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CLIENT | EventKinds::MEMBER | EventKinds::LOG
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        if let Fact::Member(MemberEvent { member, what }) = observed.fact
-            && let MemberDid::Took { partitions, .. } | MemberDid::GaveUp { partitions, .. } = what
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let AnyEvent::Member(MemberEvent { member, action }) = observed.event
+            && let MemberAction::Assigned { partitions, .. } | MemberAction::Revoked { partitions, .. } = action
         {
-            for of in partitions.iter().filter_map(|of| ledger.current(&of.topic, of.partition)) {
-                if let MemberDid::Took { .. } = what {
-                    self.first_late.remove(&of.by_id());
-                    self.owners.insert(of.by_id(), member.clone());
-                } else if self.owners.get(&of.by_id()) == Some(member) {
-                    self.owners.remove(&of.by_id());
+            for tp in partitions.iter().filter_map(|tp| ledger.current_partition(&tp.topic, tp.partition)) {
+                if let MemberAction::Assigned { .. } = action {
+                    self.first_late.remove(&tp.by_id());
+                    self.owners.insert(tp.by_id(), member.clone());
+                } else if self.owners.get(&tp.by_id()) == Some(member) {
+                    self.owners.remove(&tp.by_id());
                 }
             }
         }
-        match observed.fact {
-            Fact::Member(MemberEvent { member, what: MemberDid::StoppedPolling }) => {
+        match observed.event {
+            AnyEvent::Member(MemberEvent { member, action: MemberAction::StoppedPolling }) => {
                 self.owners.retain(|_, owner| owner != member);
             }
-            Fact::Log(LogEvent::Appended { partition, base_offset, origin: Origin::Leader, .. })
+            AnyEvent::Log(LogEvent::Appended { partition, base_offset, origin: AppendOrigin::Leader, .. })
                 if !self.owners.contains_key(partition) =>
             {
                 self.first_late.entry(*partition).or_insert(*base_offset);
             }
-            Fact::Member(MemberEvent { member, what: MemberDid::Took { partitions, .. } }) => {
+            AnyEvent::Member(MemberEvent { member, action: MemberAction::Assigned { partitions, .. } }) => {
                 let topics = self.topics.entry(member.group.clone()).or_default();
-                topics.extend(partitions.iter().map(|of| of.topic.clone()));
+                topics.extend(partitions.iter().map(|tp| tp.topic.clone()));
             }
-            Fact::Client(ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), .. })
-                if tag.writer == Tag::DRAIN_WRITER =>
+            AnyEvent::Client(ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), .. })
+                if tag.writer == RecordTag::DRAIN_WRITER =>
             {
                 self.last.insert(to.clone(), *offset);
             }
-            Fact::Client(ClientEvent::SendAcknowledged { to, offset: Some(offset), .. }) => {
+            AnyEvent::Client(ClientEvent::SendAcknowledged { to, offset: Some(offset), .. }) => {
                 let end = self.acknowledged_end.entry(to.by_id()).or_default();
                 *end = offset.plus(1).max(*end);
             }
-            Fact::Replica(ReplicaEvent::GroupsWritten { records, .. }) => {
+            AnyEvent::Replica(ReplicaEvent::GroupsWritten { records, .. }) => {
                 for record in records.iter() {
                     let Record::Offset { group, topic, partition, value: Some(value) } = record else { continue };
-                    let of = PartitionName::new(topic, *partition);
-                    if let Some(read) = ledger.group_has_read_most(group, &of).filter(|read| *read < value.offset) {
-                        return Err(format!("{group} commits {} of {of}, and has not read {read}", value.offset));
+                    let tp = PartitionName::new(topic, *partition);
+                    if let Some(read) = ledger.group_max_read_offset(group, &tp).filter(|read| *read < value.offset) {
+                        return Err(format!("{group} commits {} of {tp}, and has not read {read}", value.offset));
                     }
                 }
             }
@@ -100,19 +100,19 @@ impl Invariant for GroupsSkipNothing {
         Ok(())
     }
 
-    fn at_end(&mut self, ledger: &mut Ledger, end: &End) -> Result<(), String> {
+    fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
         if !end.drained {
             return Ok(());
         }
         for (group, topics) in &self.topics {
             let all = topics.iter().flat_map(|topic| partitions_of(ledger, topic));
-            let all: Vec<NamedPartition> = all.filter(|tp| !ledger.group_has_read_namesake(group, tp)).collect();
-            for of in all {
-                let Some(last) = self.last.get(&of).copied() else { continue };
-                let late = self.first_late.get(&of.by_id()).copied().unwrap_or(last);
-                let last = last.min(late.max(self.acknowledged_end.get(&of.by_id()).copied().unwrap_or_default()));
-                if let Some(read) = ledger.group_has_read(group, &of).filter(|read| *read < last) {
-                    return Err(format!("{group} never read {read} of {of}, which ends at {last}"));
+            let all: Vec<NamedPartition> = all.filter(|tp| !ledger.group_read_same_name_topic(group, tp)).collect();
+            for tp in all {
+                let Some(last) = self.last.get(&tp).copied() else { continue };
+                let late = self.first_late.get(&tp.by_id()).copied().unwrap_or(last);
+                let last = last.min(late.max(self.acknowledged_end.get(&tp.by_id()).copied().unwrap_or_default()));
+                if let Some(read) = ledger.group_read_offset(group, &tp).filter(|read| *read < last) {
+                    return Err(format!("{group} never read {read} of {tp}, which ends at {last}"));
                 }
             }
         }
@@ -122,25 +122,25 @@ impl Invariant for GroupsSkipNothing {
 
 fn partitions_of(ledger: &Ledger, topic: &str) -> Vec<NamedPartition> {
     let found = ledger.image.topic_by_name(topic).into_iter().flat_map(|topic| topic.partitions());
-    found.filter_map(|(partition, _)| ledger.current(topic, partition)).collect()
+    found.filter_map(|(partition, _)| ledger.current_partition(topic, partition)).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, commit, member, named, named_partition, orders, partition_of, tag},
+        super::fixture::{Fixture, commit, member, named_partition, orders, orders_name, partition_of, tag},
         *,
     };
     use protocol::ids::PartitionIndex;
 
-    fn began() -> Story<GroupsSkipNothing> {
-        let took = MemberDid::Took { id: "a".into(), generation: 1, partitions: vec![named()] };
-        Story::new(GroupsSkipNothing::default()).cluster().member(MemberEvent { member: member(1), what: took })
+    fn started() -> Fixture<GroupsSkipNothing> {
+        let assigned = MemberAction::Assigned { id: "a".into(), generation: 1, partitions: vec![orders_name()] };
+        Fixture::new(GroupsSkipNothing::default()).cluster().member(MemberEvent { member: member(1), action: assigned })
     }
 
-    fn reads(story: Story<GroupsSkipNothing>, offset: i64) -> Story<GroupsSkipNothing> {
+    fn reads(fixture: Fixture<GroupsSkipNothing>, offset: i64) -> Fixture<GroupsSkipNothing> {
         let tag = tag(offset as u64);
-        story.client(ClientEvent::Polled {
+        fixture.client(ClientEvent::Polled {
             from: named_partition(),
             offset: Offset(offset),
             tag,
@@ -149,54 +149,56 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_of_what_was_not_read_is_found() {
-        let both = || reads(reads(began(), 0), 1);
+    fn check_fails_when_group_commits_past_unread_record() {
+        let both = || reads(reads(started(), 0), 1);
         assert!(both().groups(0, 1, vec![commit(2, "")]).verdict.is_ok());
         assert!(both().groups(0, 1, vec![commit(3, "")]).verdict.is_err());
-        assert!(reads(began(), 1).groups(0, 1, vec![commit(2, "")]).verdict.is_err());
+        assert!(reads(started(), 1).groups(0, 1, vec![commit(2, "")]).verdict.is_err());
     }
 
     #[test]
-    fn what_was_never_read_is_found_in_the_end() {
-        let ends = |story: Story<GroupsSkipNothing>| {
-            let tag = Tag { writer: Tag::DRAIN_WRITER, operation: 0 };
+    fn check_fails_at_end_when_record_was_never_read() {
+        let ends = |fixture: Fixture<GroupsSkipNothing>| {
+            let tag = RecordTag { writer: RecordTag::DRAIN_WRITER, operation: 0 };
             let last =
                 ClientEvent::SendAcknowledged { to: named_partition(), tag, offset: Some(Offset(2)), safe: true };
-            story.client(last).end(&End { unsettled: None, drained: true })
+            fixture.client(last).end(&RunEnd { unsettled: None, drained: true })
         };
-        assert!(ends(reads(reads(began(), 1), 0)).is_ok());
-        assert!(ends(reads(began(), 0)).is_err());
-        assert!(ends(reads(began(), 0).append(1, 1, 0, 7, Origin::Leader)).is_err());
-        let left =
-            || MemberEvent { member: member(1), what: MemberDid::GaveUp { partitions: vec![named()], lost: false } };
-        let late = || reads(began(), 0).member(left()).append(1, 1, 0, 7, Origin::Leader);
+        assert!(ends(reads(reads(started(), 1), 0)).is_ok());
+        assert!(ends(reads(started(), 0)).is_err());
+        assert!(ends(reads(started(), 0).append(1, 1, 0, 7, AppendOrigin::Leader)).is_err());
+        let left = || MemberEvent {
+            member: member(1),
+            action: MemberAction::Revoked { partitions: vec![orders_name()], lost: false },
+        };
+        let late = || reads(started(), 0).member(left()).append(1, 1, 0, 7, AppendOrigin::Leader);
         assert!(ends(late()).is_ok(), "it arrived after the members had left");
         assert!(ends(late().acknowledged(1, 1)).is_err());
-        let stopped = || MemberEvent { member: member(1), what: MemberDid::StoppedPolling };
-        let closing = || reads(began(), 0).member(stopped()).append(1, 1, 0, 7, Origin::Leader);
+        let stopped = || MemberEvent { member: member(1), action: MemberAction::StoppedPolling };
+        let closing = || reads(started(), 0).member(stopped()).append(1, 1, 0, 7, AppendOrigin::Leader);
         assert!(ends(closing()).is_ok() && ends(closing().acknowledged(1, 1)).is_err());
-        assert!(ends(reads(began(), 0).append(1, 1, 0, 7, Origin::Leader).member(stopped())).is_err());
-        let took = MemberDid::Took { id: "a".into(), generation: 2, partitions: vec![named()] };
-        assert!(ends(late().member(MemberEvent { member: member(1), what: took })).is_err());
+        assert!(ends(reads(started(), 0).append(1, 1, 0, 7, AppendOrigin::Leader).member(stopped())).is_err());
+        let assigned = MemberAction::Assigned { id: "a".into(), generation: 2, partitions: vec![orders_name()] };
+        assert!(ends(late().member(MemberEvent { member: member(1), action: assigned })).is_err());
     }
 
     #[test]
-    fn who_commits_first_may_leave_records_out() {
-        let first = MemberEvent { member: member(1), what: MemberDid::CommitsFirst };
-        assert!(began().member(first).groups(0, 1, vec![commit(2, "")]).verdict.is_ok());
-        assert!(began().groups(0, 1, vec![commit(2, "")]).verdict.is_err());
+    fn check_allows_at_most_once_group_to_skip_records() {
+        let first = MemberEvent { member: member(1), action: MemberAction::CommitsFirst };
+        assert!(started().member(first).groups(0, 1, vec![commit(2, "")]).verdict.is_ok());
+        assert!(started().groups(0, 1, vec![commit(2, "")]).verdict.is_err());
     }
 
     #[test]
-    fn a_partition_that_an_operator_adds_is_read_too() {
+    fn check_fails_when_added_partition_is_never_read() {
         let ends = |is_added: bool| {
             let partition = PartitionIndex(1);
             let added = partition_of(TopicPartition { partition, ..orders() }, &[1, 2, 3]);
-            let story = if is_added { began().record(added) } else { began() };
+            let fixture = if is_added { started().record(added) } else { started() };
             let to = NamedPartition { partition, ..named_partition() };
-            let tag = Tag { writer: Tag::DRAIN_WRITER, operation: 0 };
+            let tag = RecordTag { writer: RecordTag::DRAIN_WRITER, operation: 0 };
             let last = ClientEvent::SendAcknowledged { to, tag, offset: Some(Offset(2)), safe: true };
-            story.client(last).end(&End { unsettled: None, drained: true })
+            fixture.client(last).end(&RunEnd { unsettled: None, drained: true })
         };
         assert!(ends(true).is_err());
         assert!(ends(false).is_ok(), "there is no such partition");

@@ -4,7 +4,7 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -21,26 +21,26 @@ impl Invariant for HighWatermarkIsCovered {
         "high_watermark_is_covered"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "15: the high watermark is what all in-sync replicas hold, and only moves while enough are in sync"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let broker = observed.broker;
-        match observed.fact {
-            Fact::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch, high_watermark, .. }) => {
+        match observed.event {
+            AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch, high_watermark, .. }) => {
                 self.last.insert((broker, *partition), (*leader_epoch, *high_watermark));
                 within_log(ledger, broker, *partition, *high_watermark)
             }
-            Fact::Replica(ReplicaEvent::BecameFollower { partition, high_watermark, .. }) => {
+            AnyEvent::Replica(ReplicaEvent::BecameFollower { partition, high_watermark, .. }) => {
                 self.last.remove(&(broker, *partition));
                 within_log(ledger, broker, *partition, *high_watermark)
             }
-            Fact::Replica(ReplicaEvent::HighWatermark {
+            AnyEvent::Replica(ReplicaEvent::HighWatermark {
                 partition,
                 leader_epoch,
                 leading: true,
@@ -64,10 +64,10 @@ impl Invariant for HighWatermarkIsCovered {
                         "{partition}: high watermark went back from {before} to {high_watermark} on {broker}"
                     ));
                 }
-                let asked = ledger.in_sync_at_least(*partition);
-                if *effective_min_isr < asked {
+                let min_isr = ledger.min_isr_lower_bound(*partition);
+                if *effective_min_isr < min_isr {
                     return Err(format!(
-                        "{partition}: leader {broker} asks for {effective_min_isr} in sync, and its topic for {asked}"
+                        "{partition}: leader {broker} asks for {effective_min_isr} in sync, and its topic for {min_isr}"
                     ));
                 }
                 if isr.len() < *effective_min_isr {
@@ -76,7 +76,7 @@ impl Invariant for HighWatermarkIsCovered {
                     ));
                 }
                 let others = maximal_isr.iter().filter(|member| **member != broker && ledger.is_current(**member));
-                for member in others.filter(|member| !ledger.is_another_life(broker, *partition, **member)) {
+                for member in others.filter(|member| !ledger.has_stale_follower_epoch(broker, *partition, **member)) {
                     let Some(replica) = ledger.replica(*member, *partition) else { continue };
                     if replica.log_end_offset < *high_watermark {
                         return Err(format!(
@@ -87,7 +87,7 @@ impl Invariant for HighWatermarkIsCovered {
                 }
                 Ok(())
             }
-            Fact::Replica(ReplicaEvent::HighWatermark { partition, leading: false, high_watermark, .. }) => {
+            AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leading: false, high_watermark, .. }) => {
                 within_log(ledger, broker, *partition, *high_watermark)
             }
             _ => Ok(()),
@@ -113,42 +113,42 @@ fn within_log(
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, orders, partition_of},
+        super::fixture::{Fixture, orders, partition_of},
         *,
     };
     use metadata::record::{ConfigResource, Record};
     use protocol::ids::{BrokerEpoch, PartitionEpoch, TopicId};
     use std::collections::BTreeSet;
-    use storage::event::{LogEvent, Origin};
+    use storage::event::{AppendOrigin, LogEvent};
     use uuid::Uuid;
 
-    fn story() -> Story<HighWatermarkIsCovered> {
-        let story = Story::new(HighWatermarkIsCovered::default()).cluster();
-        (1..=3).fold(story, |story, broker| story.append(broker, 0, 0, 9, Origin::Follower))
+    fn fixture() -> Fixture<HighWatermarkIsCovered> {
+        let fixture = Fixture::new(HighWatermarkIsCovered::default()).cluster();
+        (1..=3).fold(fixture, |fixture, broker| fixture.append(broker, 0, 0, 9, AppendOrigin::Follower))
     }
 
     #[test]
-    fn a_high_watermark_beyond_a_follower_is_found() {
-        assert!(story().high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_ok());
-        assert!(story().truncate(3, 1, 0).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_err());
+    fn check_fails_when_high_watermark_exceeds_follower_log_end() {
+        assert!(fixture().high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_ok());
+        assert!(fixture().truncate(3, 1, 0).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_err());
     }
 
     #[test]
-    fn what_a_follower_lost_after_it_had_fetched_is_not_held_against_the_leader() {
-        let fetched = |under: i64| ReplicaEvent::FollowerFetched {
+    fn check_ignores_follower_that_last_fetched_under_old_broker_epoch() {
+        let fetched = |epoch: i64| ReplicaEvent::FollowerFetched {
             partition: orders(),
             leader_epoch: LeaderEpoch(0),
             follower: BrokerId(3),
-            broker_epoch: BrokerEpoch(under),
+            broker_epoch: BrokerEpoch(epoch),
             fetch_offset: Offset(1),
         };
-        let story = |under| story().replica(1, fetched(under)).truncate(3, 1, 0);
-        assert!(story(2).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_err());
-        assert!(story(1).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_ok());
+        let fixture = |epoch| fixture().replica(1, fetched(epoch)).truncate(3, 1, 0);
+        assert!(fixture(2).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_err());
+        assert!(fixture(1).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_ok());
     }
 
     #[test]
-    fn what_a_follower_dropped_when_the_partition_moved_away_is_not_held_against_a_leader_that_is_yet_to_hear_of_it() {
+    fn check_ignores_log_deleted_by_reassignment_that_leader_has_not_seen() {
         let lead = ReplicaEvent::BecameLeader {
             partition: orders(),
             leader_epoch: LeaderEpoch(0),
@@ -157,7 +157,7 @@ mod tests {
             leader_epoch_start_offset: Offset(0),
             high_watermark: Offset(0),
         };
-        let moved = |replicas: &[i32]| Record::PartitionChange {
+        let reassigned = |replicas: &[i32]| Record::PartitionChange {
             topic_id: orders().topic_id,
             partition: orders().partition,
             replicas: Some(replicas.iter().copied().map(BrokerId).collect()),
@@ -169,43 +169,49 @@ mod tests {
             adding_replicas: None,
             removing_replicas: None,
         };
-        let again = |story: Story<_>, replicas: &[i32]| {
-            let story = story.record(moved(replicas)).log(3, LogEvent::Deleted { partition: orders() });
-            let story = story.record(moved(&[1, 2, 3]));
-            story.append(3, 0, 0, 9, Origin::Follower).truncate(3, 1, 0).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3])
+        let reassign_back = |fixture: Fixture<_>, replicas: &[i32]| {
+            let fixture = fixture.record(reassigned(replicas)).log(3, LogEvent::Deleted { partition: orders() });
+            let fixture = fixture.record(reassigned(&[1, 2, 3]));
+            fixture.append(3, 0, 0, 9, AppendOrigin::Follower).truncate(3, 1, 0).high_watermark(
+                1,
+                0,
+                1,
+                &[1, 2, 3],
+                &[1, 2, 3],
+            )
         };
-        let story = || story().replica(1, lead.clone());
-        assert!(again(story(), &[1, 2]).verdict.is_ok());
-        assert!(again(story(), &[1, 2, 3]).verdict.is_err());
+        let fixture = || fixture().replica(1, lead.clone());
+        assert!(reassign_back(fixture(), &[1, 2]).verdict.is_ok());
+        assert!(reassign_back(fixture(), &[1, 2, 3]).verdict.is_err());
     }
 
     #[test]
-    fn a_high_watermark_that_moves_below_min_isr_is_found() {
-        assert!(story().high_watermark(1, 0, 1, &[1], &[1]).verdict.is_err());
+    fn check_fails_when_high_watermark_advances_under_min_isr() {
+        assert!(fixture().high_watermark(1, 0, 1, &[1], &[1]).verdict.is_err());
     }
 
     #[test]
-    fn a_high_watermark_that_goes_back_is_found() {
-        let story = story().high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]);
-        assert!(story.high_watermark(1, 0, 0, &[1, 2, 3], &[1, 2, 3]).verdict.is_err());
+    fn check_fails_when_high_watermark_decreases() {
+        let fixture = fixture().high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]);
+        assert!(fixture.high_watermark(1, 0, 0, &[1, 2, 3], &[1, 2, 3]).verdict.is_err());
     }
 
     #[test]
-    fn a_follower_with_a_high_watermark_beyond_its_log_is_found() {
-        assert!(story().follower_high_watermark(2, 0, 1).verdict.is_ok());
-        assert!(story().follower_high_watermark(2, 0, 2).verdict.is_err());
+    fn check_fails_when_follower_high_watermark_exceeds_its_log_end() {
+        assert!(fixture().follower_high_watermark(2, 0, 1).verdict.is_ok());
+        assert!(fixture().follower_high_watermark(2, 0, 2).verdict.is_err());
     }
 
     #[test]
-    fn a_leader_that_asks_for_fewer_in_sync_than_its_topic_is_found() {
-        let asks = |asked: &str, replicas: &[i32], alone: bool| {
+    fn check_fails_when_leader_uses_lower_min_isr_than_topic() {
+        let verdict = |min_isr: &str, replicas: &[i32], alone: bool| {
             let in_sync: BTreeSet<_> = if alone { &[1] } else { replicas }.iter().copied().map(BrokerId).collect();
             let other = TopicPartition { topic_id: TopicId(Uuid::from_u128(77)), ..orders() };
             let topic = Record::Topic { name: "other".into(), topic_id: other.topic_id };
             let (resource, name) = (ConfigResource::Topic("other".into()), "min.insync.replicas".into());
-            let config = Record::Config { resource, name, value: Some(asked.into()) };
-            let story = Story::new(HighWatermarkIsCovered::default()).cluster().record(topic).record(config);
-            let moved = ReplicaEvent::HighWatermark {
+            let config = Record::Config { resource, name, value: Some(min_isr.into()) };
+            let fixture = Fixture::new(HighWatermarkIsCovered::default()).cluster().record(topic).record(config);
+            let advanced = ReplicaEvent::HighWatermark {
                 partition: other,
                 leader_epoch: LeaderEpoch(0),
                 leading: true,
@@ -215,11 +221,11 @@ mod tests {
                 maximal_isr: in_sync.clone(),
                 effective_min_isr: in_sync.len().min(2),
             };
-            story.record(partition_of(other, replicas)).replica(1, moved).verdict
+            fixture.record(partition_of(other, replicas)).replica(1, advanced).verdict
         };
-        assert!(asks("2", &[1, 2, 3], false).is_ok());
-        assert!(asks("3", &[1, 2, 3], false).is_err());
-        assert!(asks("2", &[1, 2, 3], true).is_err(), "nobody else is in sync");
-        assert!(asks("2", &[1], true).is_ok(), "it has one replica");
+        assert!(verdict("2", &[1, 2, 3], false).is_ok());
+        assert!(verdict("3", &[1, 2, 3], false).is_err());
+        assert!(verdict("2", &[1, 2, 3], true).is_err(), "nobody else is in sync");
+        assert!(verdict("2", &[1], true).is_ok(), "it has one replica");
     }
 }

@@ -4,7 +4,7 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use metadata::record::Record;
@@ -32,7 +32,7 @@ impl IsrCoversHighWatermark {
                     "{partition}: broker {candidate} may be elected, {to} was committed, and it has no log"
                 ));
             }
-            ledger.agrees(candidate, partition, to).map_err(|difference| {
+            ledger.matches_committed(candidate, partition, to).map_err(|difference| {
                 format!("{partition}: broker {candidate} may be elected, {to} was committed, and it holds {difference}")
             })?;
         }
@@ -45,16 +45,16 @@ impl Invariant for IsrCoversHighWatermark {
         "isr_covers_high_watermark"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "11: whoever may be elected holds everything that was committed"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::CONTROLLER
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CONTROLLER
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        if let Fact::Replica(ReplicaEvent::HighWatermark { partition, leading: true, .. }) = observed.fact {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leading: true, .. }) = observed.event {
             return Self::candidates(ledger, *partition);
         }
         if let Some((_, Record::PartitionChange { topic_id, partition, .. }, _)) = &ledger.new_record {
@@ -67,31 +67,32 @@ impl Invariant for IsrCoversHighWatermark {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::stories::Story, *};
-    use storage::event::Origin;
+    use super::{super::fixture::Fixture, *};
+    use storage::event::AppendOrigin;
 
     #[test]
-    fn an_in_sync_replica_without_a_committed_record_is_found() {
-        let story = || {
-            Story::new(IsrCoversHighWatermark).cluster().append(1, 0, 0, 9, Origin::Leader).append(
+    fn check_fails_when_isr_member_is_missing_committed_record() {
+        let fixture = || {
+            Fixture::new(IsrCoversHighWatermark).cluster().append(1, 0, 0, 9, AppendOrigin::Leader).append(
                 2,
                 0,
                 0,
                 9,
-                Origin::Follower,
+                AppendOrigin::Follower,
             )
         };
-        let complete = story().append(3, 0, 0, 9, Origin::Follower).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]);
+        let complete =
+            fixture().append(3, 0, 0, 9, AppendOrigin::Follower).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]);
         assert!(complete.verdict.is_ok());
-        let behind = story().append(3, 0, 0, 9, Origin::Follower).truncate(3, 1, 0);
+        let behind = fixture().append(3, 0, 0, 9, AppendOrigin::Follower).truncate(3, 1, 0);
         assert!(behind.high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_err());
     }
 
     #[test]
-    fn in_sync_replica_without_a_log_is_found() {
+    fn check_fails_when_isr_member_has_no_log() {
         let commits = |to| {
-            let fixture = Story::new(IsrCoversHighWatermark).cluster().append(1, 0, 0, 9, Origin::Leader);
-            fixture.append(2, 0, 0, 9, Origin::Follower).high_watermark(1, 0, to, &[1, 2], &[1, 2]).verdict
+            let fixture = Fixture::new(IsrCoversHighWatermark).cluster().append(1, 0, 0, 9, AppendOrigin::Leader);
+            fixture.append(2, 0, 0, 9, AppendOrigin::Follower).high_watermark(1, 0, to, &[1, 2], &[1, 2]).verdict
         };
         assert!(commits(0).is_ok());
         assert!(commits(1).is_err());

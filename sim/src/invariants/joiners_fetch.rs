@@ -3,16 +3,16 @@
 
 use super::Invariant;
 use crate::{
-    event::WorldEvent,
+    event::ClusterEvent,
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use protocol::ids::{BrokerId, TopicPartition};
 use std::collections::BTreeMap;
 
 /// Clocks may run up to half as fast again, or half as fast; and what a leader decides it may tell a moment later.
-const TIMES: u64 = 2;
+const DRIFT_FACTOR: u64 = 2;
 const SLACK: u64 = 1_000_000_000;
 
 /// See the module.
@@ -29,26 +29,28 @@ impl Invariant for JoinersFetch {
         "joiners_fetch"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "15: who is to join the ISR has fetched of late"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::FETCHES | Kinds::WORLD
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::FETCHES | EventKinds::SIMULATOR
     }
 
-    fn check(&mut self, _ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        match observed.fact {
-            Fact::World(WorldEvent::Built { replica_lag_ms, .. }) => self.lag_max = replica_lag_ms * 1_000_000,
-            Fact::Replica(ReplicaEvent::FollowerFetched { partition, follower, .. }) => {
+    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Simulator(ClusterEvent::Built { replica_lag_ms, .. }) => {
+                self.lag_max = replica_lag_ms * 1_000_000
+            }
+            AnyEvent::Replica(ReplicaEvent::FollowerFetched { partition, follower, .. }) => {
                 self.fetched.insert((observed.broker, *partition, *follower), observed.at);
             }
-            Fact::Replica(ReplicaEvent::IsrProposed { partition, isr, proposed, .. }) => {
+            AnyEvent::Replica(ReplicaEvent::IsrProposed { partition, isr, proposed, .. }) => {
                 for joining in proposed.difference(isr) {
                     let fetched = self.fetched.get(&(observed.broker, *partition, *joining));
-                    let silent = observed.at - fetched.copied().unwrap_or_default();
-                    if silent > TIMES * self.lag_max + SLACK {
-                        let seconds = silent as f64 / 1e9;
+                    let idle = observed.at - fetched.copied().unwrap_or_default();
+                    if idle > DRIFT_FACTOR * self.lag_max + SLACK {
+                        let seconds = idle as f64 / 1e9;
                         return Err(format!(
                             "{joining} is to join the ISR of {partition}, and has not fetched for {seconds:.1} s"
                         ));
@@ -64,7 +66,7 @@ impl Invariant for JoinersFetch {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, orders, set},
+        super::fixture::{Fixture, orders, set},
         *,
     };
     use protocol::ids::{BrokerEpoch, LeaderEpoch, Offset};
@@ -79,12 +81,12 @@ mod tests {
             fetch_offset: Offset(0),
         };
         let proposed = ReplicaEvent::IsrProposed { partition, leader_epoch, isr: set(&[1]), proposed: set(&[1, 2]) };
-        let story = Story::new(JoinersFetch::default()).cluster().replica(1, fetched);
-        story.wait(after).replica(1, proposed).verdict
+        let fixture = Fixture::new(JoinersFetch::default()).cluster().replica(1, fetched);
+        fixture.wait(after).replica(1, proposed).verdict
     }
 
     #[test]
-    fn who_joins_in_silence_is_found() {
+    fn check_fails_when_follower_joins_isr_without_recent_fetch() {
         assert!(joins(1).is_ok());
         assert!(joins(6).is_err());
     }

@@ -4,7 +4,7 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Kinds, Observed},
+    observed::{EventKinds, ObservedEvent},
 };
 use metadata::{image::PartitionImage, record::Record};
 use protocol::ids::{BrokerId, DirectoryId};
@@ -18,7 +18,7 @@ pub struct LeaderHasDirectory {
 /// The directory that was chosen for the leader's log, if one was.
 fn directory_of(state: &PartitionImage, leader: BrokerId) -> Option<DirectoryId> {
     let at = state.replicas.iter().position(|replica| *replica == leader)?;
-    state.directories.get(at).copied().filter(|directory| directory.is_chosen())
+    state.directories.get(at).copied().filter(|directory| directory.is_assigned())
 }
 
 impl Invariant for LeaderHasDirectory {
@@ -26,37 +26,37 @@ impl Invariant for LeaderHasDirectory {
         "leader_has_directory"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "85: no replica leads whose log directory has failed"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::CONTROLLER
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CONTROLLER
     }
 
-    fn looks_before(&self) -> Kinds {
-        Kinds::ALL
+    fn precheck_kinds(&self) -> EventKinds {
+        EventKinds::ALL
     }
 
-    fn before(&mut self, ledger: &Ledger, observed: &Observed<'_>) -> Result<(), String> {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         if self.changed_at.is_none_or(|at| at == observed.at) {
             return Ok(());
         }
         self.changed_at = None;
-        for (of, state) in ledger.image.partitions() {
+        for (tp, state) in ledger.image.partitions() {
             let Some(leader) = state.leader else { continue };
             let (directory, broker) = (directory_of(state, leader), ledger.image.broker(leader));
             if let (Some(directory), Some(broker)) = (directory, broker)
                 && !broker.directories.contains(&directory)
             {
-                return Err(format!("{of}: broker {leader} leads, and the log directory with its replica has failed"));
+                return Err(format!("{tp}: broker {leader} leads, and the log directory with its replica has failed"));
             }
         }
         Ok(())
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let matters = |record: &Record| {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let is_relevant = |record: &Record| {
             matches!(
                 record,
                 Record::RegisterBroker { .. }
@@ -65,7 +65,7 @@ impl Invariant for LeaderHasDirectory {
                     | Record::PartitionChange { .. }
             )
         };
-        if ledger.new_record.as_ref().is_some_and(|(_, record, _)| matters(record)) {
+        if ledger.new_record.as_ref().is_some_and(|(_, record, _)| is_relevant(record)) {
             self.changed_at = Some(observed.at);
         }
         Ok(())
@@ -75,7 +75,7 @@ impl Invariant for LeaderHasDirectory {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, orders},
+        super::fixture::{Fixture, orders},
         *,
     };
     use metadata::record::Record;
@@ -90,12 +90,12 @@ mod tests {
     }
 
     #[test]
-    fn leader_whose_directory_is_not_registered_is_found() {
+    fn check_fails_when_leader_directory_is_not_registered() {
         let verdict = |broker_id| {
-            let story = Story::new(LeaderHasDirectory::default()).cluster();
-            let leader = story.ledger.image.partition(orders()).and_then(|state| state.leader).expect("it has one");
+            let fixture = Fixture::new(LeaderHasDirectory::default()).cluster();
+            let leader = fixture.ledger.image.partition(orders()).and_then(|state| state.leader).expect("it has one");
             let other = if leader.0 == 1 { 2 } else { 1 };
-            story.record(placed(if broker_id == 0 { leader.0 } else { other })).record(Record::NoOp).verdict
+            fixture.record(placed(if broker_id == 0 { leader.0 } else { other })).record(Record::NoOp).verdict
         };
         assert!(verdict(0).is_err());
         assert!(verdict(1).is_ok(), "a follower's");

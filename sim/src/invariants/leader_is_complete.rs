@@ -4,7 +4,7 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 
@@ -16,16 +16,16 @@ impl Invariant for LeaderIsComplete {
         "leader_is_complete"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "12: a new leader holds everything that was committed"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let Fact::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch, .. }) = observed.fact else {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch, .. }) = observed.event else {
             return Ok(());
         };
         // A paused broker may learn of its election after its epoch has ended. No replica follows it.
@@ -35,7 +35,7 @@ impl Invariant for LeaderIsComplete {
         }
         let Some(committed) = ledger.committed.get(partition) else { return Ok(()) };
         let to = committed.true_high_watermark;
-        ledger.agrees(observed.broker, *partition, to).map_err(|difference| {
+        ledger.matches_committed(observed.broker, *partition, to).map_err(|difference| {
             let broker = observed.broker;
             format!(
                 "{partition}: broker {broker} leads epoch {leader_epoch}, {to} was committed, and it holds {difference}"
@@ -47,32 +47,32 @@ impl Invariant for LeaderIsComplete {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, orders, partition_record},
+        super::fixture::{Fixture, orders, partition_record},
         *,
     };
     use metadata::record::Record;
     use protocol::ids::LeaderEpoch;
-    use storage::event::Origin;
+    use storage::event::AppendOrigin;
 
     #[test]
-    fn a_leader_without_a_committed_record_is_found() {
-        let story = || {
-            Story::new(LeaderIsComplete)
-                .append(1, 0, 0, 9, Origin::Leader)
-                .append(2, 0, 0, 9, Origin::Follower)
+    fn check_fails_when_new_leader_is_missing_committed_record() {
+        let fixture = || {
+            Fixture::new(LeaderIsComplete)
+                .append(1, 0, 0, 9, AppendOrigin::Leader)
+                .append(2, 0, 0, 9, AppendOrigin::Follower)
                 .high_watermark(1, 0, 1, &[1, 2], &[1, 2])
         };
-        assert!(story().lead(2, 1, 1).verdict.is_ok());
-        assert!(story().truncate(2, 1, 0).lead(2, 1, 0).verdict.is_err());
+        assert!(fixture().lead(2, 1, 1).verdict.is_ok());
+        assert!(fixture().truncate(2, 1, 0).lead(2, 1, 0).verdict.is_err());
     }
 
     #[test]
-    fn a_leader_of_an_epoch_that_is_over_is_not_judged() {
-        let fixture = |now: i32| {
+    fn check_ignores_leader_of_stale_epoch_or_deleted_topic() {
+        let fixture = |current_epoch: i32| {
             let mut record = partition_record(&[1, 2, 3]);
             let Record::Partition { leader_epoch, .. } = &mut record else { unreachable!("it is one") };
-            *leader_epoch = LeaderEpoch(now);
-            let fixture = Story::new(LeaderIsComplete).append(1, 0, 0, 9, Origin::Leader);
+            *leader_epoch = LeaderEpoch(current_epoch);
+            let fixture = Fixture::new(LeaderIsComplete).append(1, 0, 0, 9, AppendOrigin::Leader);
             let fixture = fixture.high_watermark(1, 0, 1, &[1, 2], &[1, 2]);
             let topic = Record::Topic { name: "orders".into(), topic_id: orders().topic_id };
             fixture.record(topic).record(record)

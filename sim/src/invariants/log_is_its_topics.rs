@@ -4,7 +4,7 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeSet;
@@ -18,8 +18,8 @@ pub struct LogIsItsTopics {
 }
 
 /// Whether it was ever written to the partition, wherever.
-fn is_written(ledger: &Ledger, (of, at, epoch, crc): (TopicPartition, Offset, LeaderEpoch, u32)) -> bool {
-    ledger.first_written(of, epoch, at) == Some(ledger.written_crc(of, at, crc))
+fn is_written(ledger: &Ledger, (tp, at, epoch, crc): (TopicPartition, Offset, LeaderEpoch, u32)) -> bool {
+    ledger.first_written_crc(tp, epoch, at) == Some(ledger.written_crc(tp, at, crc))
 }
 
 impl Invariant for LogIsItsTopics {
@@ -27,26 +27,26 @@ impl Invariant for LogIsItsTopics {
         "log_is_its_topics"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "24: a log holds what was written to its topic, and nothing of another one of that name"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::LOG
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let broker = observed.broker;
-        match observed.fact {
-            Fact::Log(LogEvent::Appended { partition, .. }) => {
+        match observed.event {
+            AnyEvent::Log(LogEvent::Appended { partition, .. }) => {
                 self.known.insert((broker, *partition));
                 Ok(())
             }
-            Fact::Log(LogEvent::Recovered { partition, base_offset, leader_epoch, crc, .. })
+            AnyEvent::Log(LogEvent::Recovered { partition, base_offset, leader_epoch, crc, .. })
                 // The leader epoch is not under the CRC: one that rotted shows by what follows it, and may be the last one left.
                 // The offset of a batch may rot too.
-                if !ledger.all_rot(broker, *partition).any(|rot| {
-                    rot == *base_offset || is_written(ledger, (*partition, rot, *leader_epoch, *crc))
+                if !ledger.corrupt_offsets(broker, *partition).any(|corrupt| {
+                    corrupt == *base_offset || is_written(ledger, (*partition, corrupt, *leader_epoch, *crc))
                 }) && !is_written(ledger, (*partition, *base_offset, *leader_epoch, *crc)) =>
             {
                 Err(format!(
@@ -54,7 +54,7 @@ impl Invariant for LogIsItsTopics {
                      {base_offset} in its log, which nobody wrote to this topic"
                 ))
             }
-            Fact::Log(LogEvent::Opened { partition, log_start_offset, log_end_offset, .. }) => {
+            AnyEvent::Log(LogEvent::Opened { partition, log_start_offset, log_end_offset, .. }) => {
                 if self.known.insert((broker, *partition)) && log_end_offset > log_start_offset {
                     return Err(format!(
                         "{partition}: broker {broker} never had this topic, and opened a log of it from \
@@ -71,26 +71,31 @@ impl Invariant for LogIsItsTopics {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, orders},
+        super::fixture::{Fixture, orders},
         *,
     };
-    use crate::event::WorldEvent;
+    use crate::event::ClusterEvent;
     use protocol::ids::{ProducerEpoch, ProducerId, Sequence};
-    use storage::event::Origin;
+    use storage::event::AppendOrigin;
 
     fn opened(end: i64) -> LogEvent {
-        LogEvent::Opened { partition: orders(), log_start_offset: Offset(0), log_end_offset: Offset(end), cut_bytes: 0 }
+        LogEvent::Opened {
+            partition: orders(),
+            log_start_offset: Offset(0),
+            log_end_offset: Offset(end),
+            truncated_bytes: 0,
+        }
     }
 
     #[test]
-    fn a_new_replica_with_somebody_elses_records_is_found() {
-        let story = || Story::new(LogIsItsTopics::default()).append(2, 0, 0, 9, Origin::Leader);
-        assert!(story().log(1, opened(0)).verdict.is_ok());
-        assert!(story().log(1, opened(1)).verdict.is_err());
+    fn check_fails_when_new_replica_opens_non_empty_log() {
+        let fixture = || Fixture::new(LogIsItsTopics::default()).append(2, 0, 0, 9, AppendOrigin::Leader);
+        assert!(fixture().log(1, opened(0)).verdict.is_ok());
+        assert!(fixture().log(1, opened(1)).verdict.is_err());
     }
 
     #[test]
-    fn a_recovered_batch_that_nobody_wrote_is_found() {
+    fn check_fails_when_recovered_batch_was_never_written() {
         let recovered = |crc| LogEvent::Recovered {
             partition: orders(),
             base_offset: Offset(0),
@@ -101,15 +106,15 @@ mod tests {
             producer_epoch: ProducerEpoch::NONE,
             base_sequence: Sequence::NONE,
         };
-        let story = || Story::new(LogIsItsTopics::default()).append(1, 0, 0, 9, Origin::Leader);
-        assert!(story().log(1, recovered(9)).verdict.is_ok());
-        assert!(story().log(1, recovered(8)).verdict.is_err());
+        let fixture = || Fixture::new(LogIsItsTopics::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+        assert!(fixture().log(1, recovered(9)).verdict.is_ok());
+        assert!(fixture().log(1, recovered(8)).verdict.is_err());
         // Its offset is not what it was.
-        let rotted = || {
-            let other = story().append(1, 1, 0, 8, Origin::Leader);
-            other.world(WorldEvent::Rotted { broker: 1, partition: orders(), offset: Offset(1) })
+        let corrupted = || {
+            let other = fixture().append(1, 1, 0, 8, AppendOrigin::Leader);
+            other.inject(ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(1) })
         };
-        assert!(rotted().log(1, recovered(8)).verdict.is_ok());
-        assert!(rotted().log(1, recovered(7)).verdict.is_err());
+        assert!(corrupted().log(1, recovered(8)).verdict.is_ok());
+        assert!(corrupted().log(1, recovered(7)).verdict.is_err());
     }
 }

@@ -4,7 +4,7 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 
@@ -16,16 +16,16 @@ impl Invariant for MaximalIsrIsSuperset {
         "maximal_isr_is_superset"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "14: a leader waits for everyone who could be elected"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let Fact::Replica(ReplicaEvent::HighWatermark {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Replica(ReplicaEvent::HighWatermark {
             partition,
             leader_epoch,
             leading: true,
@@ -34,7 +34,7 @@ impl Invariant for MaximalIsrIsSuperset {
             effective_min_isr,
             high_watermark,
             ..
-        }) = observed.fact
+        }) = observed.event
         else {
             return Ok(());
         };
@@ -60,20 +60,20 @@ impl Invariant for MaximalIsrIsSuperset {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::stories::Story, *};
+    use super::{super::fixture::Fixture, *};
 
     #[test]
-    fn a_leader_that_does_not_wait_for_an_electable_replica_is_found() {
-        let story = || Story::new(MaximalIsrIsSuperset).cluster();
-        assert!(story().high_watermark(1, 0, 1, &[1, 2], &[1, 2, 3]).verdict.is_ok());
-        assert!(story().high_watermark(1, 0, 1, &[1, 2], &[1, 2]).verdict.is_err());
+    fn check_fails_when_maximal_isr_omits_electable_replica() {
+        let fixture = || Fixture::new(MaximalIsrIsSuperset).cluster();
+        assert!(fixture().high_watermark(1, 0, 1, &[1, 2], &[1, 2, 3]).verdict.is_ok());
+        assert!(fixture().high_watermark(1, 0, 1, &[1, 2], &[1, 2]).verdict.is_err());
     }
 
     #[test]
-    fn a_high_watermark_that_moves_with_too_few_in_sync_is_found() {
-        let moves =
-            |isr: &[i32]| Story::new(MaximalIsrIsSuperset).cluster().high_watermark(1, 0, 0, isr, &[1, 2, 3]).verdict;
-        assert!(moves(&[1, 2]).is_ok());
-        assert!(moves(&[1]).is_err());
+    fn check_fails_when_high_watermark_advances_under_min_isr() {
+        let advances =
+            |isr: &[i32]| Fixture::new(MaximalIsrIsSuperset).cluster().high_watermark(1, 0, 0, isr, &[1, 2, 3]).verdict;
+        assert!(advances(&[1, 2]).is_ok());
+        assert!(advances(&[1]).is_err());
     }
 }

@@ -5,9 +5,9 @@
 
 use super::Invariant;
 use crate::{
-    event::{MemberDid, MemberEvent},
+    event::{MemberAction, MemberEvent},
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 
 /// See above.
@@ -18,18 +18,18 @@ impl Invariant for MembersAreAdmitted {
         "members_are_admitted"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "91: a coordinator admits every member that asks as its protocol says"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::MEMBER
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::MEMBER
     }
 
-    fn check(&mut self, _ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        match observed.fact {
-            Fact::Member(MemberEvent { member, what: MemberDid::Refused { why } }) => {
-                Err(format!("{member} is refused by its group: {why}"))
+    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Member(MemberEvent { member, action: MemberAction::Rejected { error } }) => {
+                Err(format!("{member} is refused by its group: {error}"))
             }
             _ => Ok(()),
         }
@@ -39,14 +39,14 @@ impl Invariant for MembersAreAdmitted {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, member},
+        super::fixture::{Fixture, member},
         *,
     };
 
     #[test]
-    fn a_member_that_is_refused_is_found() {
-        let did = |what| Story::new(MembersAreAdmitted).member(MemberEvent { member: member(1), what });
-        assert!(did(MemberDid::Refused { why: "the group is full".into() }).verdict.is_err());
-        assert!(did(MemberDid::Ended).verdict.is_ok());
+    fn check_fails_when_member_is_rejected() {
+        let run = |action| Fixture::new(MembersAreAdmitted).member(MemberEvent { member: member(1), action });
+        assert!(run(MemberAction::Rejected { error: "the group is full".into() }).verdict.is_err());
+        assert!(run(MemberAction::Ended).verdict.is_ok());
     }
 }

@@ -4,9 +4,9 @@
 
 use super::Invariant;
 use crate::{
-    event::WorldEvent,
+    event::ClusterEvent,
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use controller::event::ControllerEvent;
@@ -25,33 +25,33 @@ impl Invariant for MetadataPrefixesAgree {
         "metadata_prefixes_agree"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "5: all nodes apply the same metadata in the same order"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::CONTROLLER | Kinds::WORLD
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CONTROLLER | EventKinds::SIMULATOR
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let broker = observed.broker;
-        match observed.fact {
-            Fact::World(WorldEvent::QuorumRestored { offset }) => {
+        match observed.event {
+            AnyEvent::Simulator(ClusterEvent::QuorumRestored { offset }) => {
                 self.records.split_off(offset);
                 Ok(())
             }
             // The image that follows says to which history the record belongs.
-            Fact::Replica(ReplicaEvent::MetadataApplied { .. }) if ledger.is_quorum_restored() => Ok(()),
-            Fact::Controller(ControllerEvent::Applied { offset, record })
-            | Fact::Replica(ReplicaEvent::MetadataApplied { offset, record }) => {
+            AnyEvent::Replica(ReplicaEvent::MetadataApplied { .. }) if ledger.is_quorum_restored() => Ok(()),
+            AnyEvent::Controller(ControllerEvent::Applied { offset, record })
+            | AnyEvent::Replica(ReplicaEvent::MetadataApplied { offset, record }) => {
                 let (first, known) = self.records.entry(*offset).or_insert_with(|| (broker, Arc::clone(record)));
                 if known != record {
                     return Err(format!("metadata offset {offset} is {known:?} on {first} and {record:?} on {broker}"));
                 }
                 Ok(())
             }
-            Fact::Controller(ControllerEvent::SnapshotInstalled { next, digest })
-            | Fact::Replica(
+            AnyEvent::Controller(ControllerEvent::SnapshotInstalled { next, digest })
+            | AnyEvent::Replica(
                 ReplicaEvent::MetadataSnapshot { next, digest } | ReplicaEvent::MetadataImage { next, digest },
             ) => {
                 let is_wrong = match ledger.image_at(*next) {
@@ -59,7 +59,7 @@ impl Invariant for MetadataPrefixesAgree {
                     // `nothing_is_uncommitted` reports this unless the quorum was restored.
                     None => ledger.is_quorum_restored() && *next > ledger.image.offset(),
                 };
-                let is_broker = matches!(observed.fact, Fact::Replica(_));
+                let is_broker = matches!(observed.event, AnyEvent::Replica(_));
                 if is_wrong && !(is_broker && ledger.is_lost_image(*next, *digest)) {
                     return Err(format!(
                         "the image before metadata offset {next} on {broker} is not what the records make"
@@ -74,26 +74,26 @@ impl Invariant for MetadataPrefixesAgree {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::stories::Story, *};
+    use super::{super::fixture::Fixture, *};
 
     #[test]
-    fn another_record_at_the_same_offset_is_found() {
+    fn check_fails_when_nodes_apply_different_records_at_same_offset() {
         let applied = |level| ReplicaEvent::MetadataApplied {
             offset: MetadataOffset(0),
             record: Arc::new(Record::FeatureLevel { name: "metadata.version".into(), level }),
         };
-        let story = || Story::new(MetadataPrefixesAgree::default()).replica(1, applied(1));
-        assert!(story().replica(2, applied(1)).verdict.is_ok());
-        assert!(story().replica(2, applied(2)).verdict.is_err());
+        let fixture = || Fixture::new(MetadataPrefixesAgree::default()).replica(1, applied(1));
+        assert!(fixture().replica(2, applied(1)).verdict.is_ok());
+        assert!(fixture().replica(2, applied(2)).verdict.is_err());
     }
 
     #[test]
-    fn image_that_mixes_a_lost_and_a_restored_history_is_found() {
+    fn check_fails_when_image_mixes_lost_and_restored_history() {
         let term = |id| Record::LeaderChange { term_id: protocol::ids::TermId(id) };
-        let backup = || Story::new(MetadataPrefixesAgree::default()).cluster();
+        let backup = || Fixture::new(MetadataPrefixesAgree::default()).cluster();
         let holds = |image: metadata::image::Image| {
-            let restore = WorldEvent::QuorumRestored { offset: backup().ledger.image.offset() };
-            let restored = backup().record(term(1)).world(restore).record(term(2)).record(term(3));
+            let restore = ClusterEvent::QuorumRestored { offset: backup().ledger.image.offset() };
+            let restored = backup().record(term(1)).inject(restore).record(term(2)).record(term(3));
             restored
                 .replica(2, ReplicaEvent::MetadataImage { next: image.offset(), digest: image.digest() })
                 .verdict
@@ -106,10 +106,10 @@ mod tests {
     }
 
     #[test]
-    fn an_image_that_is_not_what_the_records_make_is_found() {
-        let story = || Story::new(MetadataPrefixesAgree::default()).cluster();
-        let (next, digest) = (story().ledger.image.offset(), story().ledger.image.digest());
-        assert!(story().replica(2, ReplicaEvent::MetadataImage { next, digest }).verdict.is_ok());
-        assert!(story().replica(2, ReplicaEvent::MetadataImage { next, digest: digest ^ 1 }).verdict.is_err());
+    fn check_fails_when_image_differs_from_replay() {
+        let fixture = || Fixture::new(MetadataPrefixesAgree::default()).cluster();
+        let (next, digest) = (fixture().ledger.image.offset(), fixture().ledger.image.digest());
+        assert!(fixture().replica(2, ReplicaEvent::MetadataImage { next, digest }).verdict.is_ok());
+        assert!(fixture().replica(2, ReplicaEvent::MetadataImage { next, digest: digest ^ 1 }).verdict.is_err());
     }
 }

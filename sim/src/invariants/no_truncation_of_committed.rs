@@ -8,7 +8,7 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -26,17 +26,16 @@ pub struct NoTruncationOfCommitted {
 
 impl NoTruncationOfCommitted {
     /// Whether a replica has not heard yet of the leader epoch in which an offset was committed, and is not counted on in it.
-    fn is_late(&self, ledger: &Ledger, broker: BrokerId, partition: TopicPartition, offset: Offset) -> bool {
-        let begun = self.committed_in.get(&partition).and_then(|begun| begun.range(..=offset).next_back());
+    fn is_stale_follower(&self, ledger: &Ledger, broker: BrokerId, partition: TopicPartition, offset: Offset) -> bool {
+        let epochs = self.committed_in.get(&partition).and_then(|epochs| epochs.range(..=offset).next_back());
         let follows_in = self.follows_in.get(&(broker, partition));
-        let has_not_heard =
-            begun.zip(follows_in).is_some_and(|((_, committed_in), follows_in)| follows_in < committed_in);
-        has_not_heard && is_elsewhere(ledger, broker, partition)
+        let is_stale = epochs.zip(follows_in).is_some_and(|((_, committed_in), follows_in)| follows_in < committed_in);
+        is_stale && is_ineligible(ledger, broker, partition)
     }
 }
 
 /// Whether nobody counts on a replica.
-fn is_elsewhere(ledger: &Ledger, broker: BrokerId, partition: TopicPartition) -> bool {
+fn is_ineligible(ledger: &Ledger, broker: BrokerId, partition: TopicPartition) -> bool {
     ledger.image.partition(partition).is_some_and(|state| {
         !state.isr.contains(&broker) && !state.elr.contains(&broker) && !state.last_known_elr.contains(&broker)
     })
@@ -45,10 +44,10 @@ fn is_elsewhere(ledger: &Ledger, broker: BrokerId, partition: TopicPartition) ->
 /// Whether a replica lacks the committed record at an offset, or has it damaged, and has later ones.
 fn is_hole(ledger: &Ledger, broker: BrokerId, partition: TopicPartition, offset: Offset) -> bool {
     let is_committed =
-        ledger.committed.get(&partition).is_some_and(|committed| committed.log.holding(offset).is_some());
-    let has = ledger.replica(broker, partition).is_some_and(|replica| replica.log.holding(offset).is_some());
-    let is_rotten = ledger.all_rot(broker, partition).any(|rotten| rotten == offset);
-    is_committed && (!has || is_rotten) && is_elsewhere(ledger, broker, partition)
+        ledger.committed.get(&partition).is_some_and(|committed| committed.log.containing(offset).is_some());
+    let has = ledger.replica(broker, partition).is_some_and(|replica| replica.log.containing(offset).is_some());
+    let is_corrupt = ledger.corrupt_offsets(broker, partition).any(|corrupt| corrupt == offset);
+    is_committed && (!has || is_corrupt) && is_ineligible(ledger, broker, partition)
 }
 
 impl Invariant for NoTruncationOfCommitted {
@@ -56,23 +55,23 @@ impl Invariant for NoTruncationOfCommitted {
         "no_truncation_of_committed"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "17: no replica cuts a committed batch from its log"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::LOG | Kinds::REPLICA
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG | EventKinds::REPLICA
     }
 
-    fn looks_before(&self) -> Kinds {
-        Kinds::LOG
+    fn precheck_kinds(&self) -> EventKinds {
+        EventKinds::LOG
     }
 
-    fn before(&mut self, ledger: &Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let (partition, to) = match observed.fact {
-            Fact::Log(LogEvent::Truncated { partition, to, .. }) => (partition, *to),
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let (partition, to) = match observed.event {
+            AnyEvent::Log(LogEvent::Truncated { partition, to, .. }) => (partition, *to),
             // A log that is emptied loses everything. It may lose what was deleted elsewhere.
-            Fact::Log(LogEvent::Restarted { partition, .. }) => {
+            AnyEvent::Log(LogEvent::Restarted { partition, .. }) => {
                 (partition, ledger.deleted.get(partition).copied().unwrap_or(Offset::ZERO))
             }
             _ => return Ok(()),
@@ -88,7 +87,7 @@ impl Invariant for NoTruncationOfCommitted {
         for batch in replica.log.between(to, Offset(i64::MAX)) {
             let kept = committed.log.at(batch.base_offset);
             if kept.is_some_and(|kept| kept.crc == batch.crc && kept.leader_epoch == batch.leader_epoch)
-                && !self.is_late(ledger, observed.broker, *partition, batch.base_offset)
+                && !self.is_stale_follower(ledger, observed.broker, *partition, batch.base_offset)
             {
                 return Err(format!(
                     "{partition}: broker {} cuts its log at {to}, and offset {} is committed",
@@ -99,20 +98,20 @@ impl Invariant for NoTruncationOfCommitted {
         Ok(())
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        match observed.fact {
-            Fact::Replica(ReplicaEvent::HighWatermark { partition, leader_epoch, leading: true, .. }) => {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leader_epoch, leading: true, .. }) => {
                 if let Some((_, first)) = ledger.newly_committed.first() {
-                    let begun = self.committed_in.entry(*partition).or_default();
-                    if begun.last_key_value().is_none_or(|(_, last)| last < leader_epoch) {
-                        begun.insert(first.base_offset, *leader_epoch);
+                    let epochs = self.committed_in.entry(*partition).or_default();
+                    if epochs.last_key_value().is_none_or(|(_, last)| last < leader_epoch) {
+                        epochs.insert(first.base_offset, *leader_epoch);
                     }
                 }
             }
-            Fact::Replica(ReplicaEvent::BecameFollower { partition, leader_epoch, .. }) => {
+            AnyEvent::Replica(ReplicaEvent::BecameFollower { partition, leader_epoch, .. }) => {
                 self.follows_in.insert((observed.broker, *partition), *leader_epoch);
             }
-            Fact::Replica(ReplicaEvent::BecameLeader { partition, .. }) => {
+            AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, .. }) => {
                 self.follows_in.remove(&(observed.broker, *partition));
             }
             _ => {}
@@ -124,29 +123,30 @@ impl Invariant for NoTruncationOfCommitted {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, in_sync, orders},
+        super::fixture::{Fixture, in_sync, orders},
         *,
     };
-    use storage::event::Origin;
+    use storage::event::AppendOrigin;
 
     #[test]
-    fn cutting_a_committed_batch_is_found() {
-        let story = |crc| {
-            Story::new(NoTruncationOfCommitted::default())
-                .append(1, 0, 0, 9, Origin::Leader)
-                .append(2, 0, 0, crc, Origin::Follower)
+    fn check_fails_when_committed_batch_is_truncated() {
+        let fixture = |crc| {
+            Fixture::new(NoTruncationOfCommitted::default())
+                .append(1, 0, 0, 9, AppendOrigin::Leader)
+                .append(2, 0, 0, crc, AppendOrigin::Follower)
                 .high_watermark(1, 0, 1, &[1, 2], &[1, 2])
                 .truncate(2, 1, 0)
         };
-        assert!(story(8).verdict.is_ok());
-        assert!(story(9).verdict.is_err());
+        assert!(fixture(8).verdict.is_ok());
+        assert!(fixture(9).verdict.is_err());
     }
 
     #[test]
-    fn emptying_a_log_with_committed_batches_is_found() {
+    fn check_fails_when_log_with_committed_batches_is_reset() {
         let empties = |deleted| {
-            let fixture = Story::new(NoTruncationOfCommitted::default()).append(1, 0, 0, 9, Origin::Leader);
-            let mut fixture = fixture.append(2, 0, 0, 9, Origin::Follower).high_watermark(1, 0, 1, &[1, 2], &[1, 2]);
+            let fixture = Fixture::new(NoTruncationOfCommitted::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+            let mut fixture =
+                fixture.append(2, 0, 0, 9, AppendOrigin::Follower).high_watermark(1, 0, 1, &[1, 2], &[1, 2]);
             if deleted {
                 fixture = fixture.log(1, LogEvent::StartAdvanced { partition: orders(), to: Offset(1), kept_bytes: 0 });
             }
@@ -157,12 +157,12 @@ mod tests {
     }
 
     #[test]
-    fn replica_that_lacks_a_committed_record_truncates_to_it_unless_it_is_counted_on() {
+    fn check_allows_truncation_to_missing_record_only_outside_isr() {
         let truncates = |isr: &[i32]| {
-            let fixture = Story::new(NoTruncationOfCommitted::default()).cluster();
-            let append = |fixture: Story<_>, at| fixture.append(1, at, 0, 9, Origin::Leader);
+            let fixture = Fixture::new(NoTruncationOfCommitted::default()).cluster();
+            let append = |fixture: Fixture<_>, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader);
             let fixture = (0..3).fold(fixture, append).high_watermark(1, 0, 3, &[1, 3], &[1, 3]);
-            let fixture = fixture.append(2, 0, 0, 9, Origin::Follower).append(2, 2, 0, 9, Origin::Follower);
+            let fixture = fixture.append(2, 0, 0, 9, AppendOrigin::Follower).append(2, 2, 0, 9, AppendOrigin::Follower);
             fixture.record(in_sync(isr)).truncate(2, 3, 1).verdict
         };
         assert!(truncates(&[1, 3]).is_ok());
@@ -171,9 +171,9 @@ mod tests {
 
     /// 1 had led in epoch 1 and given 2 a record that was not committed; 3, who led in epoch 2, did not have it; 2 leads in
     /// epoch 3 and commits it. 1 still follows 3.
-    fn late(isr: &[i32], follows_in: i32, committed_in: i32) -> Result<(), String> {
-        let story = Story::new(NoTruncationOfCommitted::default()).cluster();
-        let story = story.append(1, 0, 1, 9, Origin::Leader).append(2, 0, 1, 9, Origin::Follower);
+    fn stale_truncation(isr: &[i32], follows_in: i32, committed_in: i32) -> Result<(), String> {
+        let fixture = Fixture::new(NoTruncationOfCommitted::default()).cluster();
+        let fixture = fixture.append(1, 0, 1, 9, AppendOrigin::Leader).append(2, 0, 1, 9, AppendOrigin::Follower);
         let follows = ReplicaEvent::BecameFollower {
             partition: orders(),
             leader_epoch: LeaderEpoch(follows_in),
@@ -181,15 +181,15 @@ mod tests {
             log_end_offset: Offset(1),
             high_watermark: Offset(0),
         };
-        let story = story.replica(1, follows).record(in_sync(isr));
-        story.high_watermark(2, committed_in, 1, &[2], &[2]).truncate(1, 1, 0).verdict
+        let fixture = fixture.replica(1, follows).record(in_sync(isr));
+        fixture.high_watermark(2, committed_in, 1, &[2], &[2]).truncate(1, 1, 0).verdict
     }
 
     #[test]
-    fn who_has_not_heard_of_the_epoch_that_committed_it_may_cut_it_unless_it_is_counted_on() {
-        assert!(late(&[2], 2, 3).is_ok());
-        assert!(late(&[1, 2], 2, 3).is_err());
-        assert!(late(&[2], 3, 3).is_err());
-        assert!(late(&[2], 3, 2).is_err());
+    fn check_allows_truncation_by_follower_of_older_epoch_only_outside_isr() {
+        assert!(stale_truncation(&[2], 2, 3).is_ok());
+        assert!(stale_truncation(&[1, 2], 2, 3).is_err());
+        assert!(stale_truncation(&[2], 3, 3).is_err());
+        assert!(stale_truncation(&[2], 3, 2).is_err());
     }
 }

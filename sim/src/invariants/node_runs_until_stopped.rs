@@ -3,9 +3,9 @@
 
 use super::Invariant;
 use crate::{
-    event::WorldEvent,
+    event::ClusterEvent,
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 
 /// See above.
@@ -16,17 +16,17 @@ impl Invariant for NodeRunsUntilStopped {
         "node_runs_until_stopped"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "90: a node's process ends by itself only where its disks fail"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::WORLD
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::SIMULATOR
     }
 
-    fn check(&mut self, _ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        match observed.fact {
-            Fact::World(WorldEvent::EndedItself { broker, explained: false }) => {
+    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Simulator(ClusterEvent::Exited { broker, justified: false }) => {
                 Err(format!("the process of node {broker} ended by itself, and nothing is wrong with its disks"))
             }
             _ => Ok(()),
@@ -36,13 +36,13 @@ impl Invariant for NodeRunsUntilStopped {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::stories::Story, *};
+    use super::{super::fixture::Fixture, *};
 
     #[test]
-    fn process_that_ends_by_itself_with_healthy_disks_is_found() {
-        let ended =
-            |explained| Story::new(NodeRunsUntilStopped).world(WorldEvent::EndedItself { broker: 1, explained });
-        assert!(ended(false).verdict.is_err());
-        assert!(ended(true).verdict.is_ok());
+    fn check_fails_when_process_exits_with_healthy_disks() {
+        let exited =
+            |justified| Fixture::new(NodeRunsUntilStopped).inject(ClusterEvent::Exited { broker: 1, justified });
+        assert!(exited(false).verdict.is_err());
+        assert!(exited(true).verdict.is_ok());
     }
 }

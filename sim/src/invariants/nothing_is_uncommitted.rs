@@ -4,7 +4,7 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use controller::event::ControllerEvent;
@@ -22,42 +22,40 @@ impl Invariant for NothingIsUncommitted {
         "nothing_is_uncommitted"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "4: nothing is answered or published from metadata that is not committed and applied"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::CONTROLLER
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CONTROLLER
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let broker = observed.broker;
-        match observed.fact {
-            Fact::Controller(ControllerEvent::Applied { offset, .. }) => {
+        match observed.event {
+            AnyEvent::Controller(ControllerEvent::Applied { offset, .. }) => {
                 self.applied = self.applied.max(MetadataOffset(offset.0 + 1));
                 Ok(())
             }
             // Whoever makes a snapshot has applied all that is in it.
-            Fact::Controller(ControllerEvent::SnapshotInstalled { next, .. })
-            | Fact::Replica(ReplicaEvent::MetadataSnapshot { next, .. } | ReplicaEvent::MetadataImage { next, .. })
-                if *next > self.applied =>
-            {
-                Err(format!(
-                    "{broker} has an image up to metadata offset {next}, and controllers have applied those below {}",
-                    self.applied
-                ))
-            }
-            Fact::Replica(ReplicaEvent::MetadataApplied { offset, .. }) if *offset >= self.applied => Err(format!(
+            AnyEvent::Controller(ControllerEvent::SnapshotInstalled { next, .. })
+            | AnyEvent::Replica(
+                ReplicaEvent::MetadataSnapshot { next, .. } | ReplicaEvent::MetadataImage { next, .. },
+            ) if *next > self.applied => Err(format!(
+                "{broker} has an image up to metadata offset {next}, and controllers have applied those below {}",
+                self.applied
+            )),
+            AnyEvent::Replica(ReplicaEvent::MetadataApplied { offset, .. }) if *offset >= self.applied => Err(format!(
                 "broker {broker} applied metadata offset {offset}, and controllers have applied those below {}",
                 self.applied
             )),
-            Fact::Replica(ReplicaEvent::Registered { broker_epoch }) if broker_epoch.0 >= self.applied.0 => {
+            AnyEvent::Replica(ReplicaEvent::Registered { broker_epoch }) if broker_epoch.0 >= self.applied.0 => {
                 Err(format!(
                     "broker {broker} was registered under epoch {broker_epoch}, and controllers have applied offsets below {}",
                     self.applied
                 ))
             }
-            Fact::Replica(ReplicaEvent::IsrCommitted { partition, partition_epoch, isr, .. }) => {
+            AnyEvent::Replica(ReplicaEvent::IsrCommitted { partition, partition_epoch, isr, .. }) => {
                 match ledger.image.partition(*partition) {
                     Some(state) if state.partition_epoch < *partition_epoch => Err(format!(
                         "{partition}: leader {broker} has {isr:?} in sync at partition epoch {partition_epoch}, and {} is the \
@@ -75,7 +73,7 @@ impl Invariant for NothingIsUncommitted {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, orders, set},
+        super::fixture::{Fixture, orders, set},
         *,
     };
     use metadata::record::Record;
@@ -83,33 +81,33 @@ mod tests {
     use std::sync::Arc;
 
     #[test]
-    fn a_record_that_no_controller_has_applied_is_found() {
+    fn check_fails_when_broker_applies_record_before_any_controller() {
         let applied =
             |offset| ReplicaEvent::MetadataApplied { offset: MetadataOffset(offset), record: Arc::new(Record::NoOp) };
-        let story = || Story::new(NothingIsUncommitted::default()).record(Record::NoOp);
-        assert!(story().replica(2, applied(0)).verdict.is_ok());
-        assert!(story().replica(2, applied(1)).verdict.is_err());
+        let fixture = || Fixture::new(NothingIsUncommitted::default()).record(Record::NoOp);
+        assert!(fixture().replica(2, applied(0)).verdict.is_ok());
+        assert!(fixture().replica(2, applied(1)).verdict.is_err());
     }
 
     #[test]
-    fn an_answer_before_the_commit_is_found() {
+    fn check_fails_when_controller_responds_before_commit() {
         let committed = |epoch| ReplicaEvent::IsrCommitted {
             partition: orders(),
             leader_epoch: LeaderEpoch(0),
             partition_epoch: PartitionEpoch(epoch),
             isr: set(&[1, 2]),
         };
-        let story = || Story::new(NothingIsUncommitted::default()).cluster();
-        assert!(story().replica(1, committed(0)).verdict.is_ok());
-        assert!(story().replica(1, committed(1)).verdict.is_err());
-        assert!(story().replica(3, ReplicaEvent::Registered { broker_epoch: BrokerEpoch(5) }).verdict.is_err());
+        let fixture = || Fixture::new(NothingIsUncommitted::default()).cluster();
+        assert!(fixture().replica(1, committed(0)).verdict.is_ok());
+        assert!(fixture().replica(1, committed(1)).verdict.is_err());
+        assert!(fixture().replica(3, ReplicaEvent::Registered { broker_epoch: BrokerEpoch(5) }).verdict.is_err());
     }
 
     #[test]
-    fn an_image_of_what_no_controller_has_applied_is_found() {
+    fn check_fails_when_image_is_ahead_of_all_controllers() {
         let image = |next| ReplicaEvent::MetadataImage { next: MetadataOffset(next), digest: 0 };
-        let story = || Story::new(NothingIsUncommitted::default()).record(Record::NoOp);
-        assert!(story().replica(2, image(1)).verdict.is_ok());
-        assert!(story().replica(2, image(2)).verdict.is_err());
+        let fixture = || Fixture::new(NothingIsUncommitted::default()).record(Record::NoOp);
+        assert!(fixture().replica(2, image(1)).verdict.is_ok());
+        assert!(fixture().replica(2, image(2)).verdict.is_err());
     }
 }

@@ -11,9 +11,9 @@
 
 use super::Invariant;
 use crate::{
-    event::{Member, MemberDid, MemberEvent, NamedPartition, PartitionName},
+    event::{GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName},
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use groups::record::CommittedOffset;
 use protocol::ids::BrokerId;
@@ -23,17 +23,17 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub struct OffsetsBelongToTopic {
     /// The coordinator that a member asks, and the partitions that this coordinator knows by their names.
-    asked: BTreeMap<(Member, u64), (BrokerId, Vec<NamedPartition>)>,
+    pending: BTreeMap<(GroupMember, u64), (BrokerId, Vec<NamedPartition>)>,
 }
 
 /// Who coordinates a group.
 fn coordinator(ledger: &Ledger, group: &str) -> Option<BrokerId> {
-    ledger.image.partition(ledger.groups.home(group)?)?.leader
+    ledger.image.partition(ledger.groups.partition_for(group)?)?.leader
 }
 
 /// A partition, if a broker knows the topic that has its name now.
-fn known(ledger: &Ledger, broker: BrokerId, of: &PartitionName) -> Option<NamedPartition> {
-    let at = ledger.current(&of.topic, of.partition)?;
+fn resolve(ledger: &Ledger, broker: BrokerId, tp: &PartitionName) -> Option<NamedPartition> {
+    let at = ledger.current_partition(&tp.topic, tp.partition)?;
     ledger.image_of(broker).topic(at.topic_id).is_some().then_some(at)
 }
 
@@ -42,44 +42,44 @@ impl Invariant for OffsetsBelongToTopic {
         "offsets_belong_to_topic"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "58: the committed offsets that a group gets are those of the topic that has the name now"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::MEMBER
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::MEMBER
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let Fact::Member(MemberEvent { member, what }) = observed.fact else { return Ok(()) };
-        match what {
-            MemberDid::FetchInvoked { attempt, partitions } => {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Member(MemberEvent { member, action }) = observed.event else { return Ok(()) };
+        match action {
+            MemberAction::FetchInvoked { attempt, partitions } => {
                 if let Some(broker) = coordinator(ledger, &member.group) {
-                    let all = partitions.iter().filter_map(|of| known(ledger, broker, of)).collect();
-                    self.asked.insert((member.clone(), *attempt), (broker, all));
+                    let all = partitions.iter().filter_map(|tp| resolve(ledger, broker, tp)).collect();
+                    self.pending.insert((member.clone(), *attempt), (broker, all));
                 }
             }
-            MemberDid::FetchAnswered { attempt, offsets } => {
-                let Some((broker, all)) = self.asked.remove(&(member.clone(), *attempt)) else { return Ok(()) };
+            MemberAction::FetchCompleted { attempt, offsets } => {
+                let Some((broker, all)) = self.pending.remove(&(member.clone(), *attempt)) else { return Ok(()) };
                 if coordinator(ledger, &member.group) != Some(broker) {
                     return Ok(());
                 }
-                for of in all {
-                    let is_current = ledger.current(&of.topic, of.partition).as_ref() == Some(&of);
-                    let Some((offset, _)) = offsets.get(&of.name()).filter(|_| is_current) else { continue };
+                for tp in all {
+                    let is_current = ledger.current_partition(&tp.topic, tp.partition).as_ref() == Some(&tp);
+                    let Some((offset, _)) = offsets.get(&tp.name()).filter(|_| is_current) else { continue };
                     let is_of_new_topic =
-                        |commit: &CommittedOffset| commit.offset == *offset && commit.topic_id == Some(of.topic_id);
-                    if ledger.group_has_read_namesake(&member.group, &of)
+                        |commit: &CommittedOffset| commit.offset == *offset && commit.topic_id == Some(tp.topic_id);
+                    if ledger.group_read_same_name_topic(&member.group, &tp)
                         && ledger
                             .groups
-                            .commits(&member.group, &of.name())
+                            .commits(&member.group, &tp.name())
                             .any(|(_, commit)| commit.is_some_and(is_of_new_topic))
                     {
                         continue;
                     }
-                    if let Some(read) = ledger.group_has_read(&member.group, &of).filter(|read| read < offset) {
+                    if let Some(read) = ledger.group_read_offset(&member.group, &tp).filter(|read| read < offset) {
                         return Err(format!(
-                            "{member} is to go on at {offset} of {of}, and of this topic its group has read what is below {read}"
+                            "{member} is to go on at {offset} of {tp}, and of this topic its group has read what is below {read}"
                         ));
                     }
                 }
@@ -93,7 +93,7 @@ impl Invariant for OffsetsBelongToTopic {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, commit, member, named, named_partition, orders, partition_of, tag},
+        super::fixture::{Fixture, commit, member, named_partition, orders, orders_name, partition_of, tag},
         *,
     };
     use crate::event::ClientEvent;
@@ -103,57 +103,61 @@ mod tests {
     use uuid::Uuid;
 
     /// The topic that has the same name later.
-    const AGAIN: TopicId = TopicId(Uuid::from_u128(8));
+    const RECREATED: TopicId = TopicId(Uuid::from_u128(8));
     /// Where what is written of the group is.
-    const HOME: TopicPartition = TopicPartition { topic_id: TopicId(Uuid::from_u128(9)), partition: PartitionIndex(0) };
+    const OFFSETS_TP: TopicPartition =
+        TopicPartition { topic_id: TopicId(Uuid::from_u128(9)), partition: PartitionIndex(0) };
 
     /// A member has read two records of the topic, and its group has committed them.
-    fn committed(topic_id: TopicId) -> Story<OffsetsBelongToTopic> {
-        let story = Story::new(OffsetsBelongToTopic::default()).cluster();
+    fn committed(topic_id: TopicId) -> Fixture<OffsetsBelongToTopic> {
+        let fixture = Fixture::new(OffsetsBelongToTopic::default()).cluster();
         let mut record = commit(2, "");
         if let groups::record::Record::Offset { value: Some(value), .. } = &mut record {
             value.topic_id = Some(topic_id);
         }
-        let story = story.record(Record::Topic { name: "__consumer_offsets".into(), topic_id: HOME.topic_id });
-        let reads = |story: Story<_>, offset| {
+        let fixture =
+            fixture.record(Record::Topic { name: "__consumer_offsets".into(), topic_id: OFFSETS_TP.topic_id });
+        let reads = |fixture: Fixture<_>, offset| {
             let (tag, reader) = (tag(offset as u64), member(1).reader);
-            story.client(ClientEvent::Polled { from: named_partition(), offset: Offset(offset), tag, reader })
+            fixture.client(ClientEvent::Polled { from: named_partition(), offset: Offset(offset), tag, reader })
         };
-        let took = MemberDid::Took { id: "a".into(), generation: 1, partitions: vec![named()] };
-        let story = story.record(partition_of(HOME, &[1, 2, 3])).member(MemberEvent { member: member(1), what: took });
+        let assigned = MemberAction::Assigned { id: "a".into(), generation: 1, partitions: vec![orders_name()] };
+        let fixture = fixture
+            .record(partition_of(OFFSETS_TP, &[1, 2, 3]))
+            .member(MemberEvent { member: member(1), action: assigned });
         let written = ReplicaEvent::GroupsWritten {
-            partition: HOME,
+            partition: OFFSETS_TP,
             leader_epoch: LeaderEpoch(0),
             base_offset: Offset(0),
             end: Offset(1),
             records: vec![record].into(),
         };
-        reads(reads(story, 0), 1).replica(1, written)
+        reads(reads(fixture, 0), 1).replica(1, written)
     }
 
-    fn is_told(story: Story<OffsetsBelongToTopic>, offset: i64) -> Result<(), String> {
-        let asks = MemberDid::FetchInvoked { attempt: 0, partitions: vec![named()] };
-        let offsets = [(named(), (Offset(offset), String::new()))].into();
-        let told = MemberDid::FetchAnswered { attempt: 0, offsets };
-        let story = story.member(MemberEvent { member: member(2), what: asks });
-        story.member(MemberEvent { member: member(2), what: told }).verdict
-    }
-
-    #[test]
-    fn an_offset_beyond_what_the_group_has_read_is_found() {
-        assert!(is_told(committed(orders().topic_id), 2).is_ok());
-        assert!(is_told(committed(orders().topic_id), 3).is_err());
+    fn fetch_returns(fixture: Fixture<OffsetsBelongToTopic>, offset: i64) -> Result<(), String> {
+        let request = MemberAction::FetchInvoked { attempt: 0, partitions: vec![orders_name()] };
+        let offsets = [(orders_name(), (Offset(offset), String::new()))].into();
+        let response = MemberAction::FetchCompleted { attempt: 0, offsets };
+        let fixture = fixture.member(MemberEvent { member: member(2), action: request });
+        fixture.member(MemberEvent { member: member(2), action: response }).verdict
     }
 
     #[test]
-    fn an_offset_of_an_older_topic_is_found() {
+    fn check_fails_when_fetched_offset_exceeds_what_group_read() {
+        assert!(fetch_returns(committed(orders().topic_id), 2).is_ok());
+        assert!(fetch_returns(committed(orders().topic_id), 3).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_fetched_offset_belongs_to_deleted_topic() {
         let recreated = |topic_id| {
-            let story = committed(topic_id).record(Record::RemoveTopic { topic_id: orders().topic_id });
-            let story = story.record(Record::Topic { name: "orders".into(), topic_id: AGAIN });
-            story.record(partition_of(TopicPartition { topic_id: AGAIN, ..orders() }, &[1, 2, 3]))
+            let fixture = committed(topic_id).record(Record::RemoveTopic { topic_id: orders().topic_id });
+            let fixture = fixture.record(Record::Topic { name: "orders".into(), topic_id: RECREATED });
+            fixture.record(partition_of(TopicPartition { topic_id: RECREATED, ..orders() }, &[1, 2, 3]))
         };
-        assert!(is_told(recreated(orders().topic_id), 2).is_err());
-        assert!(is_told(recreated(orders().topic_id), 0).is_ok());
-        assert!(is_told(recreated(AGAIN), 2).is_ok(), "the member committed it to the new topic");
+        assert!(fetch_returns(recreated(orders().topic_id), 2).is_err());
+        assert!(fetch_returns(recreated(orders().topic_id), 0).is_ok());
+        assert!(fetch_returns(recreated(RECREATED), 2).is_ok(), "the member committed it to the new topic");
     }
 }

@@ -8,7 +8,7 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use groups::{
@@ -31,24 +31,24 @@ impl Invariant for OffsetsStay {
         "offsets_stay"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "58: what a group has committed of a topic stays while members of it read the topic"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let Fact::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, records, .. }) =
-            observed.fact
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, records, .. }) =
+            observed.event
         else {
             return Ok(());
         };
         if !ledger.groups.is_latest(*partition, *leader_epoch) {
             return Ok(());
         }
-        let mut forgotten = BTreeSet::new();
+        let mut removed = BTreeSet::new();
         for record in records.iter() {
             let GroupRecord::Offset { group, topic, partition, value } = record else { continue };
             let at = (group.clone(), topic.clone(), *partition);
@@ -58,12 +58,12 @@ impl Invariant for OffsetsStay {
             } else if let Some(Some(topic_id)) = self.topics.remove(&at)
                 && ledger.image.topic(topic_id).is_some()
             {
-                forgotten.insert((group, topic));
+                removed.insert((group, topic));
             }
         }
-        for (group, topic) in forgotten {
-            if let Some(reader) = reader(ledger, group, topic, *base_offset) {
-                return Err(format!("{group} forgets what it committed of {topic}, which {reader} reads"));
+        for (group, topic) in removed {
+            if let Some(subscriber) = subscriber(ledger, group, topic, *base_offset) {
+                return Err(format!("{group} forgets what it committed of {topic}, which {subscriber} reads"));
             }
         }
         Ok(())
@@ -71,9 +71,9 @@ impl Invariant for OffsetsStay {
 }
 
 /// Somebody in the group who reads the topic, by what was written below an offset.
-fn reader(ledger: &Ledger, group: &GroupId, topic: &TopicName, below: Offset) -> Option<String> {
+fn subscriber(ledger: &Ledger, group: &GroupId, topic: &TopicName, below: Offset) -> Option<String> {
     let (mut classic, mut members, mut regexes) = (None, BTreeMap::new(), BTreeMap::new());
-    for (_, record) in ledger.groups.of(group).filter(|(end, _)| *end <= below) {
+    for (_, record) in ledger.groups.records_of(group).filter(|(end, _)| *end <= below) {
         match record {
             GroupRecord::ClassicGroup { value, .. } => classic = value.as_ref(),
             GroupRecord::Member { member, value, .. } => drop(members.insert(member, value.as_ref())),
@@ -83,10 +83,10 @@ fn reader(ledger: &Ledger, group: &GroupId, topic: &TopicName, below: Offset) ->
     }
     let by_regex =
         |regex: &String| regexes.get(regex).is_some_and(|found| found.is_some_and(|it| it.topics.contains(topic)));
-    let of_consumers = members.iter().filter_map(|(member, value)| Some((*member, (*value)?)));
-    let mut of_consumers =
-        of_consumers.filter(|(_, value)| value.topics.contains(topic) || value.regex.as_ref().is_some_and(by_regex));
-    if let Some((member, _)) = of_consumers.next() {
+    let consumers = members.iter().filter_map(|(member, value)| Some((*member, (*value)?)));
+    let mut consumers =
+        consumers.filter(|(_, value)| value.topics.contains(topic) || value.regex.as_ref().is_some_and(by_regex));
+    if let Some((member, _)) = consumers.next() {
         return Some(member.to_string());
     }
     let members = classic.into_iter().flat_map(|group| &group.members);
@@ -96,7 +96,7 @@ fn reader(ledger: &Ledger, group: &GroupId, topic: &TopicName, below: Offset) ->
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, commit, named, orders},
+        super::fixture::{Fixture, commit, orders, orders_name},
         *,
     };
     use groups::{
@@ -106,7 +106,7 @@ mod tests {
     use metadata::record::Record;
     use protocol::ids::WallMillis;
 
-    fn forget() -> GroupRecord {
+    fn tombstone() -> GroupRecord {
         let GroupRecord::Offset { group, topic, partition, .. } = commit(5, "") else {
             unreachable!("it is an offset")
         };
@@ -158,49 +158,50 @@ mod tests {
     }
 
     /// After a commit and these records the group forgets what it has committed.
-    fn forgotten(mut before: Vec<GroupRecord>) -> Result<(), String> {
+    fn expires(mut before: Vec<GroupRecord>) -> Result<(), String> {
         before.push(commit(5, ""));
         let count = before.len() as i64;
-        let story = Story::new(OffsetsStay::default()).cluster().groups(0, 1, before);
-        story.groups(count, 1, vec![forget()]).verdict
+        let fixture = Fixture::new(OffsetsStay::default()).cluster().groups(0, 1, before);
+        fixture.groups(count, 1, vec![tombstone()]).verdict
     }
 
     #[test]
-    fn what_a_member_reads_is_not_forgotten() {
-        let topic = &*named().topic;
-        assert!(forgotten(vec![]).is_ok());
-        assert!(forgotten(vec![classic(&["bills"])]).is_ok());
-        assert!(forgotten(vec![classic(&["bills", topic])]).is_err());
-        assert!(forgotten(vec![classic(&[topic]), classic(&[])]).is_ok());
-        assert!(forgotten(vec![consumer(&["bills"], None), matches(&[topic])]).is_ok());
-        assert!(forgotten(vec![consumer(&[topic], None)]).is_err());
-        assert!(forgotten(vec![consumer(&[], Some("o.*")), matches(&[topic])]).is_err());
+    fn check_fails_when_offset_of_subscribed_topic_is_removed() {
+        let topic = &*orders_name().topic;
+        assert!(expires(vec![]).is_ok());
+        assert!(expires(vec![classic(&["bills"])]).is_ok());
+        assert!(expires(vec![classic(&["bills", topic])]).is_err());
+        assert!(expires(vec![classic(&[topic]), classic(&[])]).is_ok());
+        assert!(expires(vec![consumer(&["bills"], None), matches(&[topic])]).is_ok());
+        assert!(expires(vec![consumer(&[topic], None)]).is_err());
+        assert!(expires(vec![consumer(&[], Some("o.*")), matches(&[topic])]).is_err());
         let left = GroupRecord::Member { group: "readers".into(), member: "m".into(), value: None };
-        assert!(forgotten(vec![consumer(&[topic], None), left]).is_ok());
+        assert!(expires(vec![consumer(&[topic], None), left]).is_ok());
     }
 
     #[test]
-    fn a_coordinator_that_was_replaced_forgets_nothing() {
-        let forgets_in = |leader_epoch| {
-            let committed = vec![consumer(&[&named().topic], None), commit(5, "")];
-            let story = Story::new(OffsetsStay::default()).cluster().groups(0, 2, committed);
-            story.groups(2, leader_epoch, vec![forget()]).verdict
+    fn check_ignores_tombstone_from_stale_coordinator() {
+        let expires_in = |leader_epoch| {
+            let committed = vec![consumer(&[&orders_name().topic], None), commit(5, "")];
+            let fixture = Fixture::new(OffsetsStay::default()).cluster().groups(0, 2, committed);
+            fixture.groups(2, leader_epoch, vec![tombstone()]).verdict
         };
-        assert!(forgets_in(1).is_ok());
-        assert!(forgets_in(2).is_err());
+        assert!(expires_in(1).is_ok());
+        assert!(expires_in(2).is_err());
     }
 
     #[test]
-    fn of_a_topic_that_is_deleted_everything_is_forgotten_and_nothing_of_the_next_one() {
+    fn check_allows_offset_removal_for_deleted_topic_but_not_for_recreated_one() {
         let topic_id = orders().topic_id;
-        let committed =
-            |story: Story<_>, at| story.groups(at, 1, vec![consumer(&[&named().topic], None), commit(5, "")]);
+        let committed = |fixture: Fixture<_>, at| {
+            fixture.groups(at, 1, vec![consumer(&[&orders_name().topic], None), commit(5, "")])
+        };
         let deleted =
-            || committed(Story::new(OffsetsStay::default()).cluster(), 0).record(Record::RemoveTopic { topic_id });
-        assert!(deleted().groups(2, 1, vec![forget()]).verdict.is_ok());
+            || committed(Fixture::new(OffsetsStay::default()).cluster(), 0).record(Record::RemoveTopic { topic_id });
+        assert!(deleted().groups(2, 1, vec![tombstone()]).verdict.is_ok());
         let next = TopicId(uuid::Uuid::from_u128(8));
-        let again = || deleted().record(Record::Topic { name: "orders".into(), topic_id: next });
-        assert!(again().groups(2, 1, vec![forget()]).verdict.is_ok());
-        assert!(committed(again(), 2).groups(4, 1, vec![forget()]).verdict.is_err());
+        let recreated = || deleted().record(Record::Topic { name: "orders".into(), topic_id: next });
+        assert!(recreated().groups(2, 1, vec![tombstone()]).verdict.is_ok());
+        assert!(committed(recreated(), 2).groups(4, 1, vec![tombstone()]).verdict.is_err());
     }
 }

@@ -3,9 +3,9 @@
 
 use super::Invariant;
 use crate::{
-    event::WorldEvent,
+    event::ClusterEvent,
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use protocol::ids::{BrokerEpoch, BrokerId};
@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub struct OneBrokerEpoch {
     /// How often each broker was started: which life it is in.
-    lives: BTreeMap<BrokerId, u64>,
-    given: BTreeMap<BrokerEpoch, (BrokerId, u64)>,
+    incarnations: BTreeMap<BrokerId, u64>,
+    owners: BTreeMap<BrokerEpoch, (BrokerId, u64)>,
     largest: BTreeMap<BrokerId, BrokerEpoch>,
 }
 
@@ -25,27 +25,27 @@ impl Invariant for OneBrokerEpoch {
         "one_broker_epoch"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "7: a broker epoch names one life of one broker"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::WORLD
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::SIMULATOR
     }
 
-    fn check(&mut self, _ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        match observed.fact {
-            Fact::World(WorldEvent::Started { broker }) => {
-                *self.lives.entry(BrokerId(*broker)).or_default() += 1;
+    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
+                *self.incarnations.entry(BrokerId(*broker)).or_default() += 1;
                 Ok(())
             }
-            Fact::Replica(ReplicaEvent::Registered { broker_epoch }) => {
+            AnyEvent::Replica(ReplicaEvent::Registered { broker_epoch }) => {
                 let broker = observed.broker;
-                let life = self.lives.get(&broker).copied().unwrap_or_default();
-                let (owner, of) = *self.given.entry(*broker_epoch).or_insert((broker, life));
-                if (owner, of) != (broker, life) {
+                let incarnation = self.incarnations.get(&broker).copied().unwrap_or_default();
+                let (owner, first) = *self.owners.entry(*broker_epoch).or_insert((broker, incarnation));
+                if (owner, first) != (broker, incarnation) {
                     return Err(format!(
-                        "broker epoch {broker_epoch} is life {of} of {owner} and life {life} of {broker}"
+                        "broker epoch {broker_epoch} is life {first} of {owner} and life {incarnation} of {broker}"
                     ));
                 }
                 match self.largest.insert(broker, *broker_epoch) {
@@ -62,26 +62,26 @@ impl Invariant for OneBrokerEpoch {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::stories::Story, *};
+    use super::{super::fixture::Fixture, *};
 
     fn registered(epoch: i64) -> ReplicaEvent {
         ReplicaEvent::Registered { broker_epoch: BrokerEpoch(epoch) }
     }
 
-    fn story() -> Story<OneBrokerEpoch> {
-        Story::new(OneBrokerEpoch::default()).world(WorldEvent::Started { broker: 1 }).replica(1, registered(5))
+    fn fixture() -> Fixture<OneBrokerEpoch> {
+        Fixture::new(OneBrokerEpoch::default()).inject(ClusterEvent::Started { broker: 1 }).replica(1, registered(5))
     }
 
     #[test]
-    fn a_broker_epoch_of_two_brokers_is_found() {
-        assert!(story().replica(2, registered(6)).verdict.is_ok());
-        assert!(story().replica(2, registered(5)).verdict.is_err());
+    fn check_fails_when_two_brokers_share_broker_epoch() {
+        assert!(fixture().replica(2, registered(6)).verdict.is_ok());
+        assert!(fixture().replica(2, registered(5)).verdict.is_err());
     }
 
     #[test]
-    fn a_broker_epoch_of_two_lives_is_found() {
-        assert!(story().replica(1, registered(5)).verdict.is_ok());
-        let restarted = || story().world(WorldEvent::Started { broker: 1 });
+    fn check_fails_when_broker_epoch_does_not_increase_after_restart() {
+        assert!(fixture().replica(1, registered(5)).verdict.is_ok());
+        let restarted = || fixture().inject(ClusterEvent::Started { broker: 1 });
         assert!(restarted().replica(1, registered(7)).verdict.is_ok());
         assert!(restarted().replica(1, registered(5)).verdict.is_err());
         assert!(restarted().replica(1, registered(4)).verdict.is_err());

@@ -3,9 +3,9 @@
 
 use super::Invariant;
 use crate::{
-    event::WorldEvent,
+    event::ClusterEvent,
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 pub struct OneCoordinator {
     loaded: BTreeMap<(BrokerId, TopicPartition), LeaderEpoch>,
     /// Where the log ended when a leader epoch began.
-    begins: BTreeMap<(BrokerId, TopicPartition), (LeaderEpoch, Offset)>,
+    epoch_starts: BTreeMap<(BrokerId, TopicPartition), (LeaderEpoch, Offset)>,
 }
 
 impl Invariant for OneCoordinator {
@@ -24,30 +24,33 @@ impl Invariant for OneCoordinator {
         "one_coordinator"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "60: who writes of groups has read all of them, in the leader epoch in which it writes"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::WORLD
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::SIMULATOR
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let broker = observed.broker;
-        match observed.fact {
-            Fact::Replica(ReplicaEvent::BecameLeader {
-                partition, leader_epoch, leader_epoch_start_offset, ..
+        match observed.event {
+            AnyEvent::Replica(ReplicaEvent::BecameLeader {
+                partition,
+                leader_epoch,
+                leader_epoch_start_offset,
+                ..
             }) => {
-                self.begins.insert((broker, *partition), (*leader_epoch, *leader_epoch_start_offset));
+                self.epoch_starts.insert((broker, *partition), (*leader_epoch, *leader_epoch_start_offset));
                 Ok(())
             }
-            Fact::Replica(ReplicaEvent::CoordinatorLoaded { partition, leader_epoch, end, .. }) => {
+            AnyEvent::Replica(ReplicaEvent::CoordinatorLoaded { partition, leader_epoch, end, .. }) => {
                 self.loaded.insert((broker, *partition), *leader_epoch);
-                if let Some((epoch, begin)) = self.begins.get(&(broker, *partition))
+                if let Some((epoch, start)) = self.epoch_starts.get(&(broker, *partition))
                     && epoch == leader_epoch
-                    && end < begin
+                    && end < start
                 {
-                    return Err(format!("{broker} has read {partition} up to {end}, and its log went up to {begin}"));
+                    return Err(format!("{broker} has read {partition} up to {end}, and its log went up to {start}"));
                 }
                 let committed = ledger.committed.get(partition).map(|committed| committed.true_high_watermark);
                 // One that has not heard of its successor reads what it has, and can commit nothing.
@@ -60,7 +63,7 @@ impl Invariant for OneCoordinator {
                     None => Ok(()),
                 }
             }
-            Fact::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, .. }) => {
+            AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, .. }) => {
                 match self.loaded.get(&(broker, *partition)) {
                     Some(loaded) if loaded == leader_epoch => Ok(()),
                     Some(loaded) => {
@@ -69,8 +72,8 @@ impl Invariant for OneCoordinator {
                     None => Err(format!("{broker} writes to {partition} and has not read it")),
                 }
             }
-            Fact::World(WorldEvent::Started { broker }) => {
-                self.loaded.retain(|(one, _), _| *one != BrokerId(*broker));
+            AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
+                self.loaded.retain(|(id, _), _| *id != BrokerId(*broker));
                 Ok(())
             }
             _ => Ok(()),
@@ -81,10 +84,10 @@ impl Invariant for OneCoordinator {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, commit, elected, orders},
+        super::fixture::{Fixture, commit, elected, orders},
         *,
     };
-    use groups::shard::{Config, GroupShard};
+    use groups::shard::{GroupCoordinatorConfig, GroupShard};
     use protocol::ids::Offset;
     use std::sync::Arc;
 
@@ -93,36 +96,36 @@ mod tests {
             partition: orders(),
             leader_epoch: LeaderEpoch(leader_epoch),
             end: Offset(end),
-            recorded: Arc::new(GroupShard::new(Config::default()).recorded()),
+            recorded: Arc::new(GroupShard::new(GroupCoordinatorConfig::default()).replayed_state()),
         }
     }
 
     #[test]
-    fn whoever_writes_without_having_read_is_found() {
-        let story = || Story::new(OneCoordinator::default()).cluster();
-        let read = || story().replica(1, loaded(1, 0));
+    fn check_fails_when_coordinator_writes_without_loading() {
+        let fixture = || Fixture::new(OneCoordinator::default()).cluster();
+        let read = || fixture().replica(1, loaded(1, 0));
         assert!(read().groups(0, 1, vec![commit(5, "")]).verdict.is_ok());
-        assert!(story().groups(0, 1, vec![commit(5, "")]).verdict.is_err());
+        assert!(fixture().groups(0, 1, vec![commit(5, "")]).verdict.is_err());
         assert!(read().groups(0, 2, vec![commit(5, "")]).verdict.is_err());
-        let again = read().world(WorldEvent::Started { broker: 1 });
-        assert!(again.groups(0, 1, vec![commit(5, "")]).verdict.is_err());
+        let restarted = read().inject(ClusterEvent::Started { broker: 1 });
+        assert!(restarted.groups(0, 1, vec![commit(5, "")]).verdict.is_err());
     }
 
     #[test]
-    fn whoever_has_not_read_all_is_found() {
+    fn check_fails_when_load_stops_below_committed_offset() {
         let written = || {
-            let one = Story::new(OneCoordinator::default()).cluster().replica(1, loaded(1, 0));
-            one.append(1, 0, 1, 1, storage::event::Origin::Leader).high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3])
+            let one = Fixture::new(OneCoordinator::default()).cluster().replica(1, loaded(1, 0));
+            one.append(1, 0, 1, 1, storage::event::AppendOrigin::Leader).high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3])
         };
         assert!(written().replica(2, loaded(2, 1)).verdict.is_ok());
         assert!(written().replica(2, loaded(2, 0)).verdict.is_err());
-        let succeeded = (0..3).fold(written(), |story, _| story.record(elected(3, None)));
+        let succeeded = (0..3).fold(written(), |fixture, _| fixture.record(elected(3, None)));
         assert!(succeeded.replica(2, loaded(2, 0)).verdict.is_ok());
     }
 
     #[test]
-    fn whoever_has_not_read_its_own_log_to_its_end_is_found() {
-        let leads = || Story::new(OneCoordinator::default()).cluster().lead(2, 2, 5);
+    fn check_fails_when_load_stops_below_log_end_offset() {
+        let leads = || Fixture::new(OneCoordinator::default()).cluster().lead(2, 2, 5);
         assert!(leads().replica(2, loaded(2, 5)).verdict.is_ok());
         assert!(leads().replica(2, loaded(2, 4)).verdict.is_err());
     }

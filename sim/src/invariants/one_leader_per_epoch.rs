@@ -4,11 +4,11 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
 use std::collections::BTreeMap;
-use storage::event::{LogEvent, Origin};
+use storage::event::{AppendOrigin, LogEvent};
 
 /// See the module.
 #[derive(Default)]
@@ -21,20 +21,21 @@ impl Invariant for OneLeaderPerEpoch {
         "one_leader_per_epoch"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "16: in one leader epoch one broker appends, and an offset holds the same bytes everywhere"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::LOG
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let Fact::Log(LogEvent::Appended { partition, base_offset, leader_epoch, crc, origin, .. }) = observed.fact
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Log(LogEvent::Appended { partition, base_offset, leader_epoch, crc, origin, .. }) =
+            observed.event
         else {
             return Ok(());
         };
-        if *origin == Origin::Leader {
+        if *origin == AppendOrigin::Leader {
             let first = *self.appending.entry((*partition, *leader_epoch)).or_insert(observed.broker);
             if first != observed.broker {
                 let second = observed.broker;
@@ -44,7 +45,7 @@ impl Invariant for OneLeaderPerEpoch {
             }
         }
         let crc = ledger.written_crc(*partition, *base_offset, *crc);
-        let known = ledger.first_written(*partition, *leader_epoch, *base_offset).unwrap_or(crc);
+        let known = ledger.first_written_crc(*partition, *leader_epoch, *base_offset).unwrap_or(crc);
         // A leader that lost un-synced bytes and leads again in the same epoch would show here too: it must not.
         if known != crc {
             return Err(format!(
@@ -58,19 +59,19 @@ impl Invariant for OneLeaderPerEpoch {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::stories::Story, *};
+    use super::{super::fixture::Fixture, *};
 
     #[test]
-    fn two_appending_brokers_in_one_epoch_are_found() {
-        let story = || Story::new(OneLeaderPerEpoch::default()).append(1, 0, 4, 9, Origin::Leader);
-        assert!(story().append(2, 1, 5, 9, Origin::Leader).verdict.is_ok());
-        assert!(story().append(2, 1, 4, 9, Origin::Leader).verdict.is_err());
+    fn check_fails_when_two_leaders_append_in_same_epoch() {
+        let fixture = || Fixture::new(OneLeaderPerEpoch::default()).append(1, 0, 4, 9, AppendOrigin::Leader);
+        assert!(fixture().append(2, 1, 5, 9, AppendOrigin::Leader).verdict.is_ok());
+        assert!(fixture().append(2, 1, 4, 9, AppendOrigin::Leader).verdict.is_err());
     }
 
     #[test]
-    fn other_bytes_at_one_offset_of_one_epoch_are_found() {
-        let story = || Story::new(OneLeaderPerEpoch::default()).append(1, 0, 4, 9, Origin::Leader);
-        assert!(story().append(2, 0, 4, 9, Origin::Follower).verdict.is_ok());
-        assert!(story().append(2, 0, 4, 8, Origin::Follower).verdict.is_err());
+    fn check_fails_when_batches_differ_at_same_offset_and_epoch() {
+        let fixture = || Fixture::new(OneLeaderPerEpoch::default()).append(1, 0, 4, 9, AppendOrigin::Leader);
+        assert!(fixture().append(2, 0, 4, 9, AppendOrigin::Follower).verdict.is_ok());
+        assert!(fixture().append(2, 0, 4, 8, AppendOrigin::Follower).verdict.is_err());
     }
 }

@@ -4,7 +4,7 @@ use super::Invariant;
 use crate::{
     event::ClientEvent,
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 
 /// See the module.
@@ -15,26 +15,26 @@ impl Invariant for OneOffsetPerValue {
         "one_offset_per_value"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "27: a record of an idempotent producer is written once"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::CLIENT
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::CLIENT
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let (place, offset, tag) = match observed.fact {
-            Fact::Client(ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), .. }) => (to, offset, tag),
-            Fact::Client(ClientEvent::Polled { from, offset, tag, .. }) => (from, offset, tag),
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let (tp, offset, tag) = match observed.event {
+            AnyEvent::Client(ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), .. }) => (to, offset, tag),
+            AnyEvent::Client(ClientEvent::Polled { from, offset, tag, .. }) => (from, offset, tag),
             _ => return Ok(()),
         };
         let Some(sent) = ledger.sent.get(*tag).filter(|sent| sent.safe) else { return Ok(()) };
-        match sent.lies {
+        match sent.offset {
             // A topic that was deleted and created again may have it once more: its producer was not told that the other had it.
-            Some(_) if sent.to.topic_id != place.topic_id => Ok(()),
-            Some(first) if (&sent.to, first) != (place, *offset) => {
-                Err(format!("record {tag} stands at {} offset {first} and at {place} offset {offset}", sent.to))
+            Some(_) if sent.to.topic_id != tp.topic_id => Ok(()),
+            Some(first) if (&sent.to, first) != (tp, *offset) => {
+                Err(format!("record {tag} stands at {} offset {first} and at {tp} offset {offset}", sent.to))
             }
             _ => Ok(()),
         }
@@ -43,12 +43,12 @@ impl Invariant for OneOffsetPerValue {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::stories::Story, *};
+    use super::{super::fixture::Fixture, *};
 
     #[test]
-    fn a_record_at_two_offsets_is_found() {
-        let story = || Story::new(OneOffsetPerValue).invoked(1).acknowledged(1, 5);
-        assert!(story().polled(1, 5, 0).verdict.is_ok());
-        assert!(story().polled(1, 6, 0).verdict.is_err());
+    fn check_fails_when_record_appears_at_two_offsets() {
+        let fixture = || Fixture::new(OneOffsetPerValue).invoked(1).acknowledged(1, 5);
+        assert!(fixture().polled(1, 5, 0).verdict.is_ok());
+        assert!(fixture().polled(1, 6, 0).verdict.is_err());
     }
 }

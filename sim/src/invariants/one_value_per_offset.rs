@@ -2,10 +2,10 @@
 
 use super::Invariant;
 use crate::{
-    event::{ClientEvent, NamedPartition, Tag},
+    event::{ClientEvent, NamedPartition, RecordTag},
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
-    rising::Rising,
+    observed::{AnyEvent, EventKinds, ObservedEvent},
+    sorted_map::SortedMap,
 };
 use protocol::ids::Offset;
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub struct OneValuePerOffset {
     /// The first record seen at each offset; `None` for one without a tag, which no workload wrote.
-    seen: BTreeMap<NamedPartition, Rising<Offset, Option<Tag>>>,
+    seen: BTreeMap<NamedPartition, SortedMap<Offset, Option<RecordTag>>>,
 }
 
 impl Invariant for OneValuePerOffset {
@@ -22,54 +22,54 @@ impl Invariant for OneValuePerOffset {
         "one_value_per_offset"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "26: every client sees the same record at one offset"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::CLIENT
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::CLIENT
     }
 
-    fn check(&mut self, _ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let (place, offset, tag) = match observed.fact {
-            Fact::Client(ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), safe: true }) => {
+    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let (tp, offset, tag) = match observed.event {
+            AnyEvent::Client(ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), safe: true }) => {
                 (to, offset, Some(*tag))
             }
-            Fact::Client(ClientEvent::Polled { from, offset, tag, .. }) => (from, offset, Some(*tag)),
-            Fact::Client(ClientEvent::PolledForeign { from, offset, .. }) => (from, offset, None),
+            AnyEvent::Client(ClientEvent::Polled { from, offset, tag, .. }) => (from, offset, Some(*tag)),
+            AnyEvent::Client(ClientEvent::PolledForeign { from, offset, .. }) => (from, offset, None),
             _ => return Ok(()),
         };
-        if !self.seen.contains_key(place) {
-            self.seen.insert(place.clone(), Rising::default());
+        if !self.seen.contains_key(tp) {
+            self.seen.insert(tp.clone(), SortedMap::default());
         }
-        let seen = self.seen.get_mut(place).expect("inserted above");
+        let seen = self.seen.get_mut(tp).expect("inserted above");
         let first = *seen.or_insert_with(*offset, || tag);
         if first == tag {
             return Ok(());
         }
-        let name = |tag: Option<Tag>| tag.map_or("a record without a tag".to_owned(), |tag| tag.to_string());
-        Err(format!("{place} offset {offset} was {}, now it is {}", name(first), name(tag)))
+        let name = |tag: Option<RecordTag>| tag.map_or("a record without a tag".to_owned(), |tag| tag.to_string());
+        Err(format!("{tp} offset {offset} was {}, now it is {}", name(first), name(tag)))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, named_partition},
+        super::fixture::{Fixture, named_partition},
         *,
     };
 
     #[test]
-    fn two_values_at_one_offset_are_found() {
-        assert!(Story::new(OneValuePerOffset::default()).acknowledged(1, 5).polled(1, 5, 0).verdict.is_ok());
-        assert!(Story::new(OneValuePerOffset::default()).acknowledged(1, 5).polled(2, 5, 0).verdict.is_err());
+    fn check_fails_when_offset_has_two_records() {
+        assert!(Fixture::new(OneValuePerOffset::default()).acknowledged(1, 5).polled(1, 5, 0).verdict.is_ok());
+        assert!(Fixture::new(OneValuePerOffset::default()).acknowledged(1, 5).polled(2, 5, 0).verdict.is_err());
     }
 
     #[test]
-    fn record_without_a_tag_at_an_acknowledged_offset_is_found() {
+    fn check_fails_when_untagged_record_is_at_acknowledged_offset() {
         let polled = |offset| {
             let foreign = ClientEvent::PolledForeign { from: named_partition(), offset: Offset(offset), reader: 0 };
-            Story::new(OneValuePerOffset::default()).acknowledged(1, 5).client(foreign).verdict
+            Fixture::new(OneValuePerOffset::default()).acknowledged(1, 5).client(foreign).verdict
         };
         assert!(polled(6).is_ok());
         assert!(polled(5).is_err());

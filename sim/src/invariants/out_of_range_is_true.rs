@@ -4,7 +4,7 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 
@@ -16,16 +16,16 @@ impl Invariant for OutOfRangeIsTrue {
         "out_of_range_is_true"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "37: no reader is sent away from an offset that is there"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let Fact::Replica(ReplicaEvent::OutOfRange { partition, offset, leading }) = observed.fact else {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Replica(ReplicaEvent::OutOfRange { partition, offset, leading }) = observed.event else {
             return Ok(());
         };
         let Some(replica) = ledger.replica(observed.broker, *partition) else { return Ok(()) };
@@ -41,20 +41,20 @@ impl Invariant for OutOfRangeIsTrue {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, orders},
+        super::fixture::{Fixture, orders},
         *,
     };
     use protocol::ids::Offset;
-    use storage::event::Origin;
+    use storage::event::AppendOrigin;
 
     #[test]
-    fn an_offset_that_is_there_and_is_called_out_of_range_is_found() {
-        let story = |offset, leading| {
-            let told = ReplicaEvent::OutOfRange { partition: orders(), offset: Offset(offset), leading };
-            Story::new(OutOfRangeIsTrue).append(1, 0, 0, 9, Origin::Leader).replica(1, told).verdict
+    fn check_fails_when_valid_offset_is_reported_out_of_range() {
+        let verdict = |offset, leading| {
+            let error = ReplicaEvent::OutOfRange { partition: orders(), offset: Offset(offset), leading };
+            Fixture::new(OutOfRangeIsTrue).append(1, 0, 0, 9, AppendOrigin::Leader).replica(1, error).verdict
         };
-        assert!(story(2, true).is_ok());
-        assert!(story(1, true).is_err());
-        assert!(story(2, false).is_err(), "a follower cannot know");
+        assert!(verdict(2, true).is_ok());
+        assert!(verdict(1, true).is_err());
+        assert!(verdict(2, false).is_err(), "a follower cannot know");
     }
 }

@@ -6,7 +6,7 @@ use super::Invariant;
 use crate::{
     event::{ClientEvent, NamedPartition},
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use protocol::ids::Offset;
 use std::collections::BTreeMap;
@@ -22,56 +22,56 @@ impl Invariant for PollsInOrder {
         "polls_in_order"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "29: a reader gets every record once, in order, but for what was deleted"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::CLIENT
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::CLIENT
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let Fact::Client(
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Client(
             ClientEvent::Polled { from, offset, reader, .. } | ClientEvent::PolledForeign { from, offset, reader },
-        ) = observed.fact
+        ) = observed.event
         else {
             return Ok(());
         };
         // A member of a group begins where somebody else was.
-        if *reader != ClientEvent::DRAIN && *reader >= ClientEvent::GROUPED {
+        if *reader != ClientEvent::DRAIN && *reader >= ClientEvent::FIRST_MEMBER {
             return Ok(());
         }
         let last = self.last.insert((*reader, from.clone()), *offset);
-        let wanted = last.map_or(Offset::ZERO, |last| last.plus(1));
-        let is_gone = |skipped: Offset| skipped < ledger.deleted_below(from) || ledger.is_removed(from, skipped);
-        if *offset >= wanted && (wanted.0..offset.0).all(|skipped| is_gone(Offset(skipped))) {
+        let expected = last.map_or(Offset::ZERO, |last| last.plus(1));
+        let is_removed = |skipped: Offset| skipped < ledger.deleted_below(from) || ledger.is_removed(from, skipped);
+        if *offset >= expected && (expected.0..offset.0).all(|skipped| is_removed(Offset(skipped))) {
             return Ok(());
         }
-        Err(format!("{from}: reader {reader} wanted offset {wanted} and got {offset}"))
+        Err(format!("{from}: reader {reader} wanted offset {expected} and got {offset}"))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, orders},
+        super::fixture::{Fixture, orders},
         *,
     };
     use storage::event::LogEvent;
 
     #[test]
-    fn a_skipped_or_repeated_record_is_found() {
-        let story = || Story::new(PollsInOrder::default()).cluster().polled(1, 0, 7);
-        assert!(story().polled(2, 1, 7).polled(1, 0, 8).verdict.is_ok());
-        assert!(story().polled(3, 2, 7).verdict.is_err());
-        assert!(story().polled(1, 0, 7).verdict.is_err());
+    fn check_fails_when_poll_skips_or_repeats_record() {
+        let fixture = || Fixture::new(PollsInOrder::default()).cluster().polled(1, 0, 7);
+        assert!(fixture().polled(2, 1, 7).polled(1, 0, 8).verdict.is_ok());
+        assert!(fixture().polled(3, 2, 7).verdict.is_err());
+        assert!(fixture().polled(1, 0, 7).verdict.is_err());
     }
 
     #[test]
-    fn what_was_deleted_may_be_skipped_and_no_more() {
+    fn check_allows_skipping_only_deleted_records() {
         let deleted = || LogEvent::StartAdvanced { partition: orders(), to: Offset(3), kept_bytes: 0 };
-        let story = || Story::new(PollsInOrder::default()).cluster().polled(1, 0, 7).log(1, deleted());
-        assert!(story().polled(4, 3, 7).verdict.is_ok());
-        assert!(story().polled(5, 4, 7).verdict.is_err());
+        let fixture = || Fixture::new(PollsInOrder::default()).cluster().polled(1, 0, 7).log(1, deleted());
+        assert!(fixture().polled(4, 3, 7).verdict.is_ok());
+        assert!(fixture().polled(5, 4, 7).verdict.is_err());
     }
 }

@@ -3,7 +3,7 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 
@@ -15,19 +15,19 @@ impl Invariant for PrefixesAgree {
         "prefixes_agree"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "13: below the high watermark all replicas hold the same batches"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let Fact::Replica(ReplicaEvent::HighWatermark { partition, high_watermark, .. }) = observed.fact else {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, high_watermark, .. }) = observed.event else {
             return Ok(());
         };
-        ledger.agrees(observed.broker, *partition, *high_watermark).map_err(|difference| {
+        ledger.matches_committed(observed.broker, *partition, *high_watermark).map_err(|difference| {
             format!("{partition}: broker {} with high watermark {high_watermark} holds {difference}", observed.broker)
         })
     }
@@ -35,19 +35,19 @@ impl Invariant for PrefixesAgree {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::stories::Story, *};
-    use storage::event::Origin;
+    use super::{super::fixture::Fixture, *};
+    use storage::event::AppendOrigin;
 
     #[test]
-    fn a_follower_with_other_bytes_below_its_high_watermark_is_found() {
-        let story = |crc| {
-            Story::new(PrefixesAgree)
-                .append(1, 0, 0, 9, Origin::Leader)
-                .append(2, 0, 0, crc, Origin::Follower)
+    fn check_fails_when_follower_diverges_below_high_watermark() {
+        let fixture = |crc| {
+            Fixture::new(PrefixesAgree)
+                .append(1, 0, 0, 9, AppendOrigin::Leader)
+                .append(2, 0, 0, crc, AppendOrigin::Follower)
                 .high_watermark(1, 0, 1, &[1, 2], &[1, 2])
                 .follower_high_watermark(2, 0, 1)
         };
-        assert!(story(9).verdict.is_ok());
-        assert!(story(8).verdict.is_err());
+        assert!(fixture(9).verdict.is_ok());
+        assert!(fixture(8).verdict.is_err());
     }
 }

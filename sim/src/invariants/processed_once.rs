@@ -3,9 +3,9 @@
 
 use super::Invariant;
 use crate::{
-    event::{ClientEvent, MemberDid, MemberEvent, NamedPartition},
+    event::{ClientEvent, MemberAction, MemberEvent, NamedPartition},
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use groups::record::Record;
@@ -25,27 +25,27 @@ impl Invariant for ProcessedOnce {
         "processed_once"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "71: what a member commits before it processes it, its group processes once"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::CLIENT | Kinds::MEMBER
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CLIENT | EventKinds::MEMBER
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        match observed.fact {
-            Fact::Member(MemberEvent { member, what: MemberDid::CommitsFirst }) => {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Member(MemberEvent { member, action: MemberAction::CommitsFirst }) => {
                 self.groups.insert(member.reader, member.group.clone());
             }
-            Fact::Client(ClientEvent::Polled { from, offset, reader, .. }) => {
+            AnyEvent::Client(ClientEvent::Polled { from, offset, reader, .. }) => {
                 let Some(group) = self.groups.get(reader) else { return Ok(()) };
                 let processed = self.processed.entry(group.clone()).or_default();
                 if !processed.entry(from.clone()).or_default().insert(*offset) {
                     return Err(format!("{group} processes the record at {offset} of {from} again"));
                 }
             }
-            Fact::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, records, .. })
+            AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, records, .. })
                 if ledger.groups.is_latest(*partition, *leader_epoch) =>
             {
                 for record in records.iter() {
@@ -65,40 +65,40 @@ impl Invariant for ProcessedOnce {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, commit, member, named_partition, tag},
+        super::fixture::{Fixture, commit, member, named_partition, tag},
         *,
     };
 
-    fn story(readers: &[u32]) -> Story<ProcessedOnce> {
-        let first = |story: Story<_>, number: &u32| {
-            story.member(MemberEvent { member: member(*number), what: MemberDid::CommitsFirst })
+    fn fixture(readers: &[u32]) -> Fixture<ProcessedOnce> {
+        let first = |fixture: Fixture<_>, number: &u32| {
+            fixture.member(MemberEvent { member: member(*number), action: MemberAction::CommitsFirst })
         };
-        readers.iter().fold(Story::new(ProcessedOnce::default()).cluster(), first)
+        readers.iter().fold(Fixture::new(ProcessedOnce::default()).cluster(), first)
     }
 
-    fn processes(story: Story<ProcessedOnce>, number: u32, offset: i64) -> Story<ProcessedOnce> {
+    fn processes(fixture: Fixture<ProcessedOnce>, number: u32, offset: i64) -> Fixture<ProcessedOnce> {
         let (offset, tag, reader) = (Offset(offset), tag(offset as u64), member(number).reader);
-        story.client(ClientEvent::Polled { from: named_partition(), offset, tag, reader })
+        fixture.client(ClientEvent::Polled { from: named_partition(), offset, tag, reader })
     }
 
     #[test]
-    fn what_is_processed_twice_is_found() {
-        assert!(processes(processes(story(&[1, 2]), 1, 4), 2, 5).verdict.is_ok());
-        assert!(processes(processes(story(&[1, 2]), 1, 4), 2, 4).verdict.is_err());
-        assert!(processes(processes(story(&[1]), 1, 4), 1, 4).verdict.is_err());
+    fn check_fails_when_record_is_processed_twice() {
+        assert!(processes(processes(fixture(&[1, 2]), 1, 4), 2, 5).verdict.is_ok());
+        assert!(processes(processes(fixture(&[1, 2]), 1, 4), 2, 4).verdict.is_err());
+        assert!(processes(processes(fixture(&[1]), 1, 4), 1, 4).verdict.is_err());
         // Who commits what it has processed may.
-        assert!(processes(processes(story(&[]), 1, 4), 2, 4).verdict.is_ok());
+        assert!(processes(processes(fixture(&[]), 1, 4), 2, 4).verdict.is_ok());
     }
 
     #[test]
-    fn what_a_group_forgets_it_may_process_again() {
+    fn check_allows_reprocessing_after_offset_is_removed() {
         let Record::Offset { group, topic, partition, .. } = commit(5, "") else { unreachable!("it is an offset") };
-        let forget = Record::Offset { group, topic, partition, value: None };
-        let again = |forgets_in| {
-            let story = processes(story(&[1, 2]), 1, 4).groups(0, 2, vec![commit(5, "")]);
-            processes(story.groups(1, forgets_in, vec![forget.clone()]), 2, 4).verdict
+        let tombstone = Record::Offset { group, topic, partition, value: None };
+        let reprocess = |tombstone_epoch| {
+            let fixture = processes(fixture(&[1, 2]), 1, 4).groups(0, 2, vec![commit(5, "")]);
+            processes(fixture.groups(1, tombstone_epoch, vec![tombstone.clone()]), 2, 4).verdict
         };
-        assert!(again(2).is_ok());
-        assert!(again(1).is_err(), "that coordinator was replaced");
+        assert!(reprocess(2).is_ok());
+        assert!(reprocess(1).is_err(), "that coordinator was replaced");
     }
 }

@@ -8,7 +8,7 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Kinds, Observed},
+    observed::{EventKinds, ObservedEvent},
 };
 use protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
 use std::collections::BTreeMap;
@@ -25,15 +25,15 @@ impl Invariant for ProducerSequence {
         "producer_sequence"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "38: a producer's committed batches have every sequence once, in order"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA
     }
 
-    fn check(&mut self, ledger: &mut Ledger, _observed: &Observed<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
         for (partition, batch) in &ledger.newly_committed {
             if batch.producer_id == ProducerId::NONE {
                 continue;
@@ -70,11 +70,11 @@ impl Invariant for ProducerSequence {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, orders},
+        super::fixture::{Fixture, orders},
         *,
     };
     use protocol::ids::LeaderEpoch;
-    use storage::event::{LogEvent, Origin};
+    use storage::event::{AppendOrigin, LogEvent};
 
     fn batch(offset: i64, epoch: i16, sequence: i32) -> LogEvent {
         LogEvent::Appended {
@@ -86,17 +86,17 @@ mod tests {
             producer_id: ProducerId(3),
             producer_epoch: ProducerEpoch(epoch),
             base_sequence: Sequence(sequence),
-            origin: Origin::Leader,
+            origin: AppendOrigin::Leader,
         }
     }
 
     fn verdict(second: LogEvent) -> Result<(), String> {
-        let story = Story::new(ProducerSequence::default()).log(1, batch(0, 0, 0)).log(1, second);
-        story.high_watermark(1, 0, 2, &[1, 2], &[1, 2]).verdict
+        let fixture = Fixture::new(ProducerSequence::default()).log(1, batch(0, 0, 0)).log(1, second);
+        fixture.high_watermark(1, 0, 2, &[1, 2], &[1, 2]).verdict
     }
 
     #[test]
-    fn a_repeated_or_missing_sequence_is_found() {
+    fn check_fails_when_sequence_is_duplicated_or_skipped() {
         assert!(verdict(batch(1, 0, 1)).is_ok());
         assert!(verdict(batch(1, 0, 0)).is_err());
         assert!(verdict(batch(1, 0, 2)).is_err());
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn new_producer_must_begin_at_zero_when_the_partition_is_empty() {
+    fn check_requires_sequence_zero_from_new_producer_when_partition_is_empty() {
         let first = |offset: i64, sequence| {
             let other = |batch| match batch {
                 LogEvent::Appended {
@@ -133,10 +133,10 @@ mod tests {
                 }
                 other => other,
             };
-            let story = Story::new(ProducerSequence::default());
-            let story = (0..offset).fold(story, |story, at| story.log(1, batch(at, 0, at as i32)));
-            let story = story.log(1, other(batch(offset, 0, sequence)));
-            story.high_watermark(1, 0, offset + 1, &[1, 2], &[1, 2]).verdict
+            let fixture = Fixture::new(ProducerSequence::default());
+            let fixture = (0..offset).fold(fixture, |fixture, at| fixture.log(1, batch(at, 0, at as i32)));
+            let fixture = fixture.log(1, other(batch(offset, 0, sequence)));
+            fixture.high_watermark(1, 0, offset + 1, &[1, 2], &[1, 2]).verdict
         };
         assert!(first(0, 0).is_ok() && first(2, 0).is_ok());
         assert!(first(0, 5).is_err() && first(2, 5).is_ok());

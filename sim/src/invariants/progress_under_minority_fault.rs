@@ -26,9 +26,9 @@
 
 use super::Invariant;
 use crate::{
-    event::{ClientEvent, Impairs, Tag, WorldEvent},
+    event::{ClientEvent, ClusterEvent, Impairment, RecordTag},
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use metadata::{
@@ -41,23 +41,23 @@ use std::collections::{BTreeMap, BTreeSet};
 const SECOND: u64 = 1_000_000_000;
 /// The longest time without an acknowledgement, in nanoseconds, where leaders count on a silent follower for no longer than
 /// [`LAG`]. Where they do for longer, what they write waits for longer.
-const GAP: u64 = 10 * SECOND;
-const LAG: u64 = 5 * SECOND;
+const STALL_MAX: u64 = 10 * SECOND;
+const BASE_LAG: u64 = 5 * SECOND;
 /// How long a replica may take to be in sync again, in nanoseconds, once no fault hinders it or its leader.
-const CATCHES_UP: u64 = 15 * SECOND;
+const CATCH_UP: u64 = 15 * SECOND;
 /// The longest that a client waits before it sends a record again, in nanoseconds: `reconnect.backoff.max.ms` and
 /// `retry.backoff.max.ms`, each with its jitter.
-const RETRIES: u64 = 5 * SECOND / 2;
+const BACKOFF: u64 = 5 * SECOND / 2;
 /// A request for another in-sync set is unanswered after so many nanoseconds.
-const UNANSWERED: u64 = SECOND;
+const ALTER_STALL: u64 = SECOND;
 /// How often excuses are looked at, in nanoseconds.
-const LOOKS_EVERY: u64 = SECOND / 4;
+const CHECK_INTERVAL: u64 = SECOND / 4;
 
 /// Faults under which a leader may serve nobody while its heartbeats arrive.
 const KEEPS_SESSION: [&str; 2] = ["client-cut", "data-cut"];
 
 /// Faults under which a node says nothing to any client.
-const UNHEARD: [&str; 2] = ["isolate", "pause"];
+const UNREACHABLE: [&str; 2] = ["isolate", "pause"];
 
 /// A producer at a partition.
 type Flow = (TopicPartition, u32);
@@ -65,30 +65,30 @@ type Flow = (TopicPartition, u32);
 /// See the module.
 #[derive(Default)]
 pub struct ProgressUnderMinorityFault {
-    faults: BTreeMap<u32, (&'static str, Impairs)>,
+    faults: BTreeMap<u32, (&'static str, Impairment)>,
     /// Who has said something as a controller.
     controllers: BTreeSet<BrokerId>,
     /// The records that were sent and have no result, with when they were handed over.
-    waiting: BTreeMap<Flow, BTreeMap<Tag, u64>>,
+    waiting: BTreeMap<Flow, BTreeMap<RecordTag, u64>>,
     /// The machine of each producer.
-    machines: BTreeMap<u32, BrokerId>,
+    hosts: BTreeMap<u32, BrokerId>,
     /// The last instant at which each made progress, or was owed none.
-    excused_at: BTreeMap<Flow, u64>,
+    progress_at: BTreeMap<Flow, u64>,
     /// When the first of the records was handed over that came to nothing since, and when the last of them did: to give up a
     /// record is no progress.
     failing: BTreeMap<Flow, (u64, u64)>,
     /// Since when a replica is outside the in-sync set.
-    outside: BTreeMap<(TopicPartition, BrokerId), u64>,
+    left_isr_at: BTreeMap<(TopicPartition, BrokerId), u64>,
     /// When a node was last under a fault.
-    hindered: BTreeMap<BrokerId, u64>,
+    impaired_at: BTreeMap<BrokerId, u64>,
     /// When a node's process ended last.
-    ended: BTreeMap<BrokerId, u64>,
+    stopped_at: BTreeMap<BrokerId, u64>,
     /// Since when a leader waits for the answer to its request for another in-sync set.
-    unanswered: BTreeMap<TopicPartition, (BrokerId, u64)>,
-    looks_at: u64,
+    pending_alter: BTreeMap<TopicPartition, (BrokerId, u64)>,
+    next_check: u64,
     healed: bool,
     /// How much longer than [`LAG`] a leader counts on a silent follower.
-    longer: u64,
+    extra_lag: u64,
 }
 
 /// What is impaired at one moment.
@@ -98,25 +98,25 @@ struct Impaired {
 }
 
 /// What one partition needs: so many of these sets may be left out.
-struct Needs<'a> {
+struct Tolerance<'a> {
     sets: [(&'a BTreeSet<BrokerId>, usize); 2],
 }
 
-impl Needs<'_> {
+impl Tolerance<'_> {
     /// Whether all that is wrong is out of the way once some nodes are left out, which can be spared.
-    fn can_spare(&self, left_out: &BTreeSet<BrokerId>, links: &[(BrokerId, BrokerId)]) -> bool {
-        if self.sets.iter().any(|(set, spare)| left_out.intersection(set).count() > *spare) {
+    fn tolerates(&self, excluded: &BTreeSet<BrokerId>, links: &[(BrokerId, BrokerId)]) -> bool {
+        if self.sets.iter().any(|(set, spare)| excluded.intersection(set).count() > *spare) {
             return false;
         }
-        let needs = |node: &BrokerId| self.sets.iter().any(|(set, _)| set.contains(node));
-        let is_wrong = |(one, other): &&(BrokerId, BrokerId)| {
-            !left_out.contains(one) && !left_out.contains(other) && needs(one) && needs(other)
+        let is_needed = |node: &BrokerId| self.sets.iter().any(|(set, _)| set.contains(node));
+        let is_faulty = |(one, other): &&(BrokerId, BrokerId)| {
+            !excluded.contains(one) && !excluded.contains(other) && is_needed(one) && is_needed(other)
         };
-        let Some((one, other)) = links.iter().find(is_wrong) else { return true };
+        let Some((one, other)) = links.iter().find(is_faulty) else { return true };
         [one, other].into_iter().any(|node| {
-            let mut left_out = left_out.clone();
-            left_out.insert(*node);
-            self.can_spare(&left_out, links)
+            let mut excluded = excluded.clone();
+            excluded.insert(*node);
+            self.tolerates(&excluded, links)
         })
     }
 }
@@ -126,128 +126,130 @@ impl ProgressUnderMinorityFault {
         let mut impaired = Impaired { nodes: BTreeSet::new(), links: Vec::new() };
         for (_, impairs) in self.faults.values() {
             match impairs {
-                Impairs::Nodes(nodes) => impaired.nodes.extend(nodes.iter().copied().map(BrokerId)),
-                Impairs::Link(one, other) => impaired.links.push((BrokerId(*one), BrokerId(*other))),
+                Impairment::Nodes(nodes) => impaired.nodes.extend(nodes.iter().copied().map(BrokerId)),
+                Impairment::Link(one, other) => impaired.links.push((BrokerId(*one), BrokerId(*other))),
             }
         }
         impaired
     }
 
     /// Whether a partition need not go on now.
-    fn is_excused(&self, ledger: &Ledger, of: TopicPartition, impaired: &Impaired, now: u64) -> bool {
+    fn is_exempt(&self, ledger: &Ledger, tp: TopicPartition, impaired: &Impaired, now: u64) -> bool {
         // What a topic had goes with it.
-        let Some(state) = ledger.image.partition(of) else { return true };
+        let Some(state) = ledger.image.partition(tp) else { return true };
         let replicas: BTreeSet<BrokerId> =
             state.replicas.iter().filter(|id| !state.adding_replicas.contains(id)).copied().collect();
-        let catches_up = |id: &&BrokerId| !state.isr.contains(id) && self.may_catch_up(ledger, of, state, **id, now);
-        let left_out = impaired.nodes.iter().chain(replicas.iter().filter(catches_up)).copied().collect();
+        let catches_up = |id: &&BrokerId| !state.isr.contains(id) && self.may_catch_up(ledger, tp, state, **id, now);
+        let excluded = impaired.nodes.iter().chain(replicas.iter().filter(catches_up)).copied().collect();
         let votes = |id: &BrokerId| self.faults.is_empty() || !ledger.catching_up.contains(id);
         let voting: BTreeSet<BrokerId> = self.controllers.iter().copied().filter(votes).collect();
         let minority = ledger.controllers.saturating_sub(1) / 2;
         let Some(spare_voters) = minority.checked_sub(self.controllers.len() - voting.len()) else { return true };
-        let needs =
-            Needs { sets: [(&replicas, replicas.len().saturating_sub(min_isr(ledger, of))), (&voting, spare_voters)] };
-        let has_just_begun = state.leader.and_then(|id| self.ended.get(&id)).is_some_and(|at| now <= at + RETRIES);
-        !needs.can_spare(&left_out, &impaired.links)
-            || waits_for_others(ledger, state)
-            || has_just_begun
-            || self.leads_on(of, state, now)
-            || self.has_rival(ledger, of, state, now)
+        let tolerance = Tolerance {
+            sets: [(&replicas, replicas.len().saturating_sub(min_isr(ledger, tp))), (&voting, spare_voters)],
+        };
+        let just_restarted = state.leader.and_then(|id| self.stopped_at.get(&id)).is_some_and(|at| now <= at + BACKOFF);
+        !tolerance.tolerates(&excluded, &impaired.links)
+            || awaits_recovery(ledger, state)
+            || just_restarted
+            || self.is_leader_stuck(tp, state, now)
+            || self.has_stale_leader(ledger, tp, state, now)
     }
 
     /// Whether a replica that is not in sync may still be on its way.
     fn may_catch_up(
         &self,
         ledger: &Ledger,
-        of: TopicPartition,
+        tp: TopicPartition,
         state: &PartitionImage,
         id: BrokerId,
         now: u64,
     ) -> bool {
-        let hindered = [Some(id), state.leader].into_iter().flatten().filter_map(|id| self.hindered.get(&id));
-        let since = hindered.chain(self.outside.get(&(of, id))).max();
-        since.is_none_or(|since| now <= since + CATCHES_UP) || is_throttled(ledger)
+        let faulted = [Some(id), state.leader].into_iter().flatten().filter_map(|id| self.impaired_at.get(&id));
+        let since = faulted.chain(self.left_isr_at.get(&(tp, id))).max();
+        since.is_none_or(|since| now <= since + CATCH_UP) || is_throttled(ledger)
     }
 
     /// Whether a replica that a fault has hindered a moment ago still takes itself for the leader.
-    fn has_rival(&self, ledger: &Ledger, of: TopicPartition, state: &PartitionImage, now: u64) -> bool {
-        let leads = |id: &BrokerId| ledger.replica(*id, of).is_some_and(|replica| replica.leading.is_some());
-        let is_heard = |id: &BrokerId| {
-            let mut silent = self.faults.values().filter(|(kind, _)| UNHEARD.contains(kind));
-            !silent.any(|(_, impairs)| matches!(impairs, Impairs::Nodes(nodes) if nodes.contains(&id.0)))
+    fn has_stale_leader(&self, ledger: &Ledger, tp: TopicPartition, state: &PartitionImage, now: u64) -> bool {
+        let leads = |id: &BrokerId| ledger.replica(*id, tp).is_some_and(|replica| replica.leading.is_some());
+        let is_reachable = |id: &BrokerId| {
+            let mut blocking = self.faults.values().filter(|(kind, _)| UNREACHABLE.contains(kind));
+            !blocking.any(|(_, impairs)| matches!(impairs, Impairment::Nodes(nodes) if nodes.contains(&id.0)))
         };
-        let mut rivals = state.replicas.iter().filter(|id| Some(**id) != state.leader && leads(id) && is_heard(id));
-        rivals.any(|id| self.hindered.get(id).is_some_and(|at| now <= at + CATCHES_UP))
+        let mut stale = state.replicas.iter().filter(|id| Some(**id) != state.leader && leads(id) && is_reachable(id));
+        stale.any(|id| self.impaired_at.get(id).is_some_and(|at| now <= at + CATCH_UP))
     }
 
     /// Whether the leader is under a fault that keeps it from serving, and not from leading.
-    fn leads_on(&self, of: TopicPartition, state: &PartitionImage, now: u64) -> bool {
+    fn is_leader_stuck(&self, tp: TopicPartition, state: &PartitionImage, now: u64) -> bool {
         let Some(leader) = state.leader else { return false };
-        let of_leader = |impairs: &Impairs| matches!(impairs, Impairs::Nodes(nodes) if nodes.contains(&leader.0));
-        let mut its = self.faults.values().filter(|(_, impairs)| of_leader(impairs)).map(|(kind, _)| *kind);
-        let is_unanswered = self.unanswered.get(&of).is_some_and(|(who, at)| *who == leader && now >= at + UNANSWERED);
+        let hits_leader =
+            |impairs: &Impairment| matches!(impairs, Impairment::Nodes(nodes) if nodes.contains(&leader.0));
+        let mut kinds = self.faults.values().filter(|(_, impairs)| hits_leader(impairs)).map(|(kind, _)| *kind);
+        let is_stalled = self.pending_alter.get(&tp).is_some_and(|(id, at)| *id == leader && now >= at + ALTER_STALL);
         let is_away =
-            |id: &BrokerId| !state.isr.contains(id) || self.hindered.get(id).is_some_and(|at| now <= at + CATCHES_UP);
-        let needs_change = is_unanswered && state.replicas.iter().any(|id| *id != leader && is_away(id));
-        its.any(|kind| KEEPS_SESSION.contains(&kind) || needs_change && kind.starts_with("hold-"))
+            |id: &BrokerId| !state.isr.contains(id) || self.impaired_at.get(id).is_some_and(|at| now <= at + CATCH_UP);
+        let needs_change = is_stalled && state.replicas.iter().any(|id| *id != leader && is_away(id));
+        kinds.any(|kind| KEEPS_SESSION.contains(&kind) || needs_change && kind.starts_with("hold-"))
     }
 
     /// What waits must not have waited for longer than it may, unless that is excused.
-    fn look(&mut self, ledger: &Ledger, now: u64) -> Result<(), String> {
-        self.looks_at = now + LOOKS_EVERY;
+    fn check_progress(&mut self, ledger: &Ledger, now: u64) -> Result<(), String> {
+        self.next_check = now + CHECK_INTERVAL;
         let impaired = self.impaired();
         let ends = impaired.links.iter().flat_map(|(one, other)| [one, other]);
         for id in impaired.nodes.iter().chain(ends) {
-            self.hindered.insert(*id, now);
+            self.impaired_at.insert(*id, now);
         }
-        let mut excused = BTreeMap::new();
-        let mut silent: BTreeMap<TopicPartition, (u64, Tag)> = BTreeMap::new();
-        for ((of, writer), records) in &self.waiting {
+        let mut exempt = BTreeMap::new();
+        let mut stalls: BTreeMap<TopicPartition, (u64, RecordTag)> = BTreeMap::new();
+        for ((tp, writer), records) in &self.waiting {
             let Some((tag, invoked)) = records.first_key_value() else { continue };
-            let is_impaired = self.machines.get(writer).is_some_and(|machine| impaired.nodes.contains(machine));
-            if is_impaired || *excused.entry(*of).or_insert_with(|| self.is_excused(ledger, *of, &impaired, now)) {
-                self.excused_at.insert((*of, *writer), now);
+            let is_impaired = self.hosts.get(writer).is_some_and(|host| impaired.nodes.contains(host));
+            if is_impaired || *exempt.entry(*tp).or_insert_with(|| self.is_exempt(ledger, *tp, &impaired, now)) {
+                self.progress_at.insert((*tp, *writer), now);
                 continue;
             }
-            let invoked = self.failing.get(&(*of, *writer)).map_or(*invoked, |(first, _)| (*first).min(*invoked));
-            let since = self.excused_at.get(&(*of, *writer)).copied().unwrap_or(0).max(invoked);
-            let longest = silent.entry(*of).or_insert((since, *tag));
+            let invoked = self.failing.get(&(*tp, *writer)).map_or(*invoked, |(first, _)| (*first).min(*invoked));
+            let since = self.progress_at.get(&(*tp, *writer)).copied().unwrap_or(0).max(invoked);
+            let longest = stalls.entry(*tp).or_insert((since, *tag));
             *longest = (*longest).min((since, *tag));
         }
-        if silent.values().all(|(since, _)| now <= since + GAP + self.longer) {
+        if stalls.values().all(|(since, _)| now <= since + STALL_MAX + self.extra_lag) {
             return Ok(());
         }
         // Those that are about to be silent for too long have the same cause.
-        let about_to = silent.iter().filter(|(_, (since, _))| now > since + GAP / 2);
-        let each = about_to.map(|(of, (since, tag))| {
+        let stalled = stalls.iter().filter(|(_, (since, _))| now > since + STALL_MAX / 2);
+        let each = stalled.map(|(tp, (since, tag))| {
             format!(
-                "{of} has acknowledged nothing to a producer for {:.1} s, and {tag} waits",
+                "{tp} has acknowledged nothing to a producer for {:.1} s, and {tag} waits",
                 (now - since) as f64 / 1e9
             )
         });
         Err(format!("{}; they can spare what is impaired", each.collect::<Vec<_>>().join("; ")))
     }
 
-    fn heard(&mut self, ledger: &Ledger, machine: BrokerId, event: &ClientEvent, at: u64) {
+    fn client_event(&mut self, ledger: &Ledger, host: BrokerId, event: &ClientEvent, at: u64) {
         match event {
             ClientEvent::SendInvoked { to, tag, safe: true, .. } => {
-                self.machines.insert(tag.writer, machine);
-                let flow = (ledger.meant(to).by_id(), tag.writer);
+                self.hosts.insert(tag.writer, host);
+                let flow = (ledger.resolve_topic_id(to).by_id(), tag.writer);
                 // Whoever sends nothing for a while waits for nothing.
-                if self.failing.get(&flow).is_some_and(|(_, last)| at > last + RETRIES) {
+                if self.failing.get(&flow).is_some_and(|(_, last)| at > last + BACKOFF) {
                     self.failing.remove(&flow);
                 }
                 self.waiting.entry(flow).or_default().insert(*tag, at);
             }
             ClientEvent::SendAcknowledged { tag, .. }
-            | ClientEvent::SendRefused { tag, .. }
+            | ClientEvent::SendRejected { tag, .. }
             | ClientEvent::SendUnknown { tag, .. } => {
                 // The topic may be another by now than it was when the record was handed over.
                 let flows = self.waiting.iter_mut().filter(|((_, writer), _)| *writer == tag.writer);
                 for (flow, records) in flows {
                     let Some(invoked) = records.remove(tag) else { continue };
                     if matches!(event, ClientEvent::SendAcknowledged { .. }) {
-                        self.excused_at.insert(*flow, at);
+                        self.progress_at.insert(*flow, at);
                         self.failing.remove(flow);
                     } else {
                         self.failing.entry(*flow).or_insert((invoked, at)).1 = at;
@@ -261,42 +263,42 @@ impl ProgressUnderMinorityFault {
     fn replica_event(&mut self, broker: BrokerId, event: &ReplicaEvent, at: u64) {
         match event {
             ReplicaEvent::IsrProposed { partition, .. } => {
-                self.unanswered.entry(*partition).or_insert((broker, at));
+                self.pending_alter.entry(*partition).or_insert((broker, at));
             }
             ReplicaEvent::IsrCommitted { partition, .. } | ReplicaEvent::BecameLeader { partition, .. } => {
-                self.unanswered.remove(partition);
+                self.pending_alter.remove(partition);
             }
             _ => {}
         }
     }
 
     /// Notes who has left the in-sync set of a partition, and who is back.
-    fn partition_changed(&mut self, ledger: &Ledger, of: TopicPartition, at: u64) {
-        let Some(state) = ledger.image.partition(of) else { return };
-        self.outside.retain(|(other, id), _| *other != of || !state.isr.contains(id));
+    fn partition_changed(&mut self, ledger: &Ledger, tp: TopicPartition, at: u64) {
+        let Some(state) = ledger.image.partition(tp) else { return };
+        self.left_isr_at.retain(|(other, id), _| *other != tp || !state.isr.contains(id));
         for id in state.replicas.iter().filter(|id| !state.isr.contains(id)) {
-            self.outside.entry((of, *id)).or_insert(at);
+            self.left_isr_at.entry((tp, *id)).or_insert(at);
         }
     }
 }
 
 /// Whether a partition has no leader because a registered broker may yet come with more than the others have.
-fn waits_for_others(ledger: &Ledger, state: &PartitionImage) -> bool {
+fn awaits_recovery(ledger: &Ledger, state: &PartitionImage) -> bool {
     let is_away = |id: &BrokerId| ledger.image.broker(*id).is_some() && !ledger.image.is_active(*id);
     state.leader.is_none() && state.isr.is_empty() && state.elr.is_empty() && state.replicas.iter().any(is_away)
 }
 
 /// How many in sync a partition needs to take a record.
-fn min_isr(ledger: &Ledger, of: TopicPartition) -> usize {
-    let topic = ledger.image.topic(of.topic_id).map(|topic| ConfigResource::Topic(topic.name.to_string()));
-    let asked = topic.and_then(|topic| ledger.image.configs.get(&topic, "min.insync.replicas")?.parse().ok());
-    asked.or_else(|| ledger.min_isr.get(&of).copied()).unwrap_or(1)
+fn min_isr(ledger: &Ledger, tp: TopicPartition) -> usize {
+    let topic = ledger.image.topic(tp.topic_id).map(|topic| ConfigResource::Topic(topic.name.to_string()));
+    let configured = topic.and_then(|topic| ledger.image.configs.get(&topic, "min.insync.replicas")?.parse().ok());
+    configured.or_else(|| ledger.min_isr.get(&tp).copied()).unwrap_or(1)
 }
 
 /// Whether any broker's replication is throttled.
 fn is_throttled(ledger: &Ledger) -> bool {
-    let mut settings = ledger.image.configs.iter().flat_map(|(_, settings)| settings.keys());
-    settings.any(|name| name.ends_with("replication.throttled.rate"))
+    let mut configs = ledger.image.configs.iter().flat_map(|(_, configs)| configs.keys());
+    configs.any(|name| name.ends_with("replication.throttled.rate"))
 }
 
 impl Invariant for ProgressUnderMinorityFault {
@@ -304,30 +306,32 @@ impl Invariant for ProgressUnderMinorityFault {
         "progress_under_minority_fault"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "75: while a partition can spare what is impaired, it goes on acknowledging with acks=all"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::CONTROLLER | Kinds::CLIENT | Kinds::WORLD
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CONTROLLER | EventKinds::CLIENT | EventKinds::SIMULATOR
     }
 
-    fn looks_before(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::CLIENT | Kinds::WORLD
+    fn precheck_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CLIENT | EventKinds::SIMULATOR
     }
 
-    fn before(&mut self, ledger: &Ledger, observed: &Observed<'_>) -> Result<(), String> {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let changes = matches!(
-            observed.fact,
-            Fact::World(WorldEvent::FaultBegan { .. } | WorldEvent::FaultEnded { .. } | WorldEvent::Healed)
+            observed.event,
+            AnyEvent::Simulator(
+                ClusterEvent::FaultBegan { .. } | ClusterEvent::FaultEnded { .. } | ClusterEvent::Healed
+            )
         );
-        if self.healed || (observed.at < self.looks_at && !changes) {
+        if self.healed || (observed.at < self.next_check && !changes) {
             return Ok(());
         }
-        self.look(ledger, observed.at)
+        self.check_progress(ledger, observed.at)
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let at = observed.at;
         if let Some((
             _,
@@ -337,29 +341,29 @@ impl Invariant for ProgressUnderMinorityFault {
         {
             self.partition_changed(ledger, TopicPartition { topic_id: *topic_id, partition: *partition }, at);
         }
-        match observed.fact {
-            Fact::World(WorldEvent::VotersChanged { voters }) => {
+        match observed.event {
+            AnyEvent::Simulator(ClusterEvent::VotersChanged { voters }) => {
                 self.controllers = voters.iter().copied().map(BrokerId).collect()
             }
-            Fact::World(WorldEvent::FaultBegan { id, kind, impairs, .. }) => {
+            AnyEvent::Simulator(ClusterEvent::FaultBegan { id, kind, impairs, .. }) => {
                 self.faults.insert(*id, (kind, impairs.clone()));
-                return self.look(ledger, at);
+                return self.check_progress(ledger, at);
             }
-            Fact::World(WorldEvent::FaultEnded { id, .. }) => drop(self.faults.remove(id)),
-            Fact::World(WorldEvent::Healed) => self.healed = true,
+            AnyEvent::Simulator(ClusterEvent::FaultEnded { id, .. }) => drop(self.faults.remove(id)),
+            AnyEvent::Simulator(ClusterEvent::Healed) => self.healed = true,
             // Nobody ends this one.
-            Fact::World(WorldEvent::TakenAway { broker }) => {
-                self.faults.insert(u32::MAX - *broker as u32, ("gone", Impairs::Nodes(vec![*broker])));
+            AnyEvent::Simulator(ClusterEvent::NodeLost { broker }) => {
+                self.faults.insert(u32::MAX - *broker as u32, ("gone", Impairment::Nodes(vec![*broker])));
             }
-            Fact::World(WorldEvent::Crashed { broker, .. } | WorldEvent::Stopped { broker }) => {
-                self.ended.insert(BrokerId(*broker), at);
+            AnyEvent::Simulator(ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker }) => {
+                self.stopped_at.insert(BrokerId(*broker), at);
             }
-            Fact::World(WorldEvent::Built { replica_lag_ms, .. }) => {
-                self.longer = (replica_lag_ms * 1_000_000).saturating_sub(LAG);
+            AnyEvent::Simulator(ClusterEvent::Built { replica_lag_ms, .. }) => {
+                self.extra_lag = (replica_lag_ms * 1_000_000).saturating_sub(BASE_LAG);
             }
-            Fact::Client(event) => self.heard(ledger, observed.broker, event, at),
-            Fact::Controller(_) => drop(self.controllers.insert(observed.broker)),
-            Fact::Replica(event) => self.replica_event(observed.broker, event, at),
+            AnyEvent::Client(event) => self.client_event(ledger, observed.broker, event, at),
+            AnyEvent::Controller(_) => drop(self.controllers.insert(observed.broker)),
+            AnyEvent::Replica(event) => self.replica_event(observed.broker, event, at),
             _ => {}
         }
         Ok(())
@@ -369,88 +373,89 @@ impl Invariant for ProgressUnderMinorityFault {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, in_sync, named_partition, orders, set, tag},
+        super::fixture::{Fixture, in_sync, named_partition, orders, set, tag},
         *,
     };
     use crate::event::{Budget, NamedPartition};
     use protocol::ids::{LeaderEpoch, Offset, PartitionEpoch, TopicId};
 
     /// One producer has sent a record to the partition, which needs two of its three replicas in sync.
-    fn story() -> Story<ProgressUnderMinorityFault> {
-        let story = Story::new(ProgressUnderMinorityFault::default()).cluster();
-        story.high_watermark(1, 0, 0, &[1, 2, 3], &[1, 2, 3]).invoked(1)
+    fn fixture() -> Fixture<ProgressUnderMinorityFault> {
+        let fixture = Fixture::new(ProgressUnderMinorityFault::default()).cluster();
+        fixture.high_watermark(1, 0, 0, &[1, 2, 3], &[1, 2, 3]).invoked(1)
     }
 
-    fn fault_of(id: u32, kind: &'static str, impairs: Impairs) -> WorldEvent {
-        WorldEvent::FaultBegan { id, kind, what: String::new(), impairs }
+    fn fault_of(id: u32, kind: &'static str, impairs: Impairment) -> ClusterEvent {
+        ClusterEvent::FaultBegan { id, kind, what: String::new(), impairs }
     }
 
-    fn fault(id: u32, impairs: Impairs) -> WorldEvent {
+    fn fault(id: u32, impairs: Impairment) -> ClusterEvent {
         fault_of(id, "kill", impairs)
     }
 
-    fn nodes(ids: &[i32]) -> Impairs {
-        Impairs::Nodes(ids.to_vec())
+    fn nodes(ids: &[i32]) -> Impairment {
+        Impairment::Nodes(ids.to_vec())
     }
 
     #[test]
-    fn a_long_silence_with_one_broker_down_is_found() {
-        assert!(story().world(fault(1, nodes(&[1]))).wait(9).acknowledged(1, 0).verdict.is_ok());
-        assert!(story().world(fault(1, nodes(&[1]))).wait(11).acknowledged(1, 0).verdict.is_err());
+    fn check_fails_when_produce_stalls_with_one_broker_down() {
+        assert!(fixture().inject(fault(1, nodes(&[1]))).wait(9).acknowledged(1, 0).verdict.is_ok());
+        assert!(fixture().inject(fault(1, nodes(&[1]))).wait(11).acknowledged(1, 0).verdict.is_err());
     }
 
     #[test]
-    fn a_leader_that_counts_on_its_followers_for_longer_may_be_silent_for_longer() {
+    fn check_allows_longer_stall_with_larger_replica_lag_time() {
         let lags = |replica_lag_ms| {
-            let built = WorldEvent::Built { controllers: 3, budget: Budget::Within, replica_lag_ms };
-            story().world(built).world(fault(1, nodes(&[1]))).wait(14).acknowledged(1, 0).verdict
+            let built = ClusterEvent::Built { controllers: 3, budget: Budget::Within, replica_lag_ms };
+            fixture().inject(built).inject(fault(1, nodes(&[1]))).wait(14).acknowledged(1, 0).verdict
         };
         assert!(lags(10_000).is_ok());
         assert!(lags(8_000).is_err() && lags(2_000).is_err());
     }
 
     #[test]
-    fn a_long_silence_with_two_brokers_down_is_excused() {
-        assert!(story().world(fault(1, nodes(&[1, 2]))).wait(11).acknowledged(1, 0).verdict.is_ok());
+    fn check_allows_stall_with_two_brokers_down() {
+        assert!(fixture().inject(fault(1, nodes(&[1, 2]))).wait(11).acknowledged(1, 0).verdict.is_ok());
         // Neither is a replica or a controller.
-        assert!(story().world(fault(1, nodes(&[4, 5]))).wait(11).acknowledged(1, 0).verdict.is_err());
+        assert!(fixture().inject(fault(1, nodes(&[4, 5]))).wait(11).acknowledged(1, 0).verdict.is_err());
     }
 
     #[test]
-    fn voter_that_catches_up_counts_against_the_quorum_and_not_against_the_replicas() {
+    fn check_counts_catching_up_voter_against_quorum_but_not_replicas() {
         let verdict = |down| {
-            let mut fixture = story().world(WorldEvent::VotersChanged { voters: vec![3, 4, 5] });
+            let mut fixture = fixture().inject(ClusterEvent::VotersChanged { voters: vec![3, 4, 5] });
             fixture.ledger.catching_up = [BrokerId(3)].into();
-            fixture.world(fault(1, nodes(&[down]))).wait(11).acknowledged(1, 0).verdict
+            fixture.inject(fault(1, nodes(&[down]))).wait(11).acknowledged(1, 0).verdict
         };
         assert!(verdict(4).is_ok());
         assert!(verdict(2).is_err());
     }
 
     #[test]
-    fn one_bad_link_can_be_lived_with_and_a_triangle_of_them_cannot() {
-        let link = |story: Story<_>, id, one, other| story.world(fault(id, Impairs::Link(one, other)));
-        let one = || link(story(), 1, 1, 2);
+    fn check_allows_stall_with_triangle_of_faulty_links_but_not_with_one() {
+        let link = |fixture: Fixture<_>, id, one, other| fixture.inject(fault(id, Impairment::Link(one, other)));
+        let one = || link(fixture(), 1, 1, 2);
         assert!(one().wait(11).acknowledged(1, 0).verdict.is_err());
         assert!(link(one(), 2, 3, 2).wait(11).acknowledged(1, 0).verdict.is_err());
         assert!(link(link(one(), 2, 3, 2), 3, 1, 3).wait(11).acknowledged(1, 0).verdict.is_ok());
-        assert!(one().world(fault(2, nodes(&[3]))).wait(11).acknowledged(1, 0).verdict.is_ok());
+        assert!(one().inject(fault(2, nodes(&[3]))).wait(11).acknowledged(1, 0).verdict.is_ok());
     }
 
     /// Another record is sent and acknowledged every few seconds.
     fn meanwhile(to: TopicPartition, writer: u32) -> Result<(), String> {
         let to = crate::event::NamedPartition { topic_id: to.topic_id, partition: to.partition, ..named_partition() };
-        let sends = |story: Story<_>, operation| {
-            let tag = Tag { writer, operation };
-            let story = story.client(ClientEvent::SendInvoked { to: to.clone(), tag, safe: true, keyed: None }).wait(4);
+        let sends = |fixture: Fixture<_>, operation| {
+            let tag = RecordTag { writer, operation };
+            let fixture =
+                fixture.client(ClientEvent::SendInvoked { to: to.clone(), tag, safe: true, keyed: None }).wait(4);
             let offset = Some(Offset(operation as i64));
-            story.client(ClientEvent::SendAcknowledged { to: to.clone(), tag, offset, safe: true })
+            fixture.client(ClientEvent::SendAcknowledged { to: to.clone(), tag, offset, safe: true })
         };
-        (10..13).fold(story(), sends).verdict
+        (10..13).fold(fixture(), sends).verdict
     }
 
     #[test]
-    fn what_others_are_acknowledged_is_no_progress() {
+    fn check_ignores_acks_for_other_partitions_and_producers() {
         let other = TopicPartition { partition: protocol::ids::PartitionIndex(1), ..orders() };
         assert!(meanwhile(other, tag(0).writer).is_err(), "another partition");
         assert!(meanwhile(orders(), 9).is_err(), "another producer");
@@ -458,56 +463,60 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_stays_outside_the_in_sync_set_is_no_excuse() {
-        let outside = |seconds| {
-            let story = Story::new(ProgressUnderMinorityFault::default()).cluster();
-            let story = story.high_watermark(1, 0, 0, &[1, 2, 3], &[1, 2, 3]).record(in_sync(&[1, 2])).wait(seconds);
-            story.invoked(1).world(fault(1, nodes(&[2]))).wait(11).acknowledged(1, 0).verdict
+    fn check_exempts_out_of_sync_replica_only_during_catch_up() {
+        let verdict = |seconds| {
+            let fixture = Fixture::new(ProgressUnderMinorityFault::default()).cluster();
+            let fixture =
+                fixture.high_watermark(1, 0, 0, &[1, 2, 3], &[1, 2, 3]).record(in_sync(&[1, 2])).wait(seconds);
+            fixture.invoked(1).inject(fault(1, nodes(&[2]))).wait(11).acknowledged(1, 0).verdict
         };
-        assert!(outside(1).is_ok());
-        assert!(outside(16).is_err());
+        assert!(verdict(1).is_ok());
+        assert!(verdict(16).is_err());
     }
 
     #[test]
-    fn a_producer_that_is_under_a_fault_excuses_only_itself() {
-        let paused =
-            |machine| story().world(fault_of(1, "client-pause", nodes(&[machine]))).wait(11).acknowledged(1, 0);
+    fn check_exempts_only_producer_that_is_under_fault() {
+        let paused = |host| fixture().inject(fault_of(1, "client-pause", nodes(&[host]))).wait(11).acknowledged(1, 0);
         // The producers of these tests have the machine -1.
         assert!(paused(-1).verdict.is_ok());
         assert!(paused(1004).verdict.is_err());
     }
 
     #[test]
-    fn a_leader_that_is_killed_again_and_again_is_excused() {
+    fn check_allows_stall_when_leader_is_in_crash_loop() {
         let killed_every = |seconds| {
-            let kill = |story: Story<_>, _| story.world(WorldEvent::Crashed { broker: 1, power: false }).wait(seconds);
-            (0..=12 / seconds).fold(story(), kill).acknowledged(1, 0).verdict
+            let kill = |fixture: Fixture<_>, _| {
+                fixture.inject(ClusterEvent::Crashed { broker: 1, power: false }).wait(seconds)
+            };
+            (0..=12 / seconds).fold(fixture(), kill).acknowledged(1, 0).verdict
         };
         assert!(killed_every(1).is_ok());
         assert!(killed_every(12).is_err());
     }
 
     #[test]
-    fn a_leader_that_the_controllers_hear_of_leads_on() {
-        let cut = |node| story().world(fault_of(1, "data-cut", nodes(&[node]))).wait(11).acknowledged(1, 0).verdict;
+    fn check_allows_stall_when_partitioned_leader_keeps_its_session() {
+        let cut = |node| fixture().inject(fault_of(1, "data-cut", nodes(&[node]))).wait(11).acknowledged(1, 0).verdict;
         assert!(cut(1).is_ok());
         assert!(cut(2).is_err());
     }
 
     #[test]
-    fn unanswered_alter_partition_excuses_a_leader_only_while_a_follower_is_away() {
-        let verdict = |is_away, answered| {
-            let story = if is_away { story().world(fault_of(2, "partition", Impairs::Link(1, 3))) } else { story() };
-            let story = story.world(fault_of(1, "hold-requests", nodes(&[1])));
+    fn check_allows_stalled_alter_partition_only_while_follower_is_impaired() {
+        let verdict = |is_away, responded| {
+            let fixture =
+                if is_away { fixture().inject(fault_of(2, "partition", Impairment::Link(1, 3))) } else { fixture() };
+            let fixture = fixture.inject(fault_of(1, "hold-requests", nodes(&[1])));
             let (partition, leader_epoch, isr) = (orders(), LeaderEpoch(0), set(&[1, 2]));
             let proposed =
                 ReplicaEvent::IsrProposed { partition, leader_epoch, isr: set(&[1, 2, 3]), proposed: isr.clone() };
-            let mut story = story.replica(1, proposed);
-            if answered {
+            let mut fixture = fixture.replica(1, proposed);
+            if responded {
                 let partition_epoch = PartitionEpoch(1);
-                story = story.replica(1, ReplicaEvent::IsrCommitted { partition, leader_epoch, partition_epoch, isr });
+                fixture =
+                    fixture.replica(1, ReplicaEvent::IsrCommitted { partition, leader_epoch, partition_epoch, isr });
             }
-            story.wait(2).invoked(2).wait(11).acknowledged(1, 0).verdict
+            fixture.wait(2).invoked(2).wait(11).acknowledged(1, 0).verdict
         };
         assert!(verdict(true, false).is_ok());
         assert!(verdict(true, true).is_err());
@@ -515,51 +524,52 @@ mod tests {
     }
 
     #[test]
-    fn every_fault_that_is_excused_exists() {
+    fn keeps_session_names_only_existing_faults() {
         assert!(KEEPS_SESSION.iter().all(|kind| crate::faults::find(kind).is_some()));
     }
 
     #[test]
-    fn a_leader_that_was_replaced_and_cannot_know_it_misleads_clients() {
-        let cut = |story: Story<_>| story.world(fault(1, Impairs::Link(2, 1))).wait(11).acknowledged(1, 0).verdict;
-        assert!(cut(story().lead(2, 0, 0)).is_ok());
-        assert!(cut(story()).is_err());
+    fn check_allows_stall_when_stale_leader_is_partitioned() {
+        let cut =
+            |fixture: Fixture<_>| fixture.inject(fault(1, Impairment::Link(2, 1))).wait(11).acknowledged(1, 0).verdict;
+        assert!(cut(fixture().lead(2, 0, 0)).is_ok());
+        assert!(cut(fixture()).is_err());
     }
 
     #[test]
-    fn a_replaced_leader_that_no_client_hears_misleads_nobody() {
-        let hindered = |kind| {
+    fn check_fails_on_stall_when_clients_cannot_reach_stale_leader() {
+        let verdict = |kind| {
             let fault = fault_of(1, kind, nodes(&[2]));
-            story().lead(2, 0, 0).world(fault).wait(11).acknowledged(1, 0).verdict
+            fixture().lead(2, 0, 0).inject(fault).wait(11).acknowledged(1, 0).verdict
         };
-        assert!(hindered("data-cut").is_ok());
-        assert!(UNHEARD.into_iter().all(|kind| crate::faults::find(kind).is_some() && hindered(kind).is_err()));
+        assert!(verdict("data-cut").is_ok());
+        assert!(UNREACHABLE.into_iter().all(|kind| crate::faults::find(kind).is_some() && verdict(kind).is_err()));
     }
 
     /// So many records in a row are given up after a second each.
-    fn gives_up(count: u64, pause: u64) -> Result<(), String> {
-        let fails = |story: Story<_>, operation| {
+    fn failed_sends(count: u64, pause: u64) -> Result<(), String> {
+        let fails = |fixture: Fixture<_>, operation| {
             let unknown = ClientEvent::SendUnknown { to: named_partition(), tag: tag(operation) };
-            story.invoked(operation).wait(1).client(unknown).wait(pause)
+            fixture.invoked(operation).wait(1).client(unknown).wait(pause)
         };
-        let story = Story::new(ProgressUnderMinorityFault::default()).cluster();
-        let story = story.high_watermark(1, 0, 0, &[1, 2, 3], &[1, 2, 3]).world(fault(1, nodes(&[2])));
-        (0..count).fold(story, fails).verdict
+        let fixture = Fixture::new(ProgressUnderMinorityFault::default()).cluster();
+        let fixture = fixture.high_watermark(1, 0, 0, &[1, 2, 3], &[1, 2, 3]).inject(fault(1, nodes(&[2])));
+        (0..count).fold(fixture, fails).verdict
     }
 
     #[test]
-    fn a_record_that_is_given_up_is_no_progress() {
-        assert!(gives_up(9, 0).is_ok());
-        assert!(gives_up(13, 0).is_err());
-        assert!(gives_up(13, 3).is_ok(), "nothing is sent for longer than a retry takes");
+    fn check_does_not_count_failed_sends_as_progress() {
+        assert!(failed_sends(9, 0).is_ok());
+        assert!(failed_sends(13, 0).is_err());
+        assert!(failed_sends(13, 3).is_ok(), "nothing is sent for longer than a retry takes");
     }
 
     #[test]
-    fn a_producer_that_has_not_heard_of_its_topic_yet_is_owed_progress_too() {
+    fn check_requires_progress_when_producer_has_no_topic_id_yet() {
         let to = NamedPartition { topic_id: TopicId::ZERO, ..named_partition() };
         let invoked = ClientEvent::SendInvoked { to, tag: tag(1), safe: true, keyed: None };
-        let story = Story::new(ProgressUnderMinorityFault::default()).cluster();
-        let story = story.high_watermark(1, 0, 0, &[1, 2, 3], &[1, 2, 3]).client(invoked);
-        assert!(story.world(fault(1, nodes(&[2]))).wait(11).acknowledged(1, 0).verdict.is_err());
+        let fixture = Fixture::new(ProgressUnderMinorityFault::default()).cluster();
+        let fixture = fixture.high_watermark(1, 0, 0, &[1, 2, 3], &[1, 2, 3]).client(invoked);
+        assert!(fixture.inject(fault(1, nodes(&[2]))).wait(11).acknowledged(1, 0).verdict.is_err());
     }
 }

@@ -5,7 +5,7 @@ use super::Invariant;
 use crate::{
     event::ClientEvent,
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use protocol::ids::Offset;
 
@@ -17,24 +17,25 @@ impl Invariant for ReadsAreCommitted {
         "reads_are_committed"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "34: no consumer reads what is not committed"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::CLIENT
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::CLIENT
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let Fact::Client(
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Client(
             ClientEvent::Polled { from, offset, reader, .. } | ClientEvent::PolledForeign { from, offset, reader },
-        ) = observed.fact
+        ) = observed.event
         else {
             return Ok(());
         };
         // Who reads when all is over is a new client, and every broker knows who leads.
         let at = if *reader == ClientEvent::DRAIN { u64::MAX } else { ledger.now };
-        let committed = ledger.committed.get(&from.by_id()).map_or(Offset::ZERO, |committed| committed.readable(at));
+        let committed =
+            ledger.committed.get(&from.by_id()).map_or(Offset::ZERO, |committed| committed.readable_end(at));
         if *offset < committed {
             return Ok(());
         }
@@ -45,30 +46,30 @@ impl Invariant for ReadsAreCommitted {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, elected},
+        super::fixture::{Fixture, elected},
         *,
     };
     use metadata::record::LeaderRecoveryState;
-    use storage::event::Origin;
+    use storage::event::AppendOrigin;
 
     #[test]
-    fn a_record_past_the_high_watermark_is_found() {
-        let story = || {
-            let story = Story::new(ReadsAreCommitted).cluster().append(1, 0, 0, 9, Origin::Leader);
-            story.append(1, 1, 0, 8, Origin::Leader).high_watermark(1, 0, 1, &[1, 2], &[1, 2])
+    fn check_fails_when_record_above_high_watermark_is_read() {
+        let fixture = || {
+            let fixture = Fixture::new(ReadsAreCommitted).cluster().append(1, 0, 0, 9, AppendOrigin::Leader);
+            fixture.append(1, 1, 0, 8, AppendOrigin::Leader).high_watermark(1, 0, 1, &[1, 2], &[1, 2])
         };
-        assert!(story().polled(1, 0, 0).verdict.is_ok());
-        assert!(story().polled(2, 1, 0).verdict.is_err());
+        assert!(fixture().polled(1, 0, 0).verdict.is_ok());
+        assert!(fixture().polled(2, 1, 0).verdict.is_err());
     }
 
     #[test]
-    fn record_that_an_unclean_election_gave_up_is_read_for_a_while_only() {
+    fn check_allows_reading_record_lost_in_unclean_election_only_briefly() {
         let reads_after = |seconds, reader| {
-            let story = Story::new(ReadsAreCommitted).cluster().append(1, 0, 0, 9, Origin::Leader);
-            let story = story
+            let fixture = Fixture::new(ReadsAreCommitted).cluster().append(1, 0, 0, 9, AppendOrigin::Leader);
+            let fixture = fixture
                 .high_watermark(1, 0, 1, &[1, 2], &[1, 2])
                 .record(elected(2, Some(LeaderRecoveryState::Recovering)));
-            story.lead(2, 1, 0).wait(seconds).polled(1, 0, reader).verdict
+            fixture.lead(2, 1, 0).wait(seconds).polled(1, 0, reader).verdict
         };
         assert!(reads_after(50, 0).is_ok());
         assert!(reads_after(70, 0).is_err());
@@ -76,8 +77,8 @@ mod tests {
     }
 
     #[test]
-    fn a_record_of_a_partition_of_which_nothing_is_committed_is_found() {
-        let story = Story::new(ReadsAreCommitted).cluster().append(1, 0, 0, 9, Origin::Leader);
-        assert!(story.polled(1, 0, 0).verdict.is_err());
+    fn check_fails_when_partition_without_committed_records_is_read() {
+        let fixture = Fixture::new(ReadsAreCommitted).cluster().append(1, 0, 0, 9, AppendOrigin::Leader);
+        assert!(fixture.polled(1, 0, 0).verdict.is_err());
     }
 }

@@ -5,7 +5,7 @@ use super::Invariant;
 use crate::{
     event::ClientEvent,
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 
 /// See the module.
@@ -16,23 +16,23 @@ impl Invariant for ReadsWereSent {
         "reads_were_sent"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "68: whatever is read was sent, and to that partition"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::CLIENT
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::CLIENT
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        if let Fact::Client(ClientEvent::PolledForeign { from, offset, .. }) = observed.fact
-            && ledger.foreign.as_ref().is_some_and(|foreign| !foreign.contains(&*from.topic))
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let AnyEvent::Client(ClientEvent::PolledForeign { from, offset, .. }) = observed.event
+            && ledger.untagged_topics.as_ref().is_some_and(|foreign| !foreign.contains(&*from.topic))
         {
             return Err(format!("a record without a tag was read from {from} at {offset}, and nobody sent it"));
         }
-        let Fact::Client(ClientEvent::Polled { from, offset, tag, .. }) = observed.fact else { return Ok(()) };
+        let AnyEvent::Client(ClientEvent::Polled { from, offset, tag, .. }) = observed.event else { return Ok(()) };
         match ledger.sent.get(*tag) {
-            Some(sent) if sent.to.has_name_of(from) => Ok(()),
+            Some(sent) if sent.to.has_same_name(from) => Ok(()),
             Some(sent) => Err(format!("record {tag} was read from {from} at {offset}, and was sent to {}", sent.to)),
             None => Err(format!("record {tag} was read from {from} at {offset}, and nobody sent it")),
         }
@@ -42,32 +42,32 @@ impl Invariant for ReadsWereSent {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, named_partition, tag},
+        super::fixture::{Fixture, named_partition, tag},
         *,
     };
     use crate::event::NamedPartition;
 
     #[test]
-    fn a_record_that_nobody_sent_is_found() {
-        let story = || Story::new(ReadsWereSent).invoked(1);
-        assert!(story().polled(1, 5, 0).verdict.is_ok());
-        assert!(story().polled(2, 5, 0).verdict.is_err());
+    fn check_fails_when_read_record_was_never_sent() {
+        let fixture = || Fixture::new(ReadsWereSent).invoked(1);
+        assert!(fixture().polled(1, 5, 0).verdict.is_ok());
+        assert!(fixture().polled(2, 5, 0).verdict.is_err());
     }
 
     #[test]
-    fn a_record_of_another_partition_is_found() {
+    fn check_fails_when_record_was_sent_to_another_partition() {
         let elsewhere = NamedPartition { topic: "elsewhere".into(), ..named_partition() };
         let sent = ClientEvent::SendInvoked { to: elsewhere, tag: tag(1), safe: true, keyed: None };
-        assert!(Story::new(ReadsWereSent).client(sent).polled(1, 5, 0).verdict.is_err());
+        assert!(Fixture::new(ReadsWereSent).client(sent).polled(1, 5, 0).verdict.is_err());
     }
 
     #[test]
-    fn a_record_without_a_tag_is_found_where_everybody_tags_theirs() {
+    fn check_fails_on_untagged_record_when_all_producers_tag_records() {
         let reads = |foreign| {
-            let mut story = Story::new(ReadsWereSent);
-            story.ledger.foreign = foreign;
+            let mut fixture = Fixture::new(ReadsWereSent);
+            fixture.ledger.untagged_topics = foreign;
             let (from, offset, reader) = (named_partition(), protocol::ids::Offset(0), 0);
-            story.client(ClientEvent::PolledForeign { from, offset, reader }).verdict
+            fixture.client(ClientEvent::PolledForeign { from, offset, reader }).verdict
         };
         assert!(reads(Some(["orders".to_owned()].into())).is_ok() && reads(None).is_ok());
         assert!(reads(Some(["fleeting".to_owned()].into())).is_err());

@@ -2,9 +2,9 @@
 
 use super::Invariant;
 use crate::{
-    event::{ClientEvent, NamedPartition, Tag},
+    event::{ClientEvent, NamedPartition, RecordTag},
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use protocol::ids::{Offset, TopicId};
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ pub struct RealTimeOrder {
     /// The largest acknowledged offset so far.
     acknowledged: BTreeMap<NamedPartition, Offset>,
     /// What that was when a record was sent that is not answered yet.
-    at_invocation: BTreeMap<Tag, (TopicId, Offset)>,
+    at_invocation: BTreeMap<RecordTag, (TopicId, Offset)>,
 }
 
 impl Invariant for RealTimeOrder {
@@ -23,24 +23,24 @@ impl Invariant for RealTimeOrder {
         "real_time_order"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "33: what was acknowledged before another record was sent has the smaller offset"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::CLIENT
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::CLIENT
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        match observed.fact {
-            Fact::Client(ClientEvent::SendInvoked { to, tag, safe: true, .. }) => {
-                let to = ledger.meant(to);
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Client(ClientEvent::SendInvoked { to, tag, safe: true, .. }) => {
+                let to = ledger.resolve_topic_id(to);
                 if let Some(offset) = self.acknowledged.get(&to) {
                     self.at_invocation.insert(*tag, (to.topic_id, *offset));
                 }
                 Ok(())
             }
-            Fact::Client(ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), safe: true }) => {
+            AnyEvent::Client(ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), safe: true }) => {
                 let before = self.at_invocation.remove(tag);
                 let largest = self.acknowledged.entry(to.clone()).or_insert(*offset);
                 *largest = (*largest).max(*offset);
@@ -51,7 +51,7 @@ impl Invariant for RealTimeOrder {
                     _ => Ok(()),
                 }
             }
-            Fact::Client(ClientEvent::SendRefused { tag, .. } | ClientEvent::SendUnknown { tag, .. }) => {
+            AnyEvent::Client(ClientEvent::SendRejected { tag, .. } | ClientEvent::SendUnknown { tag, .. }) => {
                 self.at_invocation.remove(tag);
                 Ok(())
             }
@@ -63,22 +63,22 @@ impl Invariant for RealTimeOrder {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, named_partition, tag},
+        super::fixture::{Fixture, named_partition, tag},
         *,
     };
 
     #[test]
-    fn a_later_record_at_a_smaller_offset_is_found() {
-        let story = || Story::new(RealTimeOrder::default()).invoked(1).acknowledged(1, 5).invoked(2);
-        assert!(story().acknowledged(2, 6).verdict.is_ok());
-        assert!(story().acknowledged(2, 4).verdict.is_err());
+    fn check_fails_when_later_record_gets_lower_offset() {
+        let fixture = || Fixture::new(RealTimeOrder::default()).invoked(1).acknowledged(1, 5).invoked(2);
+        assert!(fixture().acknowledged(2, 6).verdict.is_ok());
+        assert!(fixture().acknowledged(2, 4).verdict.is_err());
     }
 
     #[test]
-    fn the_first_record_of_a_producer_that_has_not_heard_of_its_topic_counts() {
+    fn check_covers_record_sent_before_topic_id_is_known() {
         let to = NamedPartition { topic_id: TopicId::ZERO, ..named_partition() };
         let invoked = ClientEvent::SendInvoked { to, tag: tag(2), safe: true, keyed: None };
-        let fixture = Story::new(RealTimeOrder::default()).cluster().invoked(1).acknowledged(1, 5).client(invoked);
+        let fixture = Fixture::new(RealTimeOrder::default()).cluster().invoked(1).acknowledged(1, 5).client(invoked);
         assert!(fixture.acknowledged(2, 4).verdict.is_err());
     }
 }

@@ -4,7 +4,7 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Kinds, Observed},
+    observed::{EventKinds, ObservedEvent},
 };
 use metadata::{image::PartitionImage, record::Record};
 use protocol::ids::{BrokerId, TopicPartition};
@@ -14,18 +14,20 @@ use std::collections::BTreeSet;
 pub struct ReassignmentEndsInSync;
 
 impl ReassignmentEndsInSync {
-    fn judge(of: TopicPartition, before: &PartitionImage, after: &PartitionImage) -> Result<(), String> {
+    fn check_end(tp: TopicPartition, before: &PartitionImage, after: &PartitionImage) -> Result<(), String> {
         let set = |brokers: &[BrokerId]| -> BTreeSet<BrokerId> { brokers.iter().copied().collect() };
         let (replicas, isr) = (set(&after.replicas), set(&after.isr));
-        let moved: BTreeSet<BrokerId> =
+        let target: BTreeSet<BrokerId> =
             set(&before.replicas).difference(&set(&before.removing_replicas)).copied().collect();
-        let kept: BTreeSet<BrokerId> =
+        let original: BTreeSet<BrokerId> =
             set(&before.replicas).difference(&set(&before.adding_replicas)).copied().collect();
         // One that is taken back ends where it began; a new one that is over at once takes the place of this one.
-        if isr.is_subset(&replicas) && (replicas == kept || isr == replicas) {
+        if isr.is_subset(&replicas) && (replicas == original || isr == replicas) {
             return Ok(());
         }
-        Err(format!("{of}: a move to {moved:?} from {kept:?} ended with replicas {replicas:?} and {isr:?} in sync"))
+        Err(format!(
+            "{tp}: a move to {target:?} from {original:?} ended with replicas {replicas:?} and {isr:?} in sync"
+        ))
     }
 }
 
@@ -34,24 +36,24 @@ impl Invariant for ReassignmentEndsInSync {
         "reassignment_ends_in_sync"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "22: a move of replicas is over only when all that stay are in sync"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::CONTROLLER
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CONTROLLER
     }
 
-    fn check(&mut self, ledger: &mut Ledger, _observed: &Observed<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
         let Some((_, Record::PartitionChange { topic_id, partition, .. }, before)) = &ledger.new_record else {
             return Ok(());
         };
-        let of = TopicPartition { topic_id: *topic_id, partition: *partition };
-        match (before.partition(of), ledger.image.partition(of)) {
+        let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
+        match (before.partition(tp), ledger.image.partition(tp)) {
             (Some(before), Some(after)) if !after.is_reassigning() => {
                 // One that only takes replicas away may begin and end in one record.
-                let are_others = before.replicas.iter().any(|id| !after.replicas.contains(id));
-                if before.is_reassigning() || are_others { Self::judge(of, before, after) } else { Ok(()) }
+                let has_removed = before.replicas.iter().any(|id| !after.replicas.contains(id));
+                if before.is_reassigning() || has_removed { Self::check_end(tp, before, after) } else { Ok(()) }
             }
             _ => Ok(()),
         }
@@ -61,7 +63,7 @@ impl Invariant for ReassignmentEndsInSync {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, orders},
+        super::fixture::{Fixture, orders},
         *,
     };
 
@@ -81,28 +83,28 @@ mod tests {
         }
     }
 
-    fn story(end: Record) -> Result<(), String> {
-        let story = Story::new(ReassignmentEndsInSync).cluster();
-        story.record(change(&[4, 2, 1, 3], &[4], &[1, 3], &[1, 2, 3])).record(end).verdict
+    fn run(end: Record) -> Result<(), String> {
+        let run = Fixture::new(ReassignmentEndsInSync).cluster();
+        run.record(change(&[4, 2, 1, 3], &[4], &[1, 3], &[1, 2, 3])).record(end).verdict
     }
 
     #[test]
-    fn a_move_that_ends_before_all_are_in_sync_is_found() {
-        assert!(story(change(&[4, 2], &[], &[], &[4, 2])).is_ok());
-        assert!(story(change(&[4, 2], &[], &[], &[4])).is_err());
+    fn check_fails_when_reassignment_completes_before_targets_are_in_isr() {
+        assert!(run(change(&[4, 2], &[], &[], &[4, 2])).is_ok());
+        assert!(run(change(&[4, 2], &[], &[], &[4])).is_err());
     }
 
     #[test]
-    fn a_move_that_ends_elsewhere_than_where_it_went_or_came_from_is_found() {
-        assert!(story(change(&[2, 1, 3], &[], &[], &[1, 2, 3])).is_ok());
-        assert!(story(change(&[2, 1, 3], &[], &[], &[1, 2, 4])).is_err(), "4 is no replica any more");
-        assert!(story(change(&[4, 1], &[], &[], &[1])).is_err());
+    fn check_fails_when_reassignment_ends_at_neither_target_nor_origin() {
+        assert!(run(change(&[2, 1, 3], &[], &[], &[1, 2, 3])).is_ok());
+        assert!(run(change(&[2, 1, 3], &[], &[], &[1, 2, 4])).is_err(), "4 is no replica any more");
+        assert!(run(change(&[4, 1], &[], &[], &[1])).is_err());
     }
 
     #[test]
-    fn a_move_that_ends_where_it_begins_with_a_replica_out_of_sync_is_found() {
+    fn check_fails_when_immediate_reassignment_leaves_replica_out_of_sync() {
         let ends = |isr: &[i32]| {
-            let fixture = Story::new(ReassignmentEndsInSync).cluster().record(change(&[1, 2, 3], &[], &[], &[1]));
+            let fixture = Fixture::new(ReassignmentEndsInSync).cluster().record(change(&[1, 2, 3], &[], &[], &[1]));
             fixture.record(change(&[1, 2], &[], &[], isr)).verdict
         };
         assert!(ends(&[1, 2]).is_ok());

@@ -2,9 +2,9 @@
 
 use super::Invariant;
 use crate::{
-    event::{DiskChange, WorldEvent},
+    event::{ClusterEvent, DiskChange},
     ledger::{Batch, Ledger, Node},
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,8 +27,8 @@ fn recovered(ledger: &Ledger, broker: BrokerId, event: &LogEvent) -> Result<(), 
     };
     let Some(replica) = ledger.replica(broker, *partition) else { return Ok(()) };
     // The leader epoch of a batch is not under its CRC: from where a log is corrupt on, recovery may find another one.
-    let is_sound = ledger.rot_at(broker, *partition).is_none_or(|rot| *base_offset < rot);
-    if *last_offset >= replica.synced || !is_sound || replica.emptying {
+    let is_intact = ledger.first_corrupt_offset(broker, *partition).is_none_or(|corrupt| *base_offset < corrupt);
+    if *last_offset >= replica.synced || !is_intact || replica.emptying {
         return Ok(());
     }
     let written = ledger.written_crc(*partition, *base_offset, *crc);
@@ -47,27 +47,27 @@ impl Invariant for RecoveryKeepsSynced {
         "recovery_keeps_synced"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "66: recovery keeps everything that was synced, and invents nothing"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::LOG | Kinds::WORLD
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG | EventKinds::SIMULATOR
     }
 
-    fn looks_before(&self) -> Kinds {
-        Kinds::LOG
+    fn precheck_kinds(&self) -> EventKinds {
+        EventKinds::LOG
     }
 
-    fn before(&mut self, ledger: &Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        if let Fact::Log(event @ LogEvent::Recovered { .. }) = observed.fact {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let AnyEvent::Log(event @ LogEvent::Recovered { .. }) = observed.event {
             return recovered(ledger, observed.broker, event);
         }
-        if let Fact::Log(LogEvent::Missing { partition, from, to }) = observed.fact {
-            let corrupt = ledger.all_rot(observed.broker, *partition).filter(|at| (*from..*to).contains(at));
+        if let AnyEvent::Log(LogEvent::Missing { partition, from, to }) = observed.event {
+            let corrupt = ledger.corrupt_offsets(observed.broker, *partition).filter(|at| (*from..*to).contains(at));
             self.removed_corrupt.entry((observed.broker, *partition)).or_default().extend(corrupt);
         }
-        let Fact::Log(LogEvent::Opened { partition, log_start_offset, log_end_offset, .. }) = observed.fact else {
+        let AnyEvent::Log(LogEvent::Opened { partition, log_start_offset, log_end_offset, .. }) = observed.event else {
             return Ok(());
         };
         let removed_corrupt = self.removed_corrupt.remove(&(observed.broker, *partition)).unwrap_or_default();
@@ -87,19 +87,19 @@ impl Invariant for RecoveryKeepsSynced {
         let floor = if replica.emptying { Offset::ZERO } else { floor };
         // A write that failed before the end of what was told went to a log that had just been cut.
         // If the truncation failed just behind a gap, the log ends with the batch before the gap.
-        let floor = if replica.writing > Offset::ZERO && replica.writing < floor {
-            let kept = replica.log.between(Offset::ZERO, replica.writing).last();
-            kept.map_or(replica.log_start_offset, Batch::end).min(replica.writing)
+        let floor = if replica.failed_write_end > Offset::ZERO && replica.failed_write_end < floor {
+            let kept = replica.log.between(Offset::ZERO, replica.failed_write_end).last();
+            kept.map_or(replica.log_start_offset, Batch::end).min(replica.failed_write_end)
         } else {
             floor
         };
-        let explains = |rot: Offset| {
-            let begin = ledger.cleaned(*partition).map_or(rot, |of| of.begin_of_gone(rot));
+        let explains = |corrupt: Offset| {
+            let begin = ledger.cleaned(*partition).map_or(corrupt, |cleaned| cleaned.removed_run_start(corrupt));
             // A wrong leader epoch there makes the next batch look wrong.
-            let end = replica.log.at(rot).map_or(rot, Batch::end);
+            let end = replica.log.at(corrupt).map_or(corrupt, Batch::end);
             (begin..=end).contains(log_end_offset)
         };
-        let floor = if ledger.all_rot(broker, *partition).any(explains) { Offset::ZERO } else { floor };
+        let floor = if ledger.corrupt_offsets(broker, *partition).any(explains) { Offset::ZERO } else { floor };
         // Only the corrupt batch itself may be gone: what follows a gap must survive it.
         let start_of_removed = |end: Offset, corrupt: &Offset| match replica.log.at(*corrupt) {
             Some(batch) if batch.end() >= end => batch.base_offset.min(end),
@@ -107,33 +107,33 @@ impl Invariant for RecoveryKeepsSynced {
         };
         let floor = removed_corrupt.iter().rev().fold(floor, start_of_removed);
         // A log that is cut there ends with the last batch that no cleaner took out.
-        let floor = ledger.cleaned(*partition).map_or(floor, |of| of.begin_of_gone(floor));
+        let floor = ledger.cleaned(*partition).map_or(floor, |cleaned| cleaned.removed_run_start(floor));
         if *log_end_offset < floor {
             return Err(format!(
                 "{partition}: broker {broker} had {floor} on its device and recovered {log_end_offset}"
             ));
         }
         // A truncation that was not synced comes undone, and a write that failed half-way may have left whole batches.
-        let uncut = replica.cut_from.map_or(Offset::ZERO, |(_, from)| from);
-        let before = replica.log_end_offset.max(uncut).max(replica.writing);
+        let untruncated = replica.unsynced_truncation.map_or(Offset::ZERO, |(_, from)| from);
+        let before = replica.log_end_offset.max(untruncated).max(replica.failed_write_end);
         if *log_end_offset > before {
             return Err(format!("{partition}: broker {broker} had written {before} and recovered {log_end_offset}"));
         }
         Ok(())
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        match observed.fact {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
             // A backup of a node that runs has what was on the device.
-            Fact::World(
-                WorldEvent::Crashed { broker, power: true }
-                | WorldEvent::DiskChanged { broker, change: DiskChange::PartitionsRestored },
+            AnyEvent::Simulator(
+                ClusterEvent::Crashed { broker, power: true }
+                | ClusterEvent::DiskChanged { broker, change: DiskChange::PartitionsRestored },
             ) => {
                 let broker = BrokerId(*broker);
                 let replicas = ledger.nodes.get(&broker).into_iter().flat_map(Node::partitions);
                 self.lost_power.extend(replicas.map(|partition| (broker, *partition)));
             }
-            Fact::Log(LogEvent::Opened { partition, .. }) => {
+            AnyEvent::Log(LogEvent::Opened { partition, .. }) => {
                 self.lost_power.remove(&(observed.broker, *partition));
             }
             _ => {}
@@ -145,32 +145,33 @@ impl Invariant for RecoveryKeepsSynced {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, orders},
+        super::fixture::{Fixture, orders},
         *,
     };
     use protocol::ids::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
-    use storage::event::Origin;
+    use storage::event::AppendOrigin;
 
     fn verdict(crashes: &[bool], recovered: i64) -> Result<(), String> {
-        let story = Story::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, Origin::Leader);
-        let story = story.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(1) });
-        let story = story.append(1, 1, 0, 9, Origin::Leader);
-        let crash = |story: Story<_>, power: &bool| story.world(WorldEvent::Crashed { broker: 1, power: *power });
-        let story = crashes.iter().fold(story, crash);
+        let fixture = Fixture::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+        let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(1) });
+        let fixture = fixture.append(1, 1, 0, 9, AppendOrigin::Leader);
+        let crash =
+            |fixture: Fixture<_>, power: &bool| fixture.inject(ClusterEvent::Crashed { broker: 1, power: *power });
+        let fixture = crashes.iter().fold(fixture, crash);
         let opened = LogEvent::Opened {
             partition: orders(),
             log_start_offset: Offset(0),
             log_end_offset: Offset(recovered),
-            cut_bytes: 0,
+            truncated_bytes: 0,
         };
-        story.log(1, opened).verdict
+        fixture.log(1, opened).verdict
     }
 
     #[test]
-    fn recovery_of_another_batch_than_was_synced_is_found() {
+    fn check_fails_when_recovered_batch_differs_from_synced_batch() {
         let recovers = |crc, synced| {
-            let fixture = Story::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, Origin::Leader);
-            let fixture = fixture.append(1, 1, 0, 9, Origin::Leader);
+            let fixture = Fixture::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+            let fixture = fixture.append(1, 1, 0, 9, AppendOrigin::Leader);
             let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(synced) });
             let recovered = LogEvent::Recovered {
                 partition: orders(),
@@ -182,7 +183,7 @@ mod tests {
                 producer_epoch: ProducerEpoch::NONE,
                 base_sequence: Sequence::NONE,
             };
-            fixture.world(WorldEvent::Crashed { broker: 1, power: true }).log(1, recovered).verdict
+            fixture.inject(ClusterEvent::Crashed { broker: 1, power: true }).log(1, recovered).verdict
         };
         assert!(recovers(9, 2).is_ok());
         assert!(recovers(8, 2).is_err());
@@ -190,29 +191,29 @@ mod tests {
     }
 
     #[test]
-    fn truncation_that_fails_behind_a_gap_keeps_the_batches_before_the_gap() {
+    fn check_requires_batches_before_gap_when_truncation_fails_after_it() {
         let opens = |end| {
-            let fixture = Story::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, Origin::Follower);
-            let fixture = fixture.append(1, 5, 0, 9, Origin::Follower);
+            let fixture = Fixture::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, AppendOrigin::Follower);
+            let fixture = fixture.append(1, 5, 0, 9, AppendOrigin::Follower);
             let fixture = fixture.log(1, LogEvent::Failed { partition: orders(), writing: Offset(5) });
             let (log_start_offset, log_end_offset) = (Offset::ZERO, Offset(end));
-            let opened = LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, cut_bytes: 0 };
-            fixture.world(WorldEvent::Crashed { broker: 1, power: false }).log(1, opened).verdict
+            let opened = LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, truncated_bytes: 0 };
+            fixture.inject(ClusterEvent::Crashed { broker: 1, power: false }).log(1, opened).verdict
         };
         assert!(opens(1).is_ok());
         assert!(opens(0).is_err());
     }
 
     #[test]
-    fn recovery_may_report_its_last_batch_as_missing_only_when_that_batch_is_corrupt() {
+    fn check_allows_missing_last_batch_only_when_it_is_corrupt() {
         let opens = |corrupt, end| {
-            let (partition, fixture) = (orders(), Story::new(RecoveryKeepsSynced::default()));
-            let fixture = (0..3).fold(fixture, |fixture, at| fixture.append(1, at, 0, 9, Origin::Leader));
-            let fixture = fixture.world(WorldEvent::Rotted { broker: 1, partition, offset: Offset(corrupt) });
-            let fixture = fixture.world(WorldEvent::Crashed { broker: 1, power: false });
+            let (partition, fixture) = (orders(), Fixture::new(RecoveryKeepsSynced::default()));
+            let fixture = (0..3).fold(fixture, |fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader));
+            let fixture = fixture.inject(ClusterEvent::Corrupted { broker: 1, partition, offset: Offset(corrupt) });
+            let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
             let fixture = fixture.log(1, LogEvent::Missing { partition, from: Offset(end), to: Offset(3) });
             let (log_start_offset, log_end_offset) = (Offset::ZERO, Offset(end));
-            fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, cut_bytes: 0 }).verdict
+            fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 }).verdict
         };
         assert!(opens(2, 2).is_ok());
         assert!(opens(0, 2).is_err(), "another batch is corrupt");
@@ -221,98 +222,102 @@ mod tests {
     }
 
     #[test]
-    fn recovery_without_the_first_records_is_found() {
+    fn check_fails_when_recovery_loses_start_of_log() {
         let opens = |deleted: bool| {
-            let fixture = Story::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, Origin::Leader);
-            let mut fixture = fixture.append(1, 1, 0, 9, Origin::Leader);
+            let fixture = Fixture::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+            let mut fixture = fixture.append(1, 1, 0, 9, AppendOrigin::Leader);
             if deleted {
                 fixture = fixture.log(1, LogEvent::StartAdvanced { partition: orders(), to: Offset(1), kept_bytes: 0 });
             }
             let (log_start_offset, log_end_offset) = (Offset(1), Offset(2));
-            let opened = LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, cut_bytes: 0 };
-            fixture.world(WorldEvent::Crashed { broker: 1, power: false }).log(1, opened).verdict
+            let opened = LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, truncated_bytes: 0 };
+            fixture.inject(ClusterEvent::Crashed { broker: 1, power: false }).log(1, opened).verdict
         };
         assert!(opens(true).is_ok());
         assert!(opens(false).is_err());
     }
 
     #[test]
-    fn a_loss_of_synced_records_is_found() {
+    fn check_fails_when_power_loss_drops_synced_records() {
         assert!(verdict(&[true], 1).is_ok());
         assert!(verdict(&[true], 0).is_err());
     }
 
     #[test]
-    fn a_sync_that_ends_after_the_log_was_deleted_keeps_nothing() {
-        let story = Story::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, Origin::Leader);
-        let story = story.log(1, LogEvent::Deleted { partition: orders() });
-        let story = story.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(1) });
+    fn check_ignores_sync_that_completes_after_log_deletion() {
+        let fixture = Fixture::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+        let fixture = fixture.log(1, LogEvent::Deleted { partition: orders() });
+        let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(1) });
         let opened = LogEvent::Opened {
             partition: orders(),
             log_start_offset: Offset(0),
             log_end_offset: Offset(0),
-            cut_bytes: 0,
+            truncated_bytes: 0,
         };
-        assert!(story.world(WorldEvent::Crashed { broker: 1, power: true }).log(1, opened).verdict.is_ok());
+        assert!(fixture.inject(ClusterEvent::Crashed { broker: 1, power: true }).log(1, opened).verdict.is_ok());
     }
 
     #[test]
-    fn a_log_that_was_to_begin_anew_may_be_empty_after_it() {
-        let story = || Story::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, Origin::Leader);
+    fn check_allows_empty_log_after_interrupted_reset() {
+        let fixture = || Fixture::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
         let opened = || LogEvent::Opened {
             partition: orders(),
             log_start_offset: Offset(0),
             log_end_offset: Offset(0),
-            cut_bytes: 0,
+            truncated_bytes: 0,
         };
         let emptying = LogEvent::Emptying { partition: orders(), at: Offset(7) };
-        let emptied = || story().log(1, emptying.clone()).log(1, opened());
+        let emptied = || fixture().log(1, emptying.clone()).log(1, opened());
         assert!(emptied().verdict.is_ok());
-        assert!(story().log(1, opened()).verdict.is_err());
-        let again = emptied().append(1, 0, 1, 9, Origin::Follower);
+        assert!(fixture().log(1, opened()).verdict.is_err());
+        let again = emptied().append(1, 0, 1, 9, AppendOrigin::Follower);
         assert!(again.log(1, opened()).verdict.is_err());
     }
 
     #[test]
-    fn no_more_than_a_failed_write_was_to_write_appears_after_it() {
+    fn check_fails_when_recovery_extends_past_failed_write() {
         let recovered = |end: i64| {
-            let story = Story::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, Origin::Leader);
-            let story = story.log(1, LogEvent::Failed { partition: orders(), writing: Offset(3) });
-            let story = story.world(WorldEvent::Crashed { broker: 1, power: false });
+            let fixture = Fixture::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+            let fixture = fixture.log(1, LogEvent::Failed { partition: orders(), writing: Offset(3) });
+            let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
             let (start, end) = (Offset(0), Offset(end));
-            let opened =
-                LogEvent::Opened { partition: orders(), log_start_offset: start, log_end_offset: end, cut_bytes: 0 };
-            story.log(1, opened).verdict
+            let opened = LogEvent::Opened {
+                partition: orders(),
+                log_start_offset: start,
+                log_end_offset: end,
+                truncated_bytes: 0,
+            };
+            fixture.log(1, opened).verdict
         };
         assert!(recovered(3).is_ok());
         assert!(recovered(4).is_err());
     }
 
     #[test]
-    fn a_process_that_ends_during_the_recovery_from_a_power_loss_gives_nothing_back() {
+    fn check_remembers_power_loss_when_process_crashes_during_recovery() {
         assert!(verdict(&[true, false], 1).is_ok());
         assert!(verdict(&[true, false], 0).is_err());
     }
 
     #[test]
-    fn a_killed_process_loses_nothing_and_nothing_appears() {
+    fn check_requires_unchanged_log_end_after_process_crash() {
         assert!(verdict(&[false], 2).is_ok());
         assert!(verdict(&[false], 1).is_err());
         assert!(verdict(&[false], 3).is_err());
     }
 
     #[test]
-    fn a_deletion_that_a_power_loss_undoes_brings_back_what_was_synced() {
+    fn check_requires_synced_records_when_power_loss_undoes_log_deletion() {
         let recovers = |end| {
-            let fixture = (0..3).fold(Story::new(RecoveryKeepsSynced::default()), |fixture, at| {
-                fixture.append(1, at, 0, 9, Origin::Leader)
+            let fixture = (0..3).fold(Fixture::new(RecoveryKeepsSynced::default()), |fixture, at| {
+                fixture.append(1, at, 0, 9, AppendOrigin::Leader)
             });
             let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(2) });
             let fixture = fixture.log(1, LogEvent::Deleted { partition: orders() });
-            let fixture = fixture.world(WorldEvent::Crashed { broker: 1, power: true });
+            let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: true });
             let fixture = (0..end).fold(fixture, |fixture, at| fixture.log(1, found(at)));
             let (log_start_offset, log_end_offset) = (Offset(0), Offset(end));
-            let opened = LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, cut_bytes: 0 };
+            let opened = LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, truncated_bytes: 0 };
             fixture.log(1, opened).verdict
         };
         assert!(recovers(2).is_ok());

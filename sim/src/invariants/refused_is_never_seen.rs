@@ -5,7 +5,7 @@ use super::Invariant;
 use crate::{
     event::ClientEvent,
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 
 /// See the module.
@@ -16,23 +16,23 @@ impl Invariant for RefusedIsNeverSeen {
         "refused_is_never_seen"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "36: a record that was refused is never read"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::CLIENT
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::CLIENT
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let (Fact::Client(ClientEvent::SendRefused { to: place, tag, .. })
-        | Fact::Client(ClientEvent::Polled { from: place, tag, .. })) = observed.fact
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let (AnyEvent::Client(ClientEvent::SendRejected { to: tp, tag, .. })
+        | AnyEvent::Client(ClientEvent::Polled { from: tp, tag, .. })) = observed.event
         else {
             return Ok(());
         };
         match ledger.sent.get(*tag) {
-            Some(sent) if sent.refused && sent.read => {
-                Err(format!("record {tag} was refused, and was read from {place}"))
+            Some(sent) if sent.rejected && sent.read => {
+                Err(format!("record {tag} was refused, and was read from {tp}"))
             }
             _ => Ok(()),
         }
@@ -42,15 +42,15 @@ impl Invariant for RefusedIsNeverSeen {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, named_partition, tag},
+        super::fixture::{Fixture, named_partition, tag},
         *,
     };
 
     #[test]
-    fn a_refused_record_that_is_read_is_found() {
-        let refused = || ClientEvent::SendRefused { to: named_partition(), tag: tag(1), error: "too large".into() };
-        assert!(Story::new(RefusedIsNeverSeen).client(refused()).polled(2, 5, 0).verdict.is_ok());
-        assert!(Story::new(RefusedIsNeverSeen).client(refused()).polled(1, 5, 0).verdict.is_err());
-        assert!(Story::new(RefusedIsNeverSeen).invoked(1).polled(1, 5, 0).client(refused()).verdict.is_err());
+    fn check_fails_when_rejected_record_is_read() {
+        let rejected = || ClientEvent::SendRejected { to: named_partition(), tag: tag(1), error: "too large".into() };
+        assert!(Fixture::new(RefusedIsNeverSeen).client(rejected()).polled(2, 5, 0).verdict.is_ok());
+        assert!(Fixture::new(RefusedIsNeverSeen).client(rejected()).polled(1, 5, 0).verdict.is_err());
+        assert!(Fixture::new(RefusedIsNeverSeen).invoked(1).polled(1, 5, 0).client(rejected()).verdict.is_err());
     }
 }

@@ -3,9 +3,9 @@
 
 use super::Invariant;
 use crate::{
-    event::{ClientEvent, NamedPartition, Tag},
+    event::{ClientEvent, NamedPartition, RecordTag},
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use protocol::ids::Offset;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// See the module.
 #[derive(Default)]
 pub struct SendOrder {
-    last: BTreeMap<(NamedPartition, u32), (Tag, Offset)>,
+    last: BTreeMap<(NamedPartition, u32), (RecordTag, Offset)>,
 }
 
 impl Invariant for SendOrder {
@@ -21,17 +21,17 @@ impl Invariant for SendOrder {
         "send_order"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "31: one producer's records stand in the order in which it sent them"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::CLIENT
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::CLIENT
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        match observed.fact {
-            Fact::Client(ClientEvent::Polled { from, offset, tag, reader: ClientEvent::DRAIN })
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Client(ClientEvent::Polled { from, offset, tag, reader: ClientEvent::DRAIN })
                 if ledger.sent.get(*tag).is_some_and(|sent| sent.safe) =>
             {
                 match self.last.insert((from.clone(), tag.writer), (*tag, *offset)) {
@@ -48,12 +48,12 @@ impl Invariant for SendOrder {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::stories::Story, *};
+    use super::{super::fixture::Fixture, *};
 
     #[test]
-    fn records_out_of_order_are_found() {
-        let story = || Story::new(SendOrder::default()).invoked(1).invoked(2);
-        assert!(story().polled(1, 5, ClientEvent::DRAIN).polled(2, 6, ClientEvent::DRAIN).verdict.is_ok());
-        assert!(story().polled(2, 5, ClientEvent::DRAIN).polled(1, 6, ClientEvent::DRAIN).verdict.is_err());
+    fn check_fails_when_records_are_out_of_send_order() {
+        let fixture = || Fixture::new(SendOrder::default()).invoked(1).invoked(2);
+        assert!(fixture().polled(1, 5, ClientEvent::DRAIN).polled(2, 6, ClientEvent::DRAIN).verdict.is_ok());
+        assert!(fixture().polled(2, 5, ClientEvent::DRAIN).polled(1, 6, ClientEvent::DRAIN).verdict.is_err());
     }
 }

@@ -4,9 +4,9 @@
 
 use super::Invariant;
 use crate::{
-    event::WorldEvent,
+    event::ClusterEvent,
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
@@ -22,7 +22,7 @@ pub struct TruncationEnds {
     rounds: BTreeMap<(BrokerId, TopicPartition), (LeaderEpoch, u32)>,
     /// Whose log has just begun anew where its leader's begins: that is no search for where they part, and may happen again
     /// and again while records are deleted faster than they are copied.
-    anew: BTreeSet<(BrokerId, TopicPartition)>,
+    reset: BTreeSet<(BrokerId, TopicPartition)>,
 }
 
 impl Invariant for TruncationEnds {
@@ -30,31 +30,31 @@ impl Invariant for TruncationEnds {
         "truncation_ends"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "74: a follower finds in four rounds where its log parts from its leader's"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::LOG | Kinds::REPLICA | Kinds::WORLD
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG | EventKinds::REPLICA | EventKinds::SIMULATOR
     }
 
-    fn check(&mut self, _ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        match observed.fact {
+    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
             // What is found again after a restart is another finding: un-synced truncations come undone.
-            Fact::World(WorldEvent::Started { broker }) => {
-                self.rounds.retain(|(of, _), _| *of != BrokerId(*broker));
+            AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
+                self.rounds.retain(|(id, _), _| *id != BrokerId(*broker));
                 Ok(())
             }
-            Fact::Log(LogEvent::Restarted { partition, .. }) => {
-                self.anew.insert((observed.broker, *partition));
+            AnyEvent::Log(LogEvent::Restarted { partition, .. }) => {
+                self.reset.insert((observed.broker, *partition));
                 Ok(())
             }
-            Fact::Replica(ReplicaEvent::Diverged { partition, .. })
-                if self.anew.remove(&(observed.broker, *partition)) =>
+            AnyEvent::Replica(ReplicaEvent::Diverged { partition, .. })
+                if self.reset.remove(&(observed.broker, *partition)) =>
             {
                 Ok(())
             }
-            Fact::Replica(ReplicaEvent::Diverged { partition, leader_epoch, truncated_to }) => {
+            AnyEvent::Replica(ReplicaEvent::Diverged { partition, leader_epoch, truncated_to }) => {
                 let rounds = self.rounds.entry((observed.broker, *partition)).or_insert((*leader_epoch, 0));
                 if rounds.0 != *leader_epoch {
                     *rounds = (*leader_epoch, 0);
@@ -76,26 +76,26 @@ impl Invariant for TruncationEnds {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, orders},
+        super::fixture::{Fixture, orders},
         *,
     };
     use protocol::ids::Offset;
 
     #[test]
-    fn a_follower_that_goes_on_cutting_is_found() {
-        let cut = |leader_epoch, to| ReplicaEvent::Diverged {
+    fn check_fails_when_follower_truncates_more_than_four_times() {
+        let diverged = |leader_epoch, to| ReplicaEvent::Diverged {
             partition: orders(),
             leader_epoch: LeaderEpoch(leader_epoch),
             truncated_to: Offset(to),
         };
-        let story = || {
-            let story = Story::new(TruncationEnds::default());
-            (0..4).fold(story, |story, round| story.replica(2, cut(3, 9 - round)))
+        let fixture = || {
+            let fixture = Fixture::new(TruncationEnds::default());
+            (0..4).fold(fixture, |fixture, round| fixture.replica(2, diverged(3, 9 - round)))
         };
-        assert!(story().replica(2, cut(4, 5)).replica(3, cut(3, 5)).verdict.is_ok());
-        let anew = LogEvent::Restarted { partition: orders(), at: Offset(5) };
-        assert!(story().log(2, anew.clone()).replica(2, cut(3, 5)).verdict.is_ok());
-        assert!(story().log(3, anew).replica(2, cut(3, 5)).verdict.is_err());
-        assert!(story().replica(2, cut(3, 5)).verdict.is_err());
+        assert!(fixture().replica(2, diverged(4, 5)).replica(3, diverged(3, 5)).verdict.is_ok());
+        let reset = LogEvent::Restarted { partition: orders(), at: Offset(5) };
+        assert!(fixture().log(2, reset.clone()).replica(2, diverged(3, 5)).verdict.is_ok());
+        assert!(fixture().log(3, reset).replica(2, diverged(3, 5)).verdict.is_err());
+        assert!(fixture().replica(2, diverged(3, 5)).verdict.is_err());
     }
 }

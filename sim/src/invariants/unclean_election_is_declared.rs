@@ -4,7 +4,7 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Kinds, Observed},
+    observed::{EventKinds, ObservedEvent},
 };
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::{BrokerId, TopicPartition};
@@ -18,33 +18,33 @@ impl Invariant for UncleanElectionIsDeclared {
         "unclean_election_is_declared"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "10: an active broker is elected, and one that may lack records only where that is declared"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::CONTROLLER
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CONTROLLER
     }
 
-    fn check(&mut self, ledger: &mut Ledger, _observed: &Observed<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
         let Some((_, record, before)) = &ledger.new_record else { return Ok(()) };
         let Record::PartitionChange { topic_id, partition, leader: Some(Some(leader)), .. } = record else {
             return Ok(());
         };
-        let of = TopicPartition { topic_id: *topic_id, partition: *partition };
-        let (Some(old), Some(new)) = (before.partition(of), ledger.image.partition(of)) else { return Ok(()) };
+        let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
+        let (Some(old), Some(new)) = (before.partition(tp), ledger.image.partition(tp)) else { return Ok(()) };
         if !ledger.image.is_active(*leader) {
-            return Err(format!("{of}: broker {leader} was elected, which is fenced, shutting down or unknown"));
+            return Err(format!("{tp}: broker {leader} was elected, which is fenced, shutting down or unknown"));
         }
         // Who comes to be in sync by the record that ends a move may lead by it: it was in its leader's maximal ISR.
         let stays = |id: &&BrokerId| !old.removing_replicas.contains(id);
         let target: BTreeSet<&BrokerId> = old.replicas.iter().filter(stays).collect();
         let is_complete = new.replicas.iter().collect::<BTreeSet<_>>() == target;
-        let moved = old.is_reassigning() && !new.is_reassigning() && is_complete && new.isr.contains(leader);
-        let complete = old.isr.contains(leader) || old.elr.contains(leader) || moved;
+        let reassigned = old.is_reassigning() && !new.is_reassigning() && is_complete && new.isr.contains(leader);
+        let complete = old.isr.contains(leader) || old.elr.contains(leader) || reassigned;
         if !complete && new.leader_recovery_state != LeaderRecoveryState::Recovering {
             return Err(format!(
-                "{of}: broker {leader} was elected without a declaration, from outside {:?} in sync and {:?} eligible",
+                "{tp}: broker {leader} was elected without a declaration, from outside {:?} in sync and {:?} eligible",
                 old.isr, old.elr
             ));
         }
@@ -55,7 +55,7 @@ impl Invariant for UncleanElectionIsDeclared {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, in_sync, orders, register},
+        super::fixture::{Fixture, in_sync, orders, register},
         *,
     };
     use protocol::ids::{BrokerEpoch, BrokerId};
@@ -76,16 +76,16 @@ mod tests {
     }
 
     #[test]
-    fn an_election_from_outside_that_is_not_declared_is_found() {
-        let story = || Story::new(UncleanElectionIsDeclared).cluster().record(change(Some(2), &[2], false));
-        assert!(story().verdict.is_ok());
-        assert!(story().record(change(Some(3), &[3], true)).verdict.is_ok());
-        assert!(story().record(change(Some(3), &[3], false)).verdict.is_err());
+    fn check_fails_on_undeclared_election_from_outside_isr() {
+        let fixture = || Fixture::new(UncleanElectionIsDeclared).cluster().record(change(Some(2), &[2], false));
+        assert!(fixture().verdict.is_ok());
+        assert!(fixture().record(change(Some(3), &[3], true)).verdict.is_ok());
+        assert!(fixture().record(change(Some(3), &[3], false)).verdict.is_err());
     }
 
     #[test]
-    fn whom_a_move_brings_may_lead_only_once_the_move_is_complete() {
-        let moves = |to: &[i32], adding: &[i32], removing: &[i32], leader: Option<i32>, isr: &[i32]| {
+    fn added_replica_may_lead_only_when_reassignment_completes() {
+        let reassign = |to: &[i32], adding: &[i32], removing: &[i32], leader: Option<i32>, isr: &[i32]| {
             let ids = |ids: &[i32]| Some(ids.iter().copied().map(BrokerId).collect::<Vec<_>>());
             let Record::PartitionChange { topic_id, partition, .. } = in_sync(isr) else { unreachable!("it is one") };
             Record::PartitionChange {
@@ -101,18 +101,21 @@ mod tests {
                 removing_replicas: ids(removing),
             }
         };
-        let moving = || {
-            let story = Story::new(UncleanElectionIsDeclared).cluster().record(register(4));
-            story.record(moves(&[4, 2, 1, 3], &[4], &[1, 3], None, &[1, 2, 3]))
+        let reassigning = || {
+            let fixture = Fixture::new(UncleanElectionIsDeclared).cluster().record(register(4));
+            fixture.record(reassign(&[4, 2, 1, 3], &[4], &[1, 3], None, &[1, 2, 3]))
         };
-        assert!(moving().record(moves(&[4, 2], &[], &[], Some(4), &[4, 2])).verdict.is_ok());
-        assert!(moving().record(moves(&[2, 1, 3], &[], &[], Some(4), &[4, 2])).verdict.is_err(), "it was cancelled");
+        assert!(reassigning().record(reassign(&[4, 2], &[], &[], Some(4), &[4, 2])).verdict.is_ok());
+        assert!(
+            reassigning().record(reassign(&[2, 1, 3], &[], &[], Some(4), &[4, 2])).verdict.is_err(),
+            "it was cancelled"
+        );
     }
 
     #[test]
-    fn the_election_of_a_fenced_broker_is_found() {
+    fn check_fails_when_fenced_broker_is_elected() {
         let fence = Record::FenceBroker { broker_id: BrokerId(2), broker_epoch: BrokerEpoch(1) };
-        let story = Story::new(UncleanElectionIsDeclared).cluster().record(fence);
-        assert!(story.record(change(Some(2), &[2], false)).verdict.is_err());
+        let fixture = Fixture::new(UncleanElectionIsDeclared).cluster().record(fence);
+        assert!(fixture.record(change(Some(2), &[2], false)).verdict.is_err());
     }
 }

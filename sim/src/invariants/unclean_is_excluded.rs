@@ -4,9 +4,9 @@
 
 use super::Invariant;
 use crate::{
-    event::WorldEvent,
+    event::ClusterEvent,
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use metadata::record::{LeaderRecoveryState, Record};
@@ -38,13 +38,13 @@ impl UncleanIsExcluded {
     /// A new life of a broker: what an earlier one had to catch up with, this one has.
     fn registered(&mut self, ledger: &Ledger, broker: BrokerId) {
         let Some(epoch) = ledger.image.broker(broker).map(|registration| registration.epoch) else { return };
-        let lives = self.excluded.iter_mut().filter(|((_, excluded), _)| *excluded == broker);
-        lives.for_each(|(_, life)| *life = epoch);
+        let exclusions = self.excluded.iter_mut().filter(|((_, excluded), _)| *excluded == broker);
+        exclusions.for_each(|(_, fetch_epoch)| *fetch_epoch = epoch);
         if !self.crashed.remove(&broker) {
             return;
         }
-        for (of, _) in ledger.image.partitions().filter(|(_, state)| state.replicas.contains(&broker)) {
-            self.excluded.insert((of, broker), epoch);
+        for (tp, _) in ledger.image.partitions().filter(|(_, state)| state.replicas.contains(&broker)) {
+            self.excluded.insert((tp, broker), epoch);
         }
     }
 
@@ -68,28 +68,28 @@ impl Invariant for UncleanIsExcluded {
         "unclean_is_excluded"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "21: whoever starts again after a crash may not be elected before it has caught up"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::LOG | Kinds::REPLICA | Kinds::FETCHES | Kinds::CONTROLLER | Kinds::WORLD
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG | EventKinds::REPLICA | EventKinds::FETCHES | EventKinds::CONTROLLER | EventKinds::SIMULATOR
     }
 
-    fn looks_before(&self) -> Kinds {
-        Kinds::ALL
+    fn precheck_kinds(&self) -> EventKinds {
+        EventKinds::ALL
     }
 
-    fn before(&mut self, ledger: &Ledger, observed: &Observed<'_>) -> Result<(), String> {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         if self.changed_at.is_none_or(|at| at == observed.at) {
             return Ok(());
         }
         self.changed_at = None;
-        for (of, broker) in self.excluded.keys() {
-            let Some(state) = ledger.image.partition(*of) else { continue };
+        for (tp, broker) in self.excluded.keys() {
+            let Some(state) = ledger.image.partition(*tp) else { continue };
             if state.isr.contains(broker) || state.elr.contains(broker) || state.leader == Some(*broker) {
                 return Err(format!(
-                    "{of}: broker {broker} has not caught up since its crash, and leader is {:?}, in sync {:?}, eligible {:?}",
+                    "{tp}: broker {broker} has not caught up since its crash, and leader is {:?}, in sync {:?}, eligible {:?}",
                     state.leader, state.isr, state.elr
                 ));
             }
@@ -97,42 +97,44 @@ impl Invariant for UncleanIsExcluded {
         Ok(())
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         // A broker that closes its logs stops all replicas, and none of them says anything afterwards.
-        if let Fact::Replica(
+        if let AnyEvent::Replica(
             ReplicaEvent::BecameLeader { .. }
             | ReplicaEvent::BecameFollower { .. }
             | ReplicaEvent::HighWatermark { .. },
-        ) = observed.fact
+        ) = observed.event
         {
             self.stopping.retain(|(broker, _)| *broker != observed.broker);
         }
-        match observed.fact {
-            Fact::World(WorldEvent::Started { broker }) => {
-                self.stopping.retain(|(of, _)| of.0 != *broker);
+        match observed.event {
+            AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
+                self.stopping.retain(|(id, _)| id.0 != *broker);
                 self.unregistered.insert(BrokerId(*broker));
             }
             // A life that opened no log has touched nothing: what the one before it proved still stands.
-            Fact::World(WorldEvent::Crashed { broker, .. })
+            AnyEvent::Simulator(ClusterEvent::Crashed { broker, .. })
                 if self.opened.remove(&BrokerId(*broker))
                     && !self.unregistered.contains(&BrokerId(*broker))
-                    && !self.stopping.iter().any(|(of, _)| of.0 == *broker) =>
+                    && !self.stopping.iter().any(|(id, _)| id.0 == *broker) =>
             {
                 self.crashed.insert(BrokerId(*broker));
             }
-            Fact::World(WorldEvent::Stopped { broker }) => drop(self.opened.remove(&BrokerId(*broker))),
-            Fact::Log(LogEvent::Opened { .. } | LogEvent::Recovered { .. }) => {
+            AnyEvent::Simulator(ClusterEvent::Stopped { broker }) => drop(self.opened.remove(&BrokerId(*broker))),
+            AnyEvent::Log(LogEvent::Opened { .. } | LogEvent::Recovered { .. }) => {
                 self.opened.insert(observed.broker);
             }
-            Fact::Log(LogEvent::Deleted { partition }) => drop(self.stopping.remove(&(observed.broker, *partition))),
+            AnyEvent::Log(LogEvent::Deleted { partition }) => {
+                drop(self.stopping.remove(&(observed.broker, *partition)))
+            }
             // A replica of a topic that is gone says nothing of its broker.
-            Fact::Replica(ReplicaEvent::Stopped { partition }) if ledger.image.partition(*partition).is_some() => {
+            AnyEvent::Replica(ReplicaEvent::Stopped { partition }) if ledger.image.partition(*partition).is_some() => {
                 self.stopping.insert((observed.broker, *partition));
             }
-            Fact::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch_start_offset, .. }) => {
+            AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch_start_offset, .. }) => {
                 self.epoch_starts.insert((*partition, observed.broker), *leader_epoch_start_offset);
             }
-            Fact::Replica(event) => self.fetched(ledger, observed.broker, event),
+            AnyEvent::Replica(event) => self.fetched(ledger, observed.broker, event),
             _ => {}
         }
         match &ledger.new_record {
@@ -145,10 +147,10 @@ impl Invariant for UncleanIsExcluded {
                 self.changed_at = Some(observed.at);
             }
             Some((_, Record::PartitionChange { topic_id, partition, leader: Some(Some(leader)), .. }, _)) => {
-                let of = TopicPartition { topic_id: *topic_id, partition: *partition };
-                let state = ledger.image.partition(of).map(|state| state.leader_recovery_state);
+                let id = TopicPartition { topic_id: *topic_id, partition: *partition };
+                let state = ledger.image.partition(id).map(|state| state.leader_recovery_state);
                 if state == Some(LeaderRecoveryState::Recovering) {
-                    self.excluded.remove(&(of, *leader));
+                    self.excluded.remove(&(id, *leader));
                 }
                 self.changed_at = Some(observed.at);
             }
@@ -162,104 +164,106 @@ impl Invariant for UncleanIsExcluded {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, in_sync, orders, register},
+        super::fixture::{Fixture, in_sync, orders, register},
         *,
     };
     use protocol::ids::{IncarnationId, LeaderEpoch, TopicId};
 
-    fn fetched(under: i64) -> ReplicaEvent {
+    fn fetched(broker_epoch: i64) -> ReplicaEvent {
         ReplicaEvent::FollowerFetched {
             partition: orders(),
             leader_epoch: LeaderEpoch(0),
             follower: BrokerId(3),
-            broker_epoch: BrokerEpoch(under),
+            broker_epoch: BrokerEpoch(broker_epoch),
             fetch_offset: Offset(5),
         }
     }
 
     fn opened() -> LogEvent {
         let (start, end) = (Offset(0), Offset(0));
-        LogEvent::Opened { partition: orders(), log_start_offset: start, log_end_offset: end, cut_bytes: 0 }
+        LogEvent::Opened { partition: orders(), log_start_offset: start, log_end_offset: end, truncated_bytes: 0 }
     }
 
     /// A cluster of which broker 3 has opened its log.
-    fn cluster() -> Story<UncleanIsExcluded> {
-        Story::new(UncleanIsExcluded::default()).cluster().log(3, opened())
+    fn cluster() -> Fixture<UncleanIsExcluded> {
+        Fixture::new(UncleanIsExcluded::default()).cluster().log(3, opened())
     }
 
     #[test]
-    fn a_life_that_opened_no_log_leaves_what_was_proved() {
+    fn crash_is_not_unclean_when_incarnation_opened_no_log() {
         let crashed = |opens: bool| {
-            let story = if opens { cluster() } else { Story::new(UncleanIsExcluded::default()).cluster() };
-            let story = story.world(WorldEvent::Crashed { broker: 3, power: false }).record(again(3, 99));
-            story.record(Record::NoOp).verdict
+            let fixture = if opens { cluster() } else { Fixture::new(UncleanIsExcluded::default()).cluster() };
+            let fixture = fixture.inject(ClusterEvent::Crashed { broker: 3, power: false }).record(reregister(3, 99));
+            fixture.record(Record::NoOp).verdict
         };
         assert!(crashed(false).is_ok());
         assert!(crashed(true).is_err());
     }
 
     #[test]
-    fn a_life_that_was_never_registered_leaves_what_was_proved() {
+    fn crash_is_not_unclean_when_incarnation_never_registered() {
         let crashed = |registers: bool| {
-            let mut story = cluster().world(WorldEvent::Stopped { broker: 3 }).world(WorldEvent::Started { broker: 3 });
-            story = story.log(3, opened());
+            let mut fixture =
+                cluster().inject(ClusterEvent::Stopped { broker: 3 }).inject(ClusterEvent::Started { broker: 3 });
+            fixture = fixture.log(3, opened());
             if registers {
-                story = story.record(again(3, 98));
+                fixture = fixture.record(reregister(3, 98));
             }
-            let story = story.world(WorldEvent::Crashed { broker: 3, power: false }).record(again(3, 99));
-            story.record(Record::NoOp).verdict
+            let fixture = fixture.inject(ClusterEvent::Crashed { broker: 3, power: false }).record(reregister(3, 99));
+            fixture.record(Record::NoOp).verdict
         };
         assert!(crashed(false).is_ok());
         assert!(crashed(true).is_err());
     }
 
     /// Broker 3 crashes, starts, stops in good order, starts, and fetches as one of its lives.
-    fn two_lives(fetches_under: i64) -> Result<(), String> {
-        let story = cluster().lead(1, 0, 0);
-        let story = story.world(WorldEvent::Crashed { broker: 3, power: false }).record(in_sync(&[1, 2]));
-        let story = story.record(again(3, 99)).world(WorldEvent::Stopped { broker: 3 }).record(again(3, 98));
-        let story = story.replica(1, fetched(fetches_under)).record(in_sync(&[1, 2, 3]));
-        story.record(Record::NoOp).verdict
+    fn restart_twice(fetch_epoch: i64) -> Result<(), String> {
+        let fixture = cluster().lead(1, 0, 0);
+        let fixture = fixture.inject(ClusterEvent::Crashed { broker: 3, power: false }).record(in_sync(&[1, 2]));
+        let fixture =
+            fixture.record(reregister(3, 99)).inject(ClusterEvent::Stopped { broker: 3 }).record(reregister(3, 98));
+        let fixture = fixture.replica(1, fetched(fetch_epoch)).record(in_sync(&[1, 2, 3]));
+        fixture.record(Record::NoOp).verdict
     }
 
     #[test]
-    fn a_process_that_is_killed_when_its_logs_are_closed_may_have_stopped_cleanly() {
-        let story = |closes: bool| {
-            let mut story = cluster();
+    fn crash_may_be_clean_when_broker_is_closing_its_logs() {
+        let fixture = |closes: bool| {
+            let mut fixture = cluster();
             if closes {
-                story = story.replica(3, ReplicaEvent::Stopped { partition: orders() });
+                fixture = fixture.replica(3, ReplicaEvent::Stopped { partition: orders() });
             }
-            let story = story.world(WorldEvent::Crashed { broker: 3, power: false }).record(again(3, 99));
-            story.record(Record::NoOp).verdict
+            let fixture = fixture.inject(ClusterEvent::Crashed { broker: 3, power: false }).record(reregister(3, 99));
+            fixture.record(Record::NoOp).verdict
         };
-        assert!(story(true).is_ok());
-        assert!(story(false).is_err());
+        assert!(fixture(true).is_ok());
+        assert!(fixture(false).is_err());
     }
 
     #[test]
-    fn crash_is_unclean_after_a_replica_was_moved_away() {
+    fn crash_is_unclean_after_replica_was_reassigned_away() {
         let fixture = cluster().replica(3, ReplicaEvent::Stopped { partition: orders() });
         let fixture = fixture.log(3, LogEvent::Deleted { partition: orders() });
-        let fixture = fixture.world(WorldEvent::Crashed { broker: 3, power: false }).record(again(3, 99));
+        let fixture = fixture.inject(ClusterEvent::Crashed { broker: 3, power: false }).record(reregister(3, 99));
         assert!(fixture.record(Record::NoOp).verdict.is_err());
     }
 
     #[test]
-    fn crash_is_unclean_after_the_replica_of_a_deleted_topic_was_stopped() {
+    fn crash_is_unclean_after_replica_of_deleted_topic_stopped() {
         let topic_id = TopicId(uuid::Uuid::from_u128(8));
-        let of_another = TopicPartition { topic_id, partition: orders().partition };
-        let fixture = cluster().replica(3, ReplicaEvent::Stopped { partition: of_another });
-        let fixture = fixture.world(WorldEvent::Crashed { broker: 3, power: false }).record(again(3, 99));
+        let other_tp = TopicPartition { topic_id, partition: orders().partition };
+        let fixture = cluster().replica(3, ReplicaEvent::Stopped { partition: other_tp });
+        let fixture = fixture.inject(ClusterEvent::Crashed { broker: 3, power: false }).record(reregister(3, 99));
         assert!(fixture.record(Record::NoOp).verdict.is_err());
     }
 
     #[test]
-    fn a_later_life_catches_up_for_one_that_crashed() {
-        assert!(two_lives(7).is_ok());
-        assert!(two_lives(6).is_err());
+    fn exclusion_ends_only_when_latest_incarnation_catches_up() {
+        assert!(restart_twice(7).is_ok());
+        assert!(restart_twice(6).is_err());
     }
 
-    fn again(id: i32, incarnation: u128) -> Record {
+    fn reregister(id: i32, incarnation: u128) -> Record {
         let Record::RegisterBroker {
             broker_id,
             listeners,
@@ -287,18 +291,21 @@ mod tests {
     }
 
     /// Broker 3 ends, registers anew at metadata offset 6, perhaps fetches from the high watermark on, and is in sync.
-    fn story(crashes: bool, leaves: bool, fetches_from: Option<i64>) -> Result<(), String> {
-        let ended =
-            if crashes { WorldEvent::Crashed { broker: 3, power: false } } else { WorldEvent::Stopped { broker: 3 } };
-        let mut story = cluster().lead(1, 0, 0);
-        story = story.high_watermark(1, 0, 5, &[1, 2, 3], &[1, 2, 3]).world(ended);
+    fn fixture(crashes: bool, leaves: bool, fetches_from: Option<i64>) -> Result<(), String> {
+        let ended = if crashes {
+            ClusterEvent::Crashed { broker: 3, power: false }
+        } else {
+            ClusterEvent::Stopped { broker: 3 }
+        };
+        let mut fixture = cluster().lead(1, 0, 0);
+        fixture = fixture.high_watermark(1, 0, 5, &[1, 2, 3], &[1, 2, 3]).inject(ended);
         if leaves {
-            story = story.record(in_sync(&[1, 2]));
+            fixture = fixture.record(in_sync(&[1, 2]));
         }
         let epoch = BrokerEpoch(if leaves { 6 } else { 5 });
-        story = story.record(again(3, 99)).record(Record::NoOp);
+        fixture = fixture.record(reregister(3, 99)).record(Record::NoOp);
         if let Some(offset) = fetches_from {
-            story = story.replica(
+            fixture = fixture.replica(
                 1,
                 ReplicaEvent::FollowerFetched {
                     partition: orders(),
@@ -309,20 +316,20 @@ mod tests {
                 },
             );
         }
-        story.record(in_sync(&[1, 2, 3])).record(Record::NoOp).verdict
+        fixture.record(in_sync(&[1, 2, 3])).record(Record::NoOp).verdict
     }
 
     #[test]
-    fn a_crashed_broker_that_stays_in_sync_when_it_registers_is_found() {
-        assert!(story(false, false, None).is_ok());
-        assert!(story(true, false, Some(5)).is_err());
+    fn check_fails_when_crashed_broker_stays_in_isr_after_registration() {
+        assert!(fixture(false, false, None).is_ok());
+        assert!(fixture(true, false, Some(5)).is_err());
     }
 
     #[test]
-    fn a_crashed_broker_that_joins_before_it_has_caught_up_is_found() {
-        assert!(story(true, true, Some(5)).is_ok());
-        assert!(story(true, true, Some(4)).is_err());
-        assert!(story(true, true, None).is_err());
-        assert!(story(false, true, None).is_ok());
+    fn check_fails_when_crashed_broker_joins_isr_before_catching_up() {
+        assert!(fixture(true, true, Some(5)).is_ok());
+        assert!(fixture(true, true, Some(4)).is_err());
+        assert!(fixture(true, true, None).is_err());
+        assert!(fixture(false, true, None).is_ok());
     }
 }

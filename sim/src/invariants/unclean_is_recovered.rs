@@ -3,9 +3,9 @@
 
 use super::Invariant;
 use crate::{
-    event::WorldEvent,
+    event::ClusterEvent,
     ledger::{Ledger, Node},
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::BTreeMap;
@@ -23,60 +23,61 @@ impl Invariant for UncleanIsRecovered {
         "unclean_is_recovered"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "67: after an unclean end, what was not on the device for certain is gone through again"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::LOG | Kinds::WORLD
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG | EventKinds::SIMULATOR
     }
 
-    fn looks_before(&self) -> Kinds {
-        Kinds::LOG
+    fn precheck_kinds(&self) -> EventKinds {
+        EventKinds::LOG
     }
 
-    fn before(&mut self, ledger: &Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let Fact::Log(LogEvent::Opened { partition, log_start_offset, log_end_offset, .. }) = observed.fact else {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Log(LogEvent::Opened { partition, log_start_offset, log_end_offset, .. }) = observed.event else {
             return Ok(());
         };
         let broker = observed.broker;
         let Some(recovered) = self.unclean.remove(&(broker, *partition)) else { return Ok(()) };
         let Some(replica) = ledger.replica(broker, *partition) else { return Ok(()) };
-        let unknown = replica.synced_before_cut().max(*log_start_offset).min(*log_end_offset);
+        let durable_end = replica.synced_before_truncation().max(*log_start_offset).min(*log_end_offset);
         // What a cleaner took out is not there to go through.
-        let end = ledger.cleaned(*partition).map_or(*log_end_offset, |of| of.begin_of_gone(*log_end_offset));
+        let end =
+            ledger.cleaned(*partition).map_or(*log_end_offset, |cleaned| cleaned.removed_run_start(*log_end_offset));
         // What the log says that it lacks is not there either.
-        let gone_through = || recovered.iter().chain(&replica.found_missing).copied();
+        let scanned = || recovered.iter().chain(&replica.found_missing).copied();
         // Nor is what the log of its leader lacked.
         let never_written = |at: Offset| {
             let next = replica.log.between(at, Offset(i64::MAX)).first().map(|batch| batch.base_offset);
             next.filter(|next| *next > at && replica.log.at(at).is_none()).map(|next| (at, next))
         };
-        let mut at = unknown;
-        while let Some((_, to)) =
-            gone_through().find(|(from, to)| *from <= at && at < *to).or_else(|| never_written(at))
-        {
+        let mut at = durable_end;
+        while let Some((_, to)) = scanned().find(|(from, to)| *from <= at && at < *to).or_else(|| never_written(at)) {
             at = to;
         }
         if at >= end {
             return Ok(());
         }
         Err(format!(
-            "{partition}: broker {broker} crashed with its log on the device up to {unknown}, and opened it up to \
+            "{partition}: broker {broker} crashed with its log on the device up to {durable_end}, and opened it up to \
              {log_end_offset} after going through {recovered:?}"
         ))
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        match observed.fact {
-            Fact::World(WorldEvent::Crashed { broker, .. }) => {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Simulator(ClusterEvent::Crashed { broker, .. }) => {
                 let broker = BrokerId(*broker);
                 let replicas = ledger.nodes.get(&broker).into_iter().flat_map(Node::partitions);
                 self.unclean.extend(replicas.map(|partition| ((broker, *partition), Vec::new())));
             }
-            Fact::Log(LogEvent::Recovered { partition, base_offset, last_offset, .. }) => {
+            AnyEvent::Log(LogEvent::Recovered { partition, base_offset, last_offset, .. }) => {
                 if let Some(recovered) = self.unclean.get_mut(&(observed.broker, *partition)) {
-                    let begin = ledger.cleaned(*partition).map_or(*base_offset, |of| of.begin_of_gone(*base_offset));
+                    let begin = ledger
+                        .cleaned(*partition)
+                        .map_or(*base_offset, |cleaned| cleaned.removed_run_start(*base_offset));
                     match recovered.last_mut().filter(|(from, to)| (*from..=*to).contains(&begin)) {
                         Some((_, to)) => *to = (*to).max(last_offset.plus(1)),
                         None => recovered.push((begin, last_offset.plus(1))),
@@ -92,11 +93,11 @@ impl Invariant for UncleanIsRecovered {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, orders},
+        super::fixture::{Fixture, orders},
         *,
     };
     use protocol::ids::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
-    use storage::event::{CleanedBatch, Origin};
+    use storage::event::{AppendOrigin, CleanedBatch};
 
     fn recovered(offset: i64) -> LogEvent {
         LogEvent::Recovered {
@@ -112,14 +113,16 @@ mod tests {
     }
 
     #[test]
-    fn recovery_passes_what_its_leader_lacked() {
+    fn recovery_may_skip_gaps_replicated_from_leader() {
         let recovers = |offsets: &[i64]| {
-            let story = Story::new(UncleanIsRecovered::default());
-            let story = [0, 1, 5, 6].into_iter().fold(story, |story, at| story.append(1, at, 0, 9, Origin::Follower));
-            let story = story.world(WorldEvent::Crashed { broker: 1, power: false });
+            let fixture = Fixture::new(UncleanIsRecovered::default());
+            let fixture = [0, 1, 5, 6]
+                .into_iter()
+                .fold(fixture, |fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Follower));
+            let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
             let (partition, log_start_offset, log_end_offset) = (orders(), Offset(0), Offset(7));
-            let story = offsets.iter().fold(story, |story, offset| story.log(1, recovered(*offset)));
-            story.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, cut_bytes: 0 }).verdict
+            let fixture = offsets.iter().fold(fixture, |fixture, offset| fixture.log(1, recovered(*offset)));
+            fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 }).verdict
         };
         assert!(recovers(&[0, 1, 5, 6]).is_ok());
         assert!(recovers(&[0, 1, 6]).is_err());
@@ -127,62 +130,62 @@ mod tests {
 
     /// Three records of which the first is synced, a crash, a recovery of these offsets, and the log open.
     fn verdict(offsets: &[i64]) -> Result<(), String> {
-        lacking(None, offsets)
+        verdict_with_gap(None, offsets)
     }
 
     /// The same, of a log that says that it lacks a record.
-    fn lacking(missing: Option<i64>, offsets: &[i64]) -> Result<(), String> {
-        let story = Story::new(UncleanIsRecovered::default());
-        let story = (0..3).fold(story, |story, offset| story.append(1, offset, 0, 9, Origin::Leader));
-        let story = story.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(1) });
-        let story = story.world(WorldEvent::Crashed { broker: 1, power: false });
-        let story = offsets.iter().fold(story, |story, offset| story.log(1, recovered(*offset)));
+    fn verdict_with_gap(missing: Option<i64>, offsets: &[i64]) -> Result<(), String> {
+        let fixture = Fixture::new(UncleanIsRecovered::default());
+        let fixture = (0..3).fold(fixture, |fixture, offset| fixture.append(1, offset, 0, 9, AppendOrigin::Leader));
+        let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(1) });
+        let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
+        let fixture = offsets.iter().fold(fixture, |fixture, offset| fixture.log(1, recovered(*offset)));
         let (partition, log_start_offset, log_end_offset) = (orders(), Offset(0), Offset(3));
-        let story = missing.into_iter().fold(story, |story, at| {
-            story.log(1, LogEvent::Missing { partition, from: Offset(at), to: Offset(at + 1) })
+        let fixture = missing.into_iter().fold(fixture, |fixture, at| {
+            fixture.log(1, LogEvent::Missing { partition, from: Offset(at), to: Offset(at + 1) })
         });
-        story.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, cut_bytes: 0 }).verdict
+        fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 }).verdict
     }
 
     #[test]
-    fn recovery_passes_what_a_cleaner_took_out_and_nothing_else() {
+    fn recovery_may_skip_only_records_removed_by_compaction() {
         let recovers = |removed: &[i64]| {
-            let story = Story::new(UncleanIsRecovered::default());
-            let story = (0..5).fold(story, |story, offset| story.append(1, offset, 0, 9, Origin::Leader));
+            let fixture = Fixture::new(UncleanIsRecovered::default());
+            let fixture = (0..5).fold(fixture, |fixture, offset| fixture.append(1, offset, 0, 9, AppendOrigin::Leader));
             let removed = removed.iter().copied().map(Offset).collect();
             let gone = CleanedBatch { base_offset: Offset(1), last_offset: Offset(1), crc: None, removed };
             let (partition, from, to) = (orders(), Offset(0), Offset(4));
-            let story = story.log(1, LogEvent::Cleaned { partition, from, to, batches: vec![gone] });
-            let story = story.world(WorldEvent::Crashed { broker: 1, power: false });
-            let story = [0, 3, 4].into_iter().fold(story, |story, offset| story.log(1, recovered(offset)));
+            let fixture = fixture.log(1, LogEvent::Cleaned { partition, from, to, batches: vec![gone] });
+            let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
+            let fixture = [0, 3, 4].into_iter().fold(fixture, |fixture, offset| fixture.log(1, recovered(offset)));
             let (log_start_offset, log_end_offset) = (Offset(0), Offset(5));
-            story.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, cut_bytes: 0 }).verdict
+            fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 }).verdict
         };
         assert!(recovers(&[1, 2]).is_ok());
         assert!(recovers(&[1]).is_err());
     }
 
     #[test]
-    fn a_log_that_is_taken_for_clean_after_a_crash_is_found() {
+    fn check_fails_when_recovery_skips_unsynced_batches_after_crash() {
         assert!(verdict(&[1, 2]).is_ok());
         assert!(verdict(&[0, 1, 2]).is_ok());
         assert!(verdict(&[]).is_err());
         assert!(verdict(&[2]).is_err());
         assert!(verdict(&[0, 2]).is_err());
-        assert!(lacking(Some(1), &[0, 2]).is_ok());
-        assert!(lacking(Some(0), &[0, 2]).is_err());
+        assert!(verdict_with_gap(Some(1), &[0, 2]).is_ok());
+        assert!(verdict_with_gap(Some(0), &[0, 2]).is_err());
     }
 
     #[test]
-    fn segments_whose_removal_a_power_loss_undoes_were_on_the_device() {
+    fn segments_count_as_durable_when_power_loss_undoes_their_removal() {
         let opens = |removal: LogEvent| {
-            let fixture = (0..3).fold(Story::new(UncleanIsRecovered::default()), |fixture, offset| {
-                fixture.append(1, offset, 0, 9, Origin::Leader)
+            let fixture = (0..3).fold(Fixture::new(UncleanIsRecovered::default()), |fixture, offset| {
+                fixture.append(1, offset, 0, 9, AppendOrigin::Leader)
             });
             let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(3) }).log(1, removal);
-            let fixture = fixture.world(WorldEvent::Crashed { broker: 1, power: true }).log(1, recovered(2));
+            let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: true }).log(1, recovered(2));
             let (partition, log_start_offset, log_end_offset) = (orders(), Offset(0), Offset(3));
-            fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, cut_bytes: 0 })
+            fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 })
         };
         let removals = [
             LogEvent::Restarted { partition: orders(), at: Offset(9) },

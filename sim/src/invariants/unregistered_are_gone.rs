@@ -4,7 +4,7 @@
 use super::Invariant;
 use crate::{
     ledger::Ledger,
-    observed::{Kinds, Observed},
+    observed::{EventKinds, ObservedEvent},
 };
 use metadata::record::Record;
 
@@ -16,15 +16,15 @@ impl Invariant for UnregisteredAreGone {
         "unregistered_are_gone"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "86: only a broker that is gone is unregistered"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::CONTROLLER
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CONTROLLER
     }
 
-    fn check(&mut self, ledger: &mut Ledger, _observed: &Observed<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
         let Some((_, Record::UnregisterBroker { broker_id, .. }, before)) = &ledger.new_record else { return Ok(()) };
         let is_active = before.broker(*broker_id).is_some_and(|broker| !broker.fenced);
         if is_active {
@@ -36,15 +36,15 @@ impl Invariant for UnregisteredAreGone {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::stories::Story, *};
+    use super::{super::fixture::Fixture, *};
     use protocol::ids::{BrokerEpoch, BrokerId};
 
     #[test]
-    fn broker_that_is_unregistered_while_it_runs_is_found() {
+    fn check_fails_when_unfenced_broker_is_unregistered() {
         let (broker_id, broker_epoch) = (BrokerId(3), BrokerEpoch(2));
-        let story = || Story::new(UnregisteredAreGone).cluster();
+        let fixture = || Fixture::new(UnregisteredAreGone).cluster();
         let unregister = || Record::UnregisterBroker { broker_id, broker_epoch };
-        assert!(story().record(unregister()).verdict.is_err());
-        assert!(story().record(Record::FenceBroker { broker_id, broker_epoch }).record(unregister()).verdict.is_ok());
+        assert!(fixture().record(unregister()).verdict.is_err());
+        assert!(fixture().record(Record::FenceBroker { broker_id, broker_epoch }).record(unregister()).verdict.is_ok());
     }
 }

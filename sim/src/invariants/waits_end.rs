@@ -6,9 +6,9 @@
 
 use super::Invariant;
 use crate::{
-    event::{Impairs, WorldEvent},
+    event::{ClusterEvent, Impairment},
     ledger::Ledger,
-    observed::{Fact, Kinds, Observed},
+    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
@@ -27,7 +27,7 @@ type Wait = (u64, BrokerId, TopicPartition, Offset, u64);
 #[derive(Default)]
 pub struct WaitsEnd {
     waiting: BTreeSet<Wait>,
-    begun: u64,
+    serial: u64,
     /// The nodes whose processes are paused, by the number of the fault.
     paused: BTreeMap<u32, Vec<i32>>,
 }
@@ -57,21 +57,21 @@ impl Invariant for WaitsEnd {
         "waits_end"
     }
 
-    fn claim(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "73: whoever waits for the in-sync replicas is answered in time"
     }
 
-    fn judges(&self) -> Kinds {
-        Kinds::REPLICA | Kinds::WORLD
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::SIMULATOR
     }
 
-    fn looks_before(&self) -> Kinds {
-        Kinds::ALL
+    fn precheck_kinds(&self) -> EventKinds {
+        EventKinds::ALL
     }
 
-    fn before(&mut self, _ledger: &Ledger, observed: &Observed<'_>) -> Result<(), String> {
-        let mut late = self.waiting.iter().take_while(|(due, ..)| observed.at > *due);
-        match late.find(|(_, broker, ..)| !self.is_paused(*broker)) {
+    fn precheck(&mut self, _ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let mut overdue = self.waiting.iter().take_while(|(due, ..)| observed.at > *due);
+        match overdue.find(|(_, broker, ..)| !self.is_paused(*broker)) {
             Some((_, broker, partition, required, _)) => Err(format!(
                 "{partition}: a produce waits on broker {broker} for offset {required} since it should have been answered"
             )),
@@ -79,25 +79,32 @@ impl Invariant for WaitsEnd {
         }
     }
 
-    fn check(&mut self, _ledger: &mut Ledger, observed: &Observed<'_>) -> Result<(), String> {
+    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let broker = observed.broker;
-        match observed.fact {
-            Fact::Replica(ReplicaEvent::ProduceWaits { partition, required, within_ms }) => {
-                self.begun += 1;
+        match observed.event {
+            AnyEvent::Replica(ReplicaEvent::ProduceDelayed { partition, required, within_ms }) => {
+                self.serial += 1;
                 let due = observed.at + within_ms * 1_000_000 * (SLOWEST_CLOCK + 1) / SLOWEST_CLOCK + SLACK;
-                self.waiting.insert((due, broker, *partition, *required, self.begun));
+                self.waiting.insert((due, broker, *partition, *required, self.serial));
             }
-            Fact::Replica(ReplicaEvent::ProduceWaited { partition, required }) => {
+            AnyEvent::Replica(ReplicaEvent::ProduceDelayEnded { partition, required }) => {
                 let same = |wait: &&Wait| (wait.1, wait.2, wait.3) == (broker, *partition, *required);
                 if let Some(wait) = self.waiting.iter().find(same).copied() {
                     self.waiting.remove(&wait);
                 }
             }
-            Fact::World(WorldEvent::FaultBegan { id, kind: "pause", impairs: Impairs::Nodes(nodes), .. }) => {
+            AnyEvent::Simulator(ClusterEvent::FaultBegan {
+                id,
+                kind: "pause",
+                impairs: Impairment::Nodes(nodes),
+                ..
+            }) => {
                 self.paused.insert(*id, nodes.clone());
             }
-            Fact::World(WorldEvent::FaultEnded { id, .. }) => self.resume(*id, observed.at),
-            Fact::World(WorldEvent::Crashed { broker, .. } | WorldEvent::Stopped { broker }) => self.forget(*broker),
+            AnyEvent::Simulator(ClusterEvent::FaultEnded { id, .. }) => self.resume(*id, observed.at),
+            AnyEvent::Simulator(ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker }) => {
+                self.forget(*broker)
+            }
             _ => {}
         }
         Ok(())
@@ -107,33 +114,38 @@ impl Invariant for WaitsEnd {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::stories::{Story, orders},
+        super::fixture::{Fixture, orders},
         *,
     };
 
     #[test]
-    fn a_produce_that_is_not_answered_is_found() {
-        let waits = || ReplicaEvent::ProduceWaits { partition: orders(), required: Offset(4), within_ms: 3_000 };
-        let waited = || ReplicaEvent::ProduceWaited { partition: orders(), required: Offset(4) };
-        let story = || Story::new(WaitsEnd::default()).replica(1, waits());
-        assert!(story().wait(3).replica(1, waited()).wait(9).world(WorldEvent::Healed).verdict.is_ok());
-        assert!(story().wait(9).replica(1, waited()).verdict.is_err());
+    fn check_fails_when_delayed_produce_outlives_its_timeout() {
+        let waits = || ReplicaEvent::ProduceDelayed { partition: orders(), required: Offset(4), within_ms: 3_000 };
+        let waited = || ReplicaEvent::ProduceDelayEnded { partition: orders(), required: Offset(4) };
+        let fixture = || Fixture::new(WaitsEnd::default()).replica(1, waits());
+        assert!(fixture().wait(3).replica(1, waited()).wait(9).inject(ClusterEvent::Healed).verdict.is_ok());
+        assert!(fixture().wait(9).replica(1, waited()).verdict.is_err());
         assert!(
-            story().world(WorldEvent::Crashed { broker: 1, power: false }).wait(9).replica(2, waited()).verdict.is_ok()
+            fixture()
+                .inject(ClusterEvent::Crashed { broker: 1, power: false })
+                .wait(9)
+                .replica(2, waited())
+                .verdict
+                .is_ok()
         );
     }
     #[test]
-    fn only_a_pause_puts_an_answer_off_until_it_is_over() {
+    fn deadline_is_extended_only_while_broker_is_paused() {
         let began =
-            |kind| WorldEvent::FaultBegan { id: 1, kind, what: String::new(), impairs: Impairs::Nodes(vec![1]) };
-        let hindered = |kind, seconds| {
-            let waits = ReplicaEvent::ProduceWaits { partition: orders(), required: Offset(4), within_ms: 3_000 };
-            let story = Story::new(WaitsEnd::default()).replica(1, waits).world(began(kind)).wait(9);
-            let story = story.world(WorldEvent::FaultEnded { id: 1, kind }).wait(seconds);
-            story.replica(1, ReplicaEvent::ProduceWaited { partition: orders(), required: Offset(4) }).verdict
+            |kind| ClusterEvent::FaultBegan { id: 1, kind, what: String::new(), impairs: Impairment::Nodes(vec![1]) };
+        let with_fault = |kind, seconds| {
+            let waits = ReplicaEvent::ProduceDelayed { partition: orders(), required: Offset(4), within_ms: 3_000 };
+            let fixture = Fixture::new(WaitsEnd::default()).replica(1, waits).inject(began(kind)).wait(9);
+            let fixture = fixture.inject(ClusterEvent::FaultEnded { id: 1, kind }).wait(seconds);
+            fixture.replica(1, ReplicaEvent::ProduceDelayEnded { partition: orders(), required: Offset(4) }).verdict
         };
-        assert!(hindered("pause", 0).is_ok());
-        assert!(hindered("pause", 1).is_err());
-        assert!(hindered("disk-slow", 0).is_err());
+        assert!(with_fault("pause", 0).is_ok());
+        assert!(with_fault("pause", 1).is_err());
+        assert!(with_fault("disk-slow", 0).is_err());
     }
 }

@@ -6,7 +6,7 @@ use std::fmt;
 
 /// A difference between a replica and what was committed.
 #[derive(Clone, Debug)]
-pub struct Disagreement {
+pub struct LogDivergence {
     /// Where.
     pub at: Offset,
     /// What was committed there.
@@ -15,7 +15,7 @@ pub struct Disagreement {
     pub held: Option<Batch>,
 }
 
-impl fmt::Display for Disagreement {
+impl fmt::Display for LogDivergence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Batch { crc, leader_epoch, .. } = self.committed;
         match self.held {
@@ -39,23 +39,28 @@ impl Ledger {
     ///
     /// # Errors
     /// The first batch that is missing or another.
-    pub fn agrees(&mut self, broker: BrokerId, partition: TopicPartition, to: Offset) -> Result<(), Disagreement> {
-        let to = self.shown_rot(broker, partition).map_or(to, |rot| rot.min(to));
+    pub fn matches_committed(
+        &mut self,
+        broker: BrokerId,
+        partition: TopicPartition,
+        to: Offset,
+    ) -> Result<(), LogDivergence> {
+        let to = self.first_exposed_corruption(broker, partition).map_or(to, |corrupt| corrupt.min(to));
         let Some(committed) = self.committed.get(&partition) else { return Ok(()) };
-        let is_gone = |at| self.cleaned.get(&partition).is_some_and(|cleaned| cleaned.is_gone(at));
+        let is_compacted_away = |at| self.cleaned.get(&partition).is_some_and(|cleaned| cleaned.is_batch_removed(at));
         let node = self.nodes.entry(broker).or_default();
         let replica = node.replicas.entry(partition).or_default();
         // What was deleted need not agree: whoever is far behind skips it.
         let deleted = self.deleted.get(&partition).copied().unwrap_or(Offset::ZERO);
-        let from = replica.agreed.max(replica.log_start_offset).max(deleted);
+        let from = replica.verified_end.max(replica.log_start_offset).max(deleted);
         for batch in committed.log.between(from, to) {
             let held = replica.log.at(batch.base_offset);
             // Who lacks a batch of which a cleaner has left nothing lacks nothing.
             let differs = |held: &Batch| held.crc != batch.crc || held.leader_epoch != batch.leader_epoch;
-            if held.map_or_else(|| !is_gone(batch.base_offset), differs) {
-                return Err(Disagreement { at: batch.base_offset, committed: *batch, held: held.copied() });
+            if held.map_or_else(|| !is_compacted_away(batch.base_offset), differs) {
+                return Err(LogDivergence { at: batch.base_offset, committed: *batch, held: held.copied() });
             }
-            replica.agreed = batch.end();
+            replica.verified_end = batch.end();
         }
         Ok(())
     }
@@ -64,23 +69,25 @@ impl Ledger {
 #[cfg(test)]
 mod tests {
     use crate::{
-        event::WorldEvent,
-        invariants::stories::{Nothing, Story, orders},
+        event::ClusterEvent,
+        invariants::fixture::{Fixture, NoInvariant, orders},
     };
     use protocol::ids::{BrokerId, Offset};
-    use storage::event::Origin;
+    use storage::event::AppendOrigin;
 
     #[test]
-    fn rot_that_nobody_read_excuses_no_disagreement() {
-        let agrees = |first_crc| {
-            let story =
-                (0..3).fold(Story::new(Nothing).cluster(), |story, at| story.append(1, at, 1, 7, Origin::Leader));
-            let story = story.high_watermark(1, 1, 3, &[1, 2, 3], &[1, 2, 3]);
-            let story = story.append(2, 0, 1, first_crc, Origin::Follower).append(2, 1, 1, 8, Origin::Follower);
-            let rotted = WorldEvent::Rotted { broker: 2, partition: orders(), offset: Offset(0) };
-            story.world(rotted).ledger.agrees(BrokerId(2), orders(), Offset(2)).is_ok()
+    fn divergence_is_reported_unless_corruption_was_read_back() {
+        let matches_committed = |first_crc| {
+            let fixture = (0..3).fold(Fixture::new(NoInvariant).cluster(), |fixture, at| {
+                fixture.append(1, at, 1, 7, AppendOrigin::Leader)
+            });
+            let fixture = fixture.high_watermark(1, 1, 3, &[1, 2, 3], &[1, 2, 3]);
+            let fixture =
+                fixture.append(2, 0, 1, first_crc, AppendOrigin::Follower).append(2, 1, 1, 8, AppendOrigin::Follower);
+            let corrupted = ClusterEvent::Corrupted { broker: 2, partition: orders(), offset: Offset(0) };
+            fixture.inject(corrupted).ledger.matches_committed(BrokerId(2), orders(), Offset(2)).is_ok()
         };
-        assert!(!agrees(7));
-        assert!(agrees(6), "what rotted was read back");
+        assert!(!matches_committed(7));
+        assert!(matches_committed(6), "what rotted was read back");
     }
 }

@@ -7,7 +7,7 @@ use protocol::ids::{BrokerId, Offset, TopicPartition};
 
 /// What was ever below a legitimate leader's high watermark.
 #[derive(Clone, Debug, Default)]
-pub struct Committed {
+pub struct CommittedLog {
     /// The batches, by offset.
     pub log: Batches,
     /// The largest high watermark that a leader ever set.
@@ -16,12 +16,12 @@ pub struct Committed {
     since_unclean: Option<(u64, Offset)>,
 }
 
-impl Committed {
+impl CommittedLog {
     /// Up to where consumers may read at a moment, in nanoseconds: what an unclean election gave up reaches them for a while.
-    pub fn readable(&self, now: u64) -> Offset {
-        const IS_READ_WITHIN: u64 = 60_000_000_000;
+    pub fn readable_end(&self, now: u64) -> Offset {
+        const STALE_READ_WINDOW_NS: u64 = 60_000_000_000;
         match self.since_unclean {
-            Some((at, high_watermark)) if now > at + IS_READ_WITHIN => high_watermark,
+            Some((at, high_watermark)) if now > at + STALE_READ_WINDOW_NS => high_watermark,
             _ => self.true_high_watermark,
         }
     }
@@ -31,7 +31,7 @@ impl Ledger {
     /// A leader's high watermark reached `to`: everything of its log below is committed now.
     pub(super) fn commit(&mut self, leader: BrokerId, partition: TopicPartition, to: Offset) {
         if self.budget == Budget::Beyond {
-            self.forget_what_nobody_has(leader, partition);
+            self.discard_lost_batches(leader, partition);
         }
         let committed = self.committed.entry(partition).or_default();
         let Some(replica) = self.nodes.get(&leader).and_then(|node| node.replicas.get(&partition)) else { return };
@@ -46,28 +46,28 @@ impl Ledger {
     }
 
     /// Where faults may destroy every copy of a record, a leader writes something else in its place, and that counts.
-    fn forget_what_nobody_has(&mut self, leader: BrokerId, of: TopicPartition) {
-        let copies = || self.nodes.values().filter_map(|node| node.replicas.get(&of));
-        let (Some(committed), Some(own)) = (self.committed.get(&of), self.replica(leader, of)) else { return };
+    fn discard_lost_batches(&mut self, leader: BrokerId, tp: TopicPartition) {
+        let copies = || self.nodes.values().filter_map(|node| node.replicas.get(&tp));
+        let (Some(committed), Some(own)) = (self.committed.get(&tp), self.replica(leader, tp)) else { return };
         let batches = committed.log.all();
         let has = |replica: &Replica, batch: &Batch| replica.log.at(batch.base_offset) == Some(batch);
         if batches.last().is_none_or(|last| has(own, last)) {
             return;
         }
-        let is_there = |batch: &Batch| batch.base_offset < own.log_start_offset || has(own, batch);
-        let Some(first) = batches.get(batches.partition_point(is_there)) else { return };
+        let is_retained = |batch: &Batch| batch.base_offset < own.log_start_offset || has(own, batch);
+        let Some(first) = batches.get(batches.partition_point(is_retained)) else { return };
         if !copies().any(|replica| has(replica, first)) {
             let from = first.base_offset;
-            self.truncate_committed(of, from);
+            self.truncate_committed(tp, from);
         }
     }
 
-    fn truncate_committed(&mut self, of: TopicPartition, from: Offset) {
-        if let Some(committed) = self.committed.get_mut(&of) {
+    fn truncate_committed(&mut self, tp: TopicPartition, from: Offset) {
+        if let Some(committed) = self.committed.get_mut(&tp) {
             committed.log.truncate(from);
         }
-        for replica in self.nodes.values_mut().filter_map(|node| node.replicas.get_mut(&of)) {
-            replica.agreed = replica.agreed.min(from);
+        for replica in self.nodes.values_mut().filter_map(|node| node.replicas.get_mut(&tp)) {
+            replica.verified_end = replica.verified_end.min(from);
         }
     }
 
@@ -77,11 +77,11 @@ impl Ledger {
     }
 
     /// A leader may lack what was committed before. One that was cut off serves it until it hears of the election.
-    pub(super) fn elected_uncleanly(&mut self, of: TopicPartition, high_watermark: Offset) {
-        let state = self.image.partition(of).map(|state| state.leader_recovery_state);
-        let Some(committed) = self.committed.get_mut(&of) else { return };
+    pub(super) fn record_unclean_election(&mut self, tp: TopicPartition, high_watermark: Offset) {
+        let state = self.image.partition(tp).map(|state| state.leader_recovery_state);
+        let Some(committed) = self.committed.get_mut(&tp) else { return };
         if state == Some(LeaderRecoveryState::Recovering) {
-            let copies = self.nodes.values().filter_map(|node| node.replicas.get(&of));
+            let copies = self.nodes.values().filter_map(|node| node.replicas.get(&tp));
             let served = copies.filter(|replica| replica.leading.is_some()).map(|replica| replica.high_watermark);
             committed.since_unclean = Some((self.now, served.fold(high_watermark, Offset::max)));
         }
@@ -89,20 +89,20 @@ impl Ledger {
 
     /// An unclean election that an operator asked for gives up what was committed: from where its leader has something else on, what
     /// that commits counts.
-    pub(super) fn unclean_leader_gives_up(&mut self, leader: BrokerId, of: TopicPartition) {
-        let state = self.image.partition(of).map(|state| state.leader_recovery_state);
-        if state != Some(LeaderRecoveryState::Recovering) || !self.given_up.remove(&of) {
+    pub(super) fn accept_unclean_data_loss(&mut self, leader: BrokerId, tp: TopicPartition) {
+        let state = self.image.partition(tp).map(|state| state.leader_recovery_state);
+        if state != Some(LeaderRecoveryState::Recovering) || !self.unclean_requests.remove(&tp) {
             return;
         }
-        let own = self.nodes.get(&leader).and_then(|node| node.replicas.get(&of));
-        let (Some(committed), Some(own)) = (self.committed.get(&of), own) else { return };
+        let own = self.nodes.get(&leader).and_then(|node| node.replicas.get(&tp));
+        let (Some(committed), Some(own)) = (self.committed.get(&tp), own) else { return };
         let differs = |batch: &&Batch| {
             let held = own.log.at(batch.base_offset);
             batch.base_offset >= own.log_start_offset
                 && held.is_none_or(|held| held.crc != batch.crc || held.leader_epoch != batch.leader_epoch)
         };
         if let Some(from) = committed.log.all().iter().find(differs).map(|batch| batch.base_offset) {
-            self.truncate_committed(of, from);
+            self.truncate_committed(tp, from);
         }
     }
 }
@@ -111,24 +111,25 @@ impl Ledger {
 mod tests {
     use super::*;
     use crate::{
-        event::WorldEvent,
-        invariants::stories::{Nothing, Story, orders},
+        event::ClusterEvent,
+        invariants::fixture::{Fixture, NoInvariant, orders},
     };
-    use storage::event::Origin;
+    use storage::event::AppendOrigin;
 
     #[test]
-    fn what_a_leader_writes_in_place_of_lost_records_is_committed_beyond_the_budget() {
+    fn committed_log_replaces_lost_records_only_beyond_fault_budget() {
         let crc_at_1 = |budget, other_copy: bool| {
-            let story = Story::new(Nothing).cluster();
-            let story = story.world(WorldEvent::Built { controllers: 3, budget, replica_lag_ms: 2_000 });
-            let append = |story: Story<_>, at| story.append(1, at, 0, at as u32, Origin::Leader);
-            let mut story = (0..3).fold(story, append).high_watermark(1, 0, 3, &[1, 2, 3], &[1, 2, 3]);
+            let fixture = Fixture::new(NoInvariant).cluster();
+            let fixture = fixture.inject(ClusterEvent::Built { controllers: 3, budget, replica_lag_ms: 2_000 });
+            let append = |fixture: Fixture<_>, at| fixture.append(1, at, 0, at as u32, AppendOrigin::Leader);
+            let mut fixture = (0..3).fold(fixture, append).high_watermark(1, 0, 3, &[1, 2, 3], &[1, 2, 3]);
             if other_copy {
-                story = (0..3).fold(story, |story, at| story.append(2, at, 0, at as u32, Origin::Follower));
+                fixture =
+                    (0..3).fold(fixture, |fixture, at| fixture.append(2, at, 0, at as u32, AppendOrigin::Follower));
             }
-            let story = story.truncate(1, 3, 1).append(1, 1, 1, 77, Origin::Leader);
-            let story = story.high_watermark(1, 1, 2, &[1, 2, 3], &[1, 2, 3]);
-            let committed = story.ledger.committed.get(&orders()).and_then(|committed| committed.log.at(Offset(1)));
+            let fixture = fixture.truncate(1, 3, 1).append(1, 1, 1, 77, AppendOrigin::Leader);
+            let fixture = fixture.high_watermark(1, 1, 2, &[1, 2, 3], &[1, 2, 3]);
+            let committed = fixture.ledger.committed.get(&orders()).and_then(|committed| committed.log.at(Offset(1)));
             committed.map(|batch| batch.crc)
         };
         assert_eq!(crc_at_1(Budget::Beyond, false), Some(77));

@@ -8,13 +8,13 @@ impl Replica {
     /// A log that is gone: its replica counts as one that lost something until it is in sync again.
     pub(super) fn lost(&self) -> Self {
         let lost_below = self.lost_below.max(self.log_end_offset);
-        Self { unclean: true, damaged: true, lost_below, ..Self::default() }
+        Self { unclean: true, lost_data: true, lost_below, ..Self::default() }
     }
 
     /// As a backup has it: what it had `before` and was appended since is gone.
     fn restored(&self, before: &Self) -> Self {
         let Self { lost_below, .. } = before.lost();
-        Self { leading: None, unclean: true, damaged: true, lost_below, ..self.clone() }
+        Self { leading: None, unclean: true, lost_data: true, lost_below, ..self.clone() }
     }
 }
 
@@ -29,26 +29,26 @@ impl Ledger {
         let node = self.nodes.entry(broker).or_default();
         match change {
             DiskChange::DirectoryLost(partitions) => {
-                for of in partitions {
-                    node.deleted.remove(of);
-                    let replica = node.replicas.entry(*of).or_default();
+                for tp in partitions {
+                    node.deleted.remove(tp);
+                    let replica = node.replicas.entry(*tp).or_default();
                     *replica = replica.lost();
                 }
-                for of in partitions {
-                    self.rot_event(broker, *of, &LogEvent::Deleted { partition: *of });
+                for tp in partitions {
+                    self.update_corruption(broker, *tp, &LogEvent::Deleted { partition: *tp });
                 }
             }
-            DiskChange::PartitionsCopied => node.copied.clone_from(&node.replicas),
+            DiskChange::PartitionsBackedUp => node.backup.clone_from(&node.replicas),
             DiskChange::PartitionsRestored => {
                 node.deleted.clear();
-                let copied = std::mem::take(&mut node.copied);
-                for (of, replica) in &mut node.replicas {
-                    *replica = copied.get(of).map_or_else(|| replica.lost(), |copy| copy.restored(replica));
+                let backup = std::mem::take(&mut node.backup);
+                for (tp, replica) in &mut node.replicas {
+                    *replica = backup.get(tp).map_or_else(|| replica.lost(), |copy| copy.restored(replica));
                 }
-                for (of, copy) in &copied {
-                    node.replicas.entry(*of).or_insert_with(|| copy.restored(copy));
+                for (tp, copy) in &backup {
+                    node.replicas.entry(*tp).or_insert_with(|| copy.restored(copy));
                 }
-                self.rot_is_lost(broker);
+                self.drop_corruption(broker);
             }
             // Who has the disk of another node does not start.
             DiskChange::SwappedWith(_) => {}
@@ -57,8 +57,8 @@ impl Ledger {
     }
 
     /// Whether anything that a broker keeps has rotted: a backup would bring it back.
-    pub fn has_rot(&self, broker: BrokerId) -> bool {
-        self.rot.keys().any(|(rotten, _)| *rotten == broker)
+    pub fn has_corruption(&self, broker: BrokerId) -> bool {
+        self.corruption.keys().any(|(id, _)| *id == broker)
     }
 }
 
@@ -66,33 +66,33 @@ impl Ledger {
 mod tests {
     use super::*;
     use crate::{
-        event::WorldEvent,
-        invariants::stories::{Nothing, Story, orders},
+        event::ClusterEvent,
+        invariants::fixture::{Fixture, NoInvariant, orders},
     };
     use protocol::ids::Offset;
-    use storage::event::Origin;
+    use storage::event::AppendOrigin;
 
-    fn changed(story: Story<Nothing>, change: DiskChange) -> Story<Nothing> {
-        story.world(WorldEvent::DiskChanged { broker: 2, change })
+    fn changed(fixture: Fixture<NoInvariant>, change: DiskChange) -> Fixture<NoInvariant> {
+        fixture.inject(ClusterEvent::DiskChanged { broker: 2, change })
     }
 
-    fn end(story: &Story<Nothing>) -> (Offset, bool) {
-        let replica = story.ledger.replica(BrokerId(2), orders()).expect("it has one");
-        (replica.log.end(), replica.damaged)
-    }
-
-    #[test]
-    fn a_restored_log_ends_where_its_backup_does() {
-        let story = Story::new(Nothing).cluster().append(2, 0, 1, 7, Origin::Follower);
-        let story = changed(story, DiskChange::PartitionsCopied).append(2, 1, 1, 8, Origin::Follower);
-        assert_eq!(end(&story), (Offset(2), false));
-        assert_eq!(end(&changed(story, DiskChange::PartitionsRestored)), (Offset(1), true));
+    fn end(fixture: &Fixture<NoInvariant>) -> (Offset, bool) {
+        let replica = fixture.ledger.replica(BrokerId(2), orders()).expect("it has one");
+        (replica.log.end(), replica.lost_data)
     }
 
     #[test]
-    fn a_directory_takes_only_its_own_logs_with_it() {
-        let story = || Story::new(Nothing).cluster().append(2, 0, 1, 7, Origin::Follower);
-        assert_eq!(end(&changed(story(), DiskChange::DirectoryLost(vec![]))), (Offset(1), false));
-        assert_eq!(end(&changed(story(), DiskChange::DirectoryLost(vec![orders()]))), (Offset::ZERO, true));
+    fn restored_log_ends_at_end_of_backup() {
+        let fixture = Fixture::new(NoInvariant).cluster().append(2, 0, 1, 7, AppendOrigin::Follower);
+        let fixture = changed(fixture, DiskChange::PartitionsBackedUp).append(2, 1, 1, 8, AppendOrigin::Follower);
+        assert_eq!(end(&fixture), (Offset(2), false));
+        assert_eq!(end(&changed(fixture, DiskChange::PartitionsRestored)), (Offset(1), true));
+    }
+
+    #[test]
+    fn directory_loss_affects_only_logs_in_that_directory() {
+        let fixture = || Fixture::new(NoInvariant).cluster().append(2, 0, 1, 7, AppendOrigin::Follower);
+        assert_eq!(end(&changed(fixture(), DiskChange::DirectoryLost(vec![]))), (Offset(1), false));
+        assert_eq!(end(&changed(fixture(), DiskChange::DirectoryLost(vec![orders()]))), (Offset::ZERO, true));
     }
 }

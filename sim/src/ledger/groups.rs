@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 /// One batch of a coordinator.
 #[derive(Clone, Debug)]
-struct Written {
+struct GroupBatch {
     /// Its first offset.
     base_offset: Offset,
     /// One past its last offset.
@@ -26,7 +26,7 @@ struct Written {
 /// The batches of each partition of `__consumer_offsets`, in the order of their offsets.
 #[derive(Clone, Debug, Default)]
 pub struct GroupLogs {
-    partitions: BTreeMap<TopicPartition, Vec<Written>>,
+    partitions: BTreeMap<TopicPartition, Vec<GroupBatch>>,
     /// Everything that was ever appended, by where and in which leader epoch.
     appended: BTreeMap<(TopicPartition, LeaderEpoch, Offset), Arc<[Record]>>,
 }
@@ -38,7 +38,7 @@ impl GroupLogs {
         let ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, end, records } = event else { return };
         let (base_offset, end, leader_epoch) = (*base_offset, *end, *leader_epoch);
         self.appended.insert((*partition, leader_epoch, base_offset), records.clone());
-        let written = Written { base_offset, end, leader_epoch, records: records.clone() };
+        let written = GroupBatch { base_offset, end, leader_epoch, records: records.clone() };
         let batches = self.partitions.entry(*partition).or_default();
         if batches.last().is_some_and(|last| last.leader_epoch > written.leader_epoch) {
             return;
@@ -49,29 +49,29 @@ impl GroupLogs {
     }
 
     /// Whether nobody has written to a partition in a later leader epoch: what a coordinator writes that was replaced is nothing.
-    pub fn is_latest(&self, at: TopicPartition, leader_epoch: LeaderEpoch) -> bool {
-        let last = self.partitions.get(&at).and_then(|all| all.last());
+    pub fn is_latest(&self, tp: TopicPartition, leader_epoch: LeaderEpoch) -> bool {
+        let last = self.partitions.get(&tp).and_then(|all| all.last());
         last.is_none_or(|last| last.leader_epoch <= leader_epoch)
     }
 
     /// The partition in which a group lives, once something was written of it.
-    pub fn home(&self, group: &str) -> Option<TopicPartition> {
-        let has = |batches: &&Vec<Written>| {
+    pub fn partition_for(&self, group: &str) -> Option<TopicPartition> {
+        let has = |batches: &&Vec<GroupBatch>| {
             batches.iter().flat_map(|batch| batch.records.iter()).any(|record| &**record.group() == group)
         };
         self.partitions.iter().find(|(_, batches)| has(batches)).map(|(partition, _)| *partition)
     }
 
     /// What a coordinator appended at an offset in a leader epoch, whether or not it is there still.
-    pub fn written(&self, at: TopicPartition, leader_epoch: LeaderEpoch, base_offset: Offset) -> Option<&[Record]> {
-        self.appended.get(&(at, leader_epoch, base_offset)).map(AsRef::as_ref)
+    pub fn written(&self, tp: TopicPartition, leader_epoch: LeaderEpoch, base_offset: Offset) -> Option<&[Record]> {
+        self.appended.get(&(tp, leader_epoch, base_offset)).map(AsRef::as_ref)
     }
 
     /// What was written of a group, in order, each record with where its batch ends.
-    pub fn of<'a>(&'a self, group: &'a str) -> impl DoubleEndedIterator<Item = (Offset, &'a Record)> {
-        let home = self.home(group).and_then(|home| self.partitions.get(&home));
+    pub fn records_of<'a>(&'a self, group: &'a str) -> impl DoubleEndedIterator<Item = (Offset, &'a Record)> {
+        let log = self.partition_for(group).and_then(|log| self.partitions.get(&log));
         let records =
-            home.into_iter().flatten().flat_map(|batch| batch.records.iter().map(|record| (batch.end, record)));
+            log.into_iter().flatten().flat_map(|batch| batch.records.iter().map(|record| (batch.end, record)));
         records.filter(move |(_, record)| &**record.group() == group)
     }
 
@@ -79,10 +79,10 @@ impl GroupLogs {
     pub fn commits<'a>(
         &'a self,
         group: &'a str,
-        of: &'a PartitionName,
+        tp: &'a PartitionName,
     ) -> impl DoubleEndedIterator<Item = (Offset, Option<&'a CommittedOffset>)> {
-        self.of(group).filter_map(move |(end, record)| match record {
-            Record::Offset { topic, partition, value, .. } if **topic == *of.topic && *partition == of.partition => {
+        self.records_of(group).filter_map(move |(end, record)| match record {
+            Record::Offset { topic, partition, value, .. } if **topic == *tp.topic && *partition == tp.partition => {
                 Some((end, value.as_ref()))
             }
             _ => None,
@@ -94,7 +94,7 @@ impl GroupLogs {
         &'a self,
         group: &'a str,
     ) -> impl DoubleEndedIterator<Item = (Offset, Option<&'a ClassicGroupValue>)> {
-        self.of(group).filter_map(|(end, record)| match record {
+        self.records_of(group).filter_map(|(end, record)| match record {
             Record::ClassicGroup { value, .. } => Some((end, value.as_ref())),
             _ => None,
         })
@@ -102,18 +102,18 @@ impl GroupLogs {
 
     /// The epochs of a consumer group, in order, each with where its batch ends; nothing where it was deleted.
     pub fn epochs<'a>(&'a self, group: &'a str) -> impl DoubleEndedIterator<Item = (Offset, Option<GroupEpoch>)> {
-        self.of(group).filter_map(|(end, record)| match record {
+        self.records_of(group).filter_map(|(end, record)| match record {
             Record::ConsumerGroup { value, .. } => Some((end, value.as_ref().map(|value| value.epoch))),
             _ => None,
         })
     }
 
     /// What the members of a consumer group were given, in order, each with where its batch ends; nothing where one left.
-    pub fn given<'a>(
+    pub fn assignments<'a>(
         &'a self,
         group: &'a str,
     ) -> impl DoubleEndedIterator<Item = (Offset, &'a MemberId, Option<&'a CurrentAssignmentValue>)> {
-        self.of(group).filter_map(|(end, record)| match record {
+        self.records_of(group).filter_map(|(end, record)| match record {
             Record::CurrentAssignment { member, value, .. } => Some((end, member, value.as_ref())),
             _ => None,
         })
@@ -122,23 +122,23 @@ impl GroupLogs {
 
 impl Ledger {
     /// Up to where everything that was written of a group is committed.
-    pub fn group_committed(&self, group: &str) -> Offset {
-        let home = self.groups.home(group).and_then(|home| self.committed.get(&home));
-        home.map_or(Offset::ZERO, |committed| committed.true_high_watermark)
+    pub fn group_high_watermark(&self, group: &str) -> Offset {
+        let log = self.groups.partition_for(group).and_then(|log| self.committed.get(&log));
+        log.map_or(Offset::ZERO, |committed| committed.true_high_watermark)
     }
 
     /// The generation of a classic group that is committed.
     pub fn committed_generation(&self, group: &str) -> Option<Generation> {
-        let committed = self.group_committed(group);
+        let committed = self.group_high_watermark(group);
         let (_, value) = self.groups.classic(group).rev().find(|(end, _)| *end <= committed)?;
         value.map(|value| value.generation)
     }
 
     /// The epoch of a consumer group's member that is committed.
     pub fn committed_member_epoch(&self, group: &str, member: &str) -> Option<MemberEpoch> {
-        let committed = self.group_committed(group);
-        let mut given = self.groups.given(group).rev();
-        let (_, _, value) = given.find(|(end, id, _)| *end <= committed && &***id == member)?;
+        let committed = self.group_high_watermark(group);
+        let mut assignments = self.groups.assignments(group).rev();
+        let (_, _, value) = assignments.find(|(end, id, _)| *end <= committed && &***id == member)?;
         value.map(|value| value.member_epoch)
     }
 }

@@ -1,120 +1,123 @@
 //! Pure. What became of the replicas' logs.
 
-use super::{Batch, Cleaned, Ledger, Replica};
+use super::{Batch, CompactionHistory, Ledger, Replica};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use storage::event::LogEvent;
 
 impl Ledger {
     /// The CRC of the batch that was written to a partition first, wherever, in this leader epoch at this offset.
-    pub fn first_written(&self, of: TopicPartition, leader_epoch: LeaderEpoch, base_offset: Offset) -> Option<u32> {
-        self.written.get(&of)?.get((leader_epoch, base_offset)).copied()
+    pub fn first_written_crc(&self, tp: TopicPartition, leader_epoch: LeaderEpoch, base_offset: Offset) -> Option<u32> {
+        self.written_crcs.get(&tp)?.get((leader_epoch, base_offset)).copied()
     }
 
     /// Accounts for what a log said. Most of it is that something was appended or synced, and changes nothing but that log.
     pub(super) fn log_event(&mut self, broker: BrokerId, event: &LogEvent) {
-        let of = partition_of(event);
+        let tp = partition_of(event);
         match event {
             LogEvent::Appended { base_offset, leader_epoch, crc, .. } => {
-                let cleaned = self.cleaned.entry(of).or_default();
+                let cleaned = self.cleaned.entry(tp).or_default();
                 let crc = cleaned.written_crc(*base_offset, *crc);
-                self.written.entry(of).or_default().or_insert_with((*leader_epoch, *base_offset), || crc);
+                self.written_crcs.entry(tp).or_default().or_insert_with((*leader_epoch, *base_offset), || crc);
                 let node = self.nodes.entry(broker).or_default();
-                node.replicas.entry(of).or_default().log_event(cleaned, event);
+                node.replicas.entry(tp).or_default().log_event(cleaned, event);
             }
             LogEvent::Synced { up_to, .. } => {
                 // One that was under way when its log was deleted comes to its end.
                 let node = self.nodes.get_mut(&broker);
-                if let Some(replica) = node.and_then(|node| node.replicas.get_mut(&of)) {
+                if let Some(replica) = node.and_then(|node| node.replicas.get_mut(&tp)) {
                     replica.synced_up_to(*up_to);
                 }
             }
-            _ => self.log_changed(broker, of, event),
+            _ => self.log_changed(broker, tp, event),
         }
     }
 
-    fn log_changed(&mut self, broker: BrokerId, of: TopicPartition, event: &LogEvent) {
+    fn log_changed(&mut self, broker: BrokerId, tp: TopicPartition, event: &LogEvent) {
         let node = self.nodes.entry(broker).or_default();
-        let is_back = match event {
+        let reappeared = match event {
             LogEvent::Opened { log_start_offset, log_end_offset, .. } => log_end_offset > log_start_offset,
             _ => matches!(event, LogEvent::Recovered { .. }),
         };
         // To create a log makes the deletion of the one before it durable.
-        if matches!(event, LogEvent::Opened { .. }) && !is_back {
-            node.deleted.remove(&of);
+        if matches!(event, LogEvent::Opened { .. }) && !reappeared {
+            node.deleted.remove(&tp);
         }
         // A power loss undoes a deletion that was not on the device.
-        if is_back && let Some(replica) = node.deleted.remove(&of) {
-            node.replicas.entry(of).or_insert(replica);
-            self.rot_is_back(broker, of);
+        if reappeared && let Some(replica) = node.deleted.remove(&tp) {
+            node.replicas.entry(tp).or_insert(replica);
+            self.restore_corruption(broker, tp);
         }
         let node = self.nodes.entry(broker).or_default();
         if let LogEvent::Deleted { .. } = event {
-            node.deleted.extend(node.replicas.remove_entry(&of));
-            self.left(broker, of);
+            node.deleted.extend(node.replicas.remove_entry(&tp));
+            self.replica_removed(broker, tp);
         }
-        self.rot_event(broker, of, event);
+        self.update_corruption(broker, tp, event);
         if matches!(event, LogEvent::Deleted { .. }) {
             return;
         }
         if let LogEvent::StartAdvanced { to, .. } = event {
-            let deleted = self.deleted.entry(of).or_default();
+            let deleted = self.deleted.entry(tp).or_default();
             *deleted = (*deleted).max(*to);
         }
         let node = self.nodes.entry(broker).or_default();
-        let cleaned = self.cleaned.entry(of).or_default();
-        node.replicas.entry(of).or_default().log_event(cleaned, event);
+        let cleaned = self.cleaned.entry(tp).or_default();
+        node.replicas.entry(tp).or_default().log_event(cleaned, event);
     }
 }
 
 impl Replica {
     fn synced_up_to(&mut self, up_to: Offset) {
         self.synced = self.synced.max(up_to);
-        self.cut_from = self.cut_from.filter(|(to, _)| up_to < *to);
-        if self.cut_from.is_none() {
-            self.cut_is_durable();
+        self.unsynced_truncation = self.unsynced_truncation.filter(|(to, _)| up_to < *to);
+        if self.unsynced_truncation.is_none() {
+            self.forget_truncated();
         }
     }
 
     /// Up to where it was on the device for certain, if a truncation that is not comes undone.
-    pub fn synced_before_cut(&self) -> Offset {
-        self.synced.max(self.uncut_synced)
+    pub fn synced_before_truncation(&self) -> Offset {
+        self.synced.max(self.previously_synced)
     }
 
     /// Notes what a truncation takes away.
-    fn may_come_back(&mut self, from: Offset) {
-        self.uncut_synced = self.synced_before_cut();
-        let cut = self.log.between(from, Offset(i64::MAX)).iter().copied();
-        self.uncut = cut.chain(std::mem::take(&mut self.uncut)).collect();
+    fn save_truncated(&mut self, from: Offset) {
+        self.previously_synced = self.synced_before_truncation();
+        let truncated = self.log.between(from, Offset(i64::MAX)).iter().copied();
+        self.truncated_batches = truncated.chain(std::mem::take(&mut self.truncated_batches)).collect();
     }
 
-    fn cut_is_durable(&mut self) {
-        (self.uncut, self.uncut_synced) = (Vec::new(), Offset::ZERO);
+    fn forget_truncated(&mut self) {
+        (self.truncated_batches, self.previously_synced) = (Vec::new(), Offset::ZERO);
     }
 
-    fn opened(&mut self, cleaned: &Cleaned, log_start_offset: Offset, log_end_offset: Offset) {
+    fn opened(&mut self, cleaned: &CompactionHistory, log_start_offset: Offset, log_end_offset: Offset) {
         // What recovery went through is what the device had: un-synced truncations come undone by a power loss.
         let (recovered, synced) = (std::mem::take(&mut self.recovered), self.synced);
         if let Some(first) = recovered.first() {
             let end = self.log.end();
-            let is_back = |batch: &Batch| end <= batch.base_offset && batch.base_offset < first.base_offset;
-            std::mem::take(&mut self.uncut).into_iter().filter(is_back).for_each(|batch| self.log.push(batch));
-            self.cut(first.base_offset);
+            let reappeared = |batch: &Batch| end <= batch.base_offset && batch.base_offset < first.base_offset;
+            std::mem::take(&mut self.truncated_batches)
+                .into_iter()
+                .filter(reappeared)
+                .for_each(|batch| self.log.push(batch));
+            self.truncate(first.base_offset);
             let end = recovered.last().map_or(first.base_offset, Batch::end);
-            let gone = cleaned.gone_between(end, log_end_offset);
-            recovered.iter().copied().chain(gone).for_each(|batch| self.log.push(batch));
+            let removed = cleaned.removed_between(end, log_end_offset);
+            recovered.iter().copied().chain(removed).for_each(|batch| self.log.push(batch));
         }
         let earlier = std::mem::replace(&mut self.missing, std::mem::take(&mut self.found_missing));
         for (from, to) in &self.missing {
-            self.in_missing.extend(self.log.between(*from, *to).iter().map(|batch| (batch.base_offset, batch.crc)));
+            self.missing_crcs.extend(self.log.between(*from, *to).iter().map(|batch| (batch.base_offset, batch.crc)));
             self.log.remove(*from, *to);
         }
         // Where the leader lacks the records too, the log says no more that they are missing.
         let is_empty = |(from, to): &(Offset, Offset)| self.log.between(*from, *to).is_empty();
         self.missing.extend(earlier.into_iter().filter(is_empty));
-        self.cut(log_end_offset);
-        self.cut_is_durable();
+        self.truncate(log_end_offset);
+        self.forget_truncated();
         // A truncation that is not on the device may come undone later still, by a power loss.
-        (self.writing, self.emptying) = (Offset::ZERO, false);
+        (self.failed_write_end, self.emptying) = (Offset::ZERO, false);
         self.log_start_offset = log_start_offset;
         self.log_end_offset = log_end_offset;
         // To go through what is on the device takes nothing from it.
@@ -122,7 +125,7 @@ impl Replica {
         self.high_watermark = Offset::ZERO;
     }
 
-    fn log_event(&mut self, cleaned: &mut Cleaned, event: &LogEvent) {
+    fn log_event(&mut self, cleaned: &mut CompactionHistory, event: &LogEvent) {
         match event {
             LogEvent::Opened { log_start_offset, log_end_offset, .. } => {
                 self.opened(cleaned, *log_start_offset, *log_end_offset);
@@ -137,46 +140,46 @@ impl Replica {
                     .is_some()
                 {}
                 let before = self.recovered.last().map(Batch::end).zip(batch);
-                let gone = before.map(|(end, batch)| cleaned.gone_between(end, batch.base_offset));
-                self.recovered.extend(gone.into_iter().flatten().chain(batch));
+                let removed = before.map(|(end, batch)| cleaned.removed_between(end, batch.base_offset));
+                self.recovered.extend(removed.into_iter().flatten().chain(batch));
             }
             LogEvent::Appended { last_offset, .. } => {
                 // Nothing is appended before the removal of segments is durable.
-                self.cut_is_durable();
+                self.forget_truncated();
                 if let Some(batch) = batch_of(event).map(|batch| cleaned.as_written(batch)) {
-                    let gone = cleaned.gone_between(self.log_end_offset, batch.base_offset);
-                    gone.chain([batch]).for_each(|batch| self.log.push(batch));
+                    let removed = cleaned.removed_between(self.log_end_offset, batch.base_offset);
+                    removed.chain([batch]).for_each(|batch| self.log.push(batch));
                 }
                 self.log_end_offset = last_offset.plus(1);
             }
             LogEvent::Cleaned { from, to, batches, .. } => cleaned.observe(self, (*from, *to), batches),
             LogEvent::Truncated { to, from, .. } => {
-                let (lowest, highest) = self.cut_from.unwrap_or((*to, *from));
-                self.cut_from = Some((lowest.min(*to), highest.max(*from)));
-                self.may_come_back(*to);
-                self.cut(*to);
+                let (lowest, highest) = self.unsynced_truncation.unwrap_or((*to, *from));
+                self.unsynced_truncation = Some((lowest.min(*to), highest.max(*from)));
+                self.save_truncated(*to);
+                self.truncate(*to);
                 self.log_start_offset = self.log_start_offset.min(*to);
                 self.log_end_offset = *to;
             }
             LogEvent::Emptying { .. } => self.emptying = true,
             LogEvent::Restarted { at, .. } => {
-                self.may_come_back(Offset::ZERO);
+                self.save_truncated(Offset::ZERO);
                 *self = Replica {
                     log_start_offset: *at,
                     log_end_offset: *at,
                     unclean: self.unclean,
-                    damaged: self.damaged,
+                    lost_data: self.lost_data,
                     lost_below: self.lost_below,
-                    cut_from: (*at < self.log_end_offset).then_some((*at, self.log_end_offset)),
-                    uncut: std::mem::take(&mut self.uncut),
-                    uncut_synced: self.uncut_synced,
+                    unsynced_truncation: (*at < self.log_end_offset).then_some((*at, self.log_end_offset)),
+                    truncated_batches: std::mem::take(&mut self.truncated_batches),
+                    previously_synced: self.previously_synced,
                     ..Replica::default()
                 };
             }
             LogEvent::Synced { up_to, .. } => self.synced_up_to(*up_to),
             LogEvent::StartAdvanced { to, .. } => self.log_start_offset = *to,
             LogEvent::Epochs { .. } | LogEvent::Deleted { .. } => {}
-            LogEvent::Failed { writing, .. } => self.writing = self.writing.max(*writing),
+            LogEvent::Failed { writing, .. } => self.failed_write_end = self.failed_write_end.max(*writing),
         }
     }
 }

@@ -1,27 +1,27 @@
 //! Pure. How much of the metadata each node has, which controllers vote, and what a restore has undone.
 
 use super::Ledger;
-use crate::event::WorldEvent;
-use crate::observed::{Fact, Observed};
+use crate::event::ClusterEvent;
+use crate::observed::{AnyEvent, ObservedEvent};
 use broker::event::ReplicaEvent;
 use controller::event::ControllerEvent;
 use metadata::record::Record;
 use protocol::ids::{BrokerId, MetadataOffset};
 
 impl Ledger {
-    pub(super) fn metadata_heard(&mut self, observed: &Observed<'_>) {
-        let (of, next) = match observed.fact {
-            Fact::Controller(ControllerEvent::Applied { offset, .. }) => (true, MetadataOffset(offset.0 + 1)),
-            Fact::Controller(ControllerEvent::SnapshotInstalled { next, .. }) => (true, *next),
-            Fact::Replica(ReplicaEvent::MetadataApplied { offset, .. }) => (false, MetadataOffset(offset.0 + 1)),
-            Fact::Replica(ReplicaEvent::MetadataSnapshot { next, .. }) => (false, *next),
-            Fact::World(WorldEvent::Started { broker }) => {
+    pub(super) fn track_metadata_offset(&mut self, observed: &ObservedEvent<'_>) {
+        let (is_controller, next) = match observed.event {
+            AnyEvent::Controller(ControllerEvent::Applied { offset, .. }) => (true, MetadataOffset(offset.0 + 1)),
+            AnyEvent::Controller(ControllerEvent::SnapshotInstalled { next, .. }) => (true, *next),
+            AnyEvent::Replica(ReplicaEvent::MetadataApplied { offset, .. }) => (false, MetadataOffset(offset.0 + 1)),
+            AnyEvent::Replica(ReplicaEvent::MetadataSnapshot { next, .. }) => (false, *next),
+            AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
                 self.metadata.retain(|(id, _), _| id.0 != *broker);
                 return;
             }
             _ => return,
         };
-        self.metadata.insert((observed.broker, of), next);
+        self.metadata.insert((observed.broker, is_controller), next);
     }
 
     /// Whether a node has heard of all metadata that is committed, in each of its roles.

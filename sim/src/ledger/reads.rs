@@ -1,36 +1,36 @@
 //! Pure. What the members of groups have read of each partition, by the id of its topic.
 
 use super::Ledger;
-use crate::event::{ClientEvent, MemberDid, MemberEvent, NamedPartition, PartitionName};
+use crate::event::{ClientEvent, MemberAction, MemberEvent, NamedPartition, PartitionName};
 use protocol::ids::Offset;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What the members of a group have read of a partition.
 #[derive(Clone, Debug, Default)]
-struct Read {
+struct ReadProgress {
     /// All below.
     below: Offset,
     /// And these.
     ahead: BTreeSet<Offset>,
 }
 
-impl Read {
-    fn note(&mut self, offset: Offset) {
+impl ReadProgress {
+    fn insert(&mut self, offset: Offset) {
         self.ahead.insert(offset);
-        self.go_on();
+        self.advance();
     }
 
     /// No member can read what was deleted, or what a cleaner took out.
     fn skip(&mut self, deleted: Offset, is_removed: impl Fn(Offset) -> bool) {
         self.below = self.below.max(deleted);
-        self.go_on();
+        self.advance();
         while is_removed(self.below) {
             self.below = self.below.plus(1);
-            self.go_on();
+            self.advance();
         }
     }
 
-    fn go_on(&mut self) {
+    fn advance(&mut self) {
         self.ahead = self.ahead.split_off(&self.below);
         while self.ahead.remove(&self.below) {
             self.below = self.below.plus(1);
@@ -42,17 +42,17 @@ impl Read {
 #[derive(Clone, Debug, Default)]
 pub struct GroupReads {
     groups: BTreeMap<u32, String>,
-    read: BTreeMap<String, BTreeMap<NamedPartition, Read>>,
+    read: BTreeMap<String, BTreeMap<NamedPartition, ReadProgress>>,
     /// The groups whose members commit first what they process then: they may leave records out.
     at_most_once: BTreeSet<String>,
 }
 
 impl GroupReads {
     /// Accounts for what a member did.
-    pub(super) fn member_event(&mut self, MemberEvent { member, what }: &MemberEvent) {
+    pub(super) fn member_event(&mut self, MemberEvent { member, action }: &MemberEvent) {
         self.groups.entry(member.reader).or_insert_with(|| member.group.clone());
         self.read.entry(member.group.clone()).or_default();
-        if *what == MemberDid::CommitsFirst {
+        if *action == MemberAction::CommitsFirst {
             self.at_most_once.insert(member.group.clone());
         }
     }
@@ -65,7 +65,7 @@ impl GroupReads {
             return;
         };
         if let Some(read) = self.groups.get(reader).and_then(|group| self.read.get_mut(group)) {
-            read.entry(from.clone()).or_default().note(*offset);
+            read.entry(from.clone()).or_default().insert(*offset);
         }
     }
 }
@@ -73,19 +73,19 @@ impl GroupReads {
 impl Ledger {
     /// Up to where the members of a group have read all that there is of a partition. Nothing where they commit first what they
     /// process then, and may leave records out.
-    pub fn group_has_read(&mut self, group: &str, of: &NamedPartition) -> Option<Offset> {
+    pub fn group_read_offset(&mut self, group: &str, tp: &NamedPartition) -> Option<Offset> {
         if self.reads.at_most_once.contains(group) {
             return None;
         }
-        let mut read = self.reads.read.get_mut(group)?.remove(of).unwrap_or_default();
-        read.skip(self.deleted_below(of), |offset| self.is_removed(of, offset));
+        let mut read = self.reads.read.get_mut(group)?.remove(tp).unwrap_or_default();
+        read.skip(self.deleted_below(tp), |offset| self.is_removed(tp, offset));
         let below = read.below;
-        self.reads.read.get_mut(group)?.insert(of.clone(), read);
+        self.reads.read.get_mut(group)?.insert(tp.clone(), read);
         Some(below)
     }
 
     /// Whether a group has read records of this partition of another topic with the same name.
-    pub fn group_has_read_namesake(&self, group: &str, tp: &NamedPartition) -> bool {
+    pub fn group_read_same_name_topic(&self, group: &str, tp: &NamedPartition) -> bool {
         let mut read = self.reads.read.get(group).into_iter().flatten();
         read.any(|(other, read)| {
             let has_read = read.below > Offset::ZERO || !read.ahead.is_empty();
@@ -95,17 +95,17 @@ impl Ledger {
 
     /// As [`Self::group_has_read`], by name, in whichever of the topics that have had this name the group has read most: a member
     /// that does not know yet that a topic was deleted commits what it has read of it.
-    pub fn group_has_read_most(&mut self, group: &str, of: &PartitionName) -> Option<Offset> {
+    pub fn group_max_read_offset(&mut self, group: &str, name: &PartitionName) -> Option<Offset> {
         let read = self.reads.read.get(group).into_iter().flat_map(BTreeMap::keys);
-        let known = read.filter(|at| at.topic == of.topic && at.partition == of.partition).cloned();
-        let all: BTreeSet<NamedPartition> = known.chain(self.current(&of.topic, of.partition)).collect();
-        let mut most = all.iter().filter_map(|at| self.group_has_read(group, at)).max()?;
+        let known = read.filter(|tp| tp.topic == name.topic && tp.partition == name.partition).cloned();
+        let all: BTreeSet<NamedPartition> = known.chain(self.current_partition(&name.topic, name.partition)).collect();
+        let mut highest = all.iter().filter_map(|tp| self.group_read_offset(group, tp)).max()?;
         // A member may go on in one of them from a position in another.
-        for at in all.iter().cycle().take(all.len() * (all.len() - 1)) {
-            let mut read = self.reads.read[group][at].clone();
-            read.skip(most, |offset| self.is_removed(at, offset));
-            most = read.below;
+        for tp in all.iter().cycle().take(all.len() * (all.len() - 1)) {
+            let mut read = self.reads.read[group][tp].clone();
+            read.skip(highest, |offset| self.is_removed(tp, offset));
+            highest = read.below;
         }
-        Some(most)
+        Some(highest)
     }
 }

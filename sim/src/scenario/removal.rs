@@ -1,39 +1,39 @@
 //! What a scenario's topics let go of, of which no client is told.
 
 use super::{Scenario, WorkloadKind};
-pub use crate::invariants::Removal;
-use crate::operations::Operation;
+pub use crate::invariants::RecordRemoval;
+use crate::operations::AdminOperation;
 
 /// What a topic or a broker with this setting lets go of.
-fn removal_by(name: &str, value: &str) -> Removal {
+fn removal_by(name: &str, value: &str) -> RecordRemoval {
     let name = name.strip_prefix("log.").unwrap_or(name);
     match name {
-        "cleanup.policy" if value.contains("compact") => Removal::Compaction,
+        "cleanup.policy" if value.contains("compact") => RecordRemoval::Compaction,
         _ if name.starts_with("retention.") && name != "retention.check.interval.ms" && value != "-1" => {
-            Removal::Deletion
+            RecordRemoval::Deletion
         }
-        _ => Removal::None,
+        _ => RecordRemoval::None,
     }
 }
 
 impl Scenario {
     /// The most that may be removed in a run.
-    pub fn removal(&self) -> Removal {
+    pub fn removal(&self) -> RecordRemoval {
         let Self { cluster, topics, workloads, timeline, .. } = self;
-        let of_nodes = cluster.node_properties.values().chain([&cluster.properties]);
-        let settings = topics.iter().map(|topic| &topic.configs).chain(of_nodes).flatten();
-        let by_settings = settings.map(|(name, value)| removal_by(name, value));
+        let per_node = cluster.node_properties.values().chain([&cluster.properties]);
+        let configs = topics.iter().map(|topic| &topic.configs).chain(per_node).flatten();
+        let by_configs = configs.map(|(name, value)| removal_by(name, value));
         let deletes = workloads.iter().any(|load| load.kind == WorkloadKind::DeleteRecords);
-        let by_workloads = deletes.then_some(Removal::Deletion);
-        let operations = timeline.iter().filter_map(|step| Operation::parse(step.operation.as_deref()?).ok());
+        let by_workloads = deletes.then_some(RecordRemoval::Deletion);
+        let operations = timeline.iter().filter_map(|step| AdminOperation::parse(step.operation.as_deref()?).ok());
         let by_operations = operations.map(|operation| match operation {
-            Operation::Delete(..) => Removal::Deletion,
-            Operation::Set(_, settings) => {
-                settings.iter().map(|(name, value)| removal_by(name, value)).max().unwrap_or(Removal::None)
+            AdminOperation::Delete(..) => RecordRemoval::Deletion,
+            AdminOperation::Set(_, configs) => {
+                configs.iter().map(|(name, value)| removal_by(name, value)).max().unwrap_or(RecordRemoval::None)
             }
-            _ => Removal::None,
+            _ => RecordRemoval::None,
         });
-        by_settings.chain(by_workloads).chain(by_operations).max().unwrap_or(Removal::None)
+        by_configs.chain(by_workloads).chain(by_operations).max().unwrap_or(RecordRemoval::None)
     }
 }
 
@@ -42,20 +42,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_go_by_settings_of_topics_and_brokers_and_by_operations() {
+    fn removal_reflects_topic_configs_broker_configs_and_operations() {
         let removal = |top: &str, topic: &str| {
             let text = format!("title = \"t\"\nlasts = \"1s\"\n{top}\n[[topic]]\nname = \"orders\"\n{topic}");
             Scenario::parse(&text).expect("a valid file").removal()
         };
-        let topic = |setting: &str| removal("", &format!("[topic.configs]\n{setting}"));
+        let topic = |config: &str| removal("", &format!("[topic.configs]\n{config}"));
         let operation = |what: &str| removal(&format!("timeline = [{{ at = \"0s\", operation = \"{what}\" }}]"), "");
-        assert_eq!(topic("\"segment.bytes\" = \"1024\""), Removal::None);
-        assert_eq!(topic("\"cleanup.policy\" = \"compact\""), Removal::Compaction);
-        assert_eq!(topic("\"retention.ms\" = \"2000\""), Removal::Deletion);
-        let of_brokers = "[cluster.properties]\n\"log.retention.bytes\" = \"2000\"";
-        assert_eq!(removal("", of_brokers), Removal::Deletion);
-        assert_eq!(operation("set orders retention.ms=1000"), Removal::Deletion);
-        assert_eq!(operation("set orders cleanup.policy=compact"), Removal::Compaction);
-        assert_eq!(operation("delete orders-0 to 40"), Removal::Deletion);
+        assert_eq!(topic("\"segment.bytes\" = \"1024\""), RecordRemoval::None);
+        assert_eq!(topic("\"cleanup.policy\" = \"compact\""), RecordRemoval::Compaction);
+        assert_eq!(topic("\"retention.ms\" = \"2000\""), RecordRemoval::Deletion);
+        let broker_config = "[cluster.properties]\n\"log.retention.bytes\" = \"2000\"";
+        assert_eq!(removal("", broker_config), RecordRemoval::Deletion);
+        assert_eq!(operation("set orders retention.ms=1000"), RecordRemoval::Deletion);
+        assert_eq!(operation("set orders cleanup.policy=compact"), RecordRemoval::Compaction);
+        assert_eq!(operation("delete orders-0 to 40"), RecordRemoval::Deletion);
     }
 }

@@ -3,33 +3,33 @@
 //! Each change has draw keys of its own and is added to a scenario that is complete without it, so that seeds which draw none
 //! stay as they are.
 
-use super::Draws;
+use super::KeyedRng;
 use crate::{
     faults,
-    scenario::{Acks, Scenario, Span, Step, Workload, WorkloadKind},
+    scenario::{Acks, Scenario, TimeSpan, TimelineStep, Workload, WorkloadKind},
 };
 
+mod outages;
 mod quorum;
-mod returns;
 
 /// What operators do to the disks of brokers that they have stopped.
-const MAINTENANCE: [&str; 3] = ["stop-and-replace-disk", "restore-disk", "disks-swapped"];
+const MAINTENANCE_FAULTS: [&str; 3] = ["stop-and-replace-disk", "restore-disk", "disks-swapped"];
 /// What happens where brokers have several log directories.
-const OF_DIRECTORIES: [&str; 2] = ["directory-offline", "stop-and-remove-directory"];
+const DIRECTORY_FAULTS: [&str; 2] = ["directory-offline", "stop-and-remove-directory"];
 /// What happens to the disks of controllers.
-const OF_METADATA: [&str; 2] = ["replace-metadata-disk", "restore-metadata-disk"];
+const METADATA_FAULTS: [&str; 2] = ["replace-metadata-disk", "restore-metadata-disk"];
 
 /// Whether a kind of fault is drawn here, and not with the others.
 pub fn draws(kind: &str) -> bool {
-    quorum::draws(kind) || MAINTENANCE.contains(&kind) || OF_DIRECTORIES.contains(&kind)
+    quorum::draws(kind) || MAINTENANCE_FAULTS.contains(&kind) || DIRECTORY_FAULTS.contains(&kind)
 }
 
 /// Adds the changes that the seed draws.
-pub fn add(draws: &Draws, scenario: &mut Scenario) {
+pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     uneven_properties(draws, scenario);
     directories(draws, scenario);
     if draws.chance("maintenance", 0, 15) {
-        steps(draws, scenario, "maintenance", &MAINTENANCE);
+        steps(draws, scenario, "maintenance", &MAINTENANCE_FAULTS);
     }
     if draws.chance("stop-all", 0, 8) {
         stop_all(draws, scenario);
@@ -46,10 +46,10 @@ pub fn add(draws: &Draws, scenario: &mut Scenario) {
     if draws.chance("lowered-min-isr", 0, 3) {
         lowered_min_isr(draws, scenario);
     }
-    returns::add(draws, scenario);
+    outages::add(draws, scenario);
     if draws.chance("grown-consumer-offsets", 0, 3) {
         let count = draws.between("grown-to", 0, 3, 9);
-        let at = draws.between("grown-at", 0, 4_000, returns::BEGINS_MAX);
+        let at = draws.between("grown-at", 0, 4_000, outages::START_MS_MAX);
         scenario.timeline.push(operation(format!("grow __consumer_offsets to {count}"), at));
     }
     if draws.chance("uneven-min-isr", 0, 5) {
@@ -59,22 +59,22 @@ pub fn add(draws: &Draws, scenario: &mut Scenario) {
 }
 
 /// A fault on a node.
-fn fault(kind: &str, node: i32, at: u64, lasts: u64) -> Step {
-    Step {
-        at: Some(Span::millis(at)),
+fn fault(kind: &str, node: i32, at: u64, lasts: u64) -> TimelineStep {
+    TimelineStep {
+        at: Some(TimeSpan::millis(at)),
         fault: Some(kind.into()),
         node: Some(node.to_string()),
-        lasts: Some(Span::millis(lasts)),
-        ..Step::default()
+        lasts: Some(TimeSpan::millis(lasts)),
+        ..TimelineStep::default()
     }
 }
 
-fn operation(what: String, at: u64) -> Step {
-    Step { at: Some(Span::millis(at)), operation: Some(what), ..Step::default() }
+fn operation(what: String, at: u64) -> TimelineStep {
+    TimelineStep { at: Some(TimeSpan::millis(at)), operation: Some(what), ..TimelineStep::default() }
 }
 
 /// A topic's records are flushed one by one for a while, or some at a time.
-fn flushes(draws: &Draws, scenario: &mut Scenario) {
+fn flushes(draws: &KeyedRng, scenario: &mut Scenario) {
     let topic = &scenario.topics[0].name;
     let begins = draws.between("flushes-at", 0, 2_000, 20_000);
     let ends = begins + draws.log_between("flushes-last", 0, 1_000, 20_000);
@@ -92,7 +92,7 @@ fn flushes_every_record(scenario: &mut Scenario) {
 }
 
 /// A compacted topic gets another policy, and then a broker copies it from its beginning.
-fn compacted_then_deleted(draws: &Draws, scenario: &mut Scenario) {
+fn compacted_then_deleted(draws: &KeyedRng, scenario: &mut Scenario) {
     let topic = &mut scenario.topics[0];
     let compacts = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01"), ("segment.bytes", "1024")];
     topic.configs.extend(compacts.map(|(key, value)| (key.to_string(), value.to_string())));
@@ -100,7 +100,7 @@ fn compacted_then_deleted(draws: &Draws, scenario: &mut Scenario) {
     let name = topic.name.clone();
     scenario.workloads.retain(|workload| workload.kind != WorkloadKind::DeleteRecords);
     scenario.workloads.iter_mut().for_each(|workload| workload.keys = workload.keys.or(Some(12)));
-    let begins = draws.between("policy-at", 0, 10_000, returns::BEGINS_MAX);
+    let begins = draws.between("policy-at", 0, 10_000, outages::START_MS_MAX);
     scenario.timeline.push(operation(format!("set {name} cleanup.policy=delete"), begins));
     let id = draws.between("policy-copy", 0, 1, scenario.cluster.brokers as u64) as i32;
     scenario.timeline.push(fault("stop-and-replace-disk", id, begins + 2_000, 1_000));
@@ -109,70 +109,70 @@ fn compacted_then_deleted(draws: &Draws, scenario: &mut Scenario) {
     }
 }
 
-fn set(scenario: &mut Scenario, id: i32, name: &str, value: u64) {
+fn set_property(scenario: &mut Scenario, id: i32, name: &str, value: u64) {
     let properties = scenario.cluster.node_properties.entry(id.to_string()).or_default();
     properties.insert(name.into(), value.to_string());
 }
 
 /// One broker has another configuration than the others, in what each broker may decide for itself.
-fn uneven_properties(draws: &Draws, scenario: &mut Scenario) {
+fn uneven_properties(draws: &KeyedRng, scenario: &mut Scenario) {
     if !draws.chance("uneven", 0, 10) {
         return;
     }
     let id = draws.between("uneven-node", 0, 1, scenario.cluster.brokers as u64) as i32;
-    let settings = [
+    let configs = [
         ("log.segment.bytes", draws.log_between("uneven-segment", 0, 1_024, 262_144)),
         ("replica.lag.time.max.ms", draws.between("uneven-lag", 0, 1_000, 5_000)),
         ("broker.session.timeout.ms", draws.between("uneven-session", 0, 2_000, 4_000)),
         ("replica.fetch.wait.max.ms", draws.log_between("uneven-wait", 0, 10, 900)),
         ("log.retention.check.interval.ms", draws.log_between("uneven-retention-check", 0, 300, 3_000)),
     ];
-    for (nth, (name, value)) in settings.into_iter().enumerate() {
+    for (nth, (name, value)) in configs.into_iter().enumerate() {
         if draws.chance("uneven-setting", nth as u64, 60) {
-            set(scenario, id, name, value);
+            set_property(scenario, id, name, value);
         }
     }
 }
 
 /// Brokers with two log directories, of which some fail or are removed. Not where partitions move between brokers: a partition
 /// that leaves while its directory has failed, and comes back, would be found in two directories.
-fn directories(draws: &Draws, scenario: &mut Scenario) {
-    let moves = scenario.workloads.iter().any(|workload| workload.kind == WorkloadKind::Reassign);
-    if !moves && draws.chance("directories", 0, 15) {
+fn directories(draws: &KeyedRng, scenario: &mut Scenario) {
+    let reassigns = scenario.workloads.iter().any(|workload| workload.kind == WorkloadKind::Reassign);
+    if !reassigns && draws.chance("directories", 0, 15) {
         scenario.cluster.log_directories = 2;
-        steps(draws, scenario, "directories", &OF_DIRECTORIES);
+        steps(draws, scenario, "directories", &DIRECTORY_FAULTS);
     }
 }
 
 /// One to three faults of these kinds, each on any node.
-fn steps(draws: &Draws, scenario: &mut Scenario, what: &str, kinds: &[&str]) {
+fn steps(draws: &KeyedRng, scenario: &mut Scenario, what: &str, kinds: &[&str]) {
     let key = |part: &str| format!("{what}-{part}");
     let lasts_ms = scenario.lasts.0.as_millis() as u64;
     for step in 0..draws.between(&key("count"), 0, 1, 3) {
         let name = kinds[draws.draw(&key("kind"), step) as usize % kinds.len()];
         let kind = faults::find(name).expect("it is one of the faults");
-        let controllers_apart = OF_METADATA.contains(&name) && !scenario.cluster.combined;
-        let (first, count) = match controllers_apart {
+        let on_controller = METADATA_FAULTS.contains(&name) && !scenario.cluster.combined;
+        let (first, count) = match on_controller {
             true => (101, scenario.cluster.controllers),
             false => (1, scenario.cluster.brokers),
         };
         let node = |part| (first + (draws.draw(&key(part), step) % count as u64) as i32).to_string();
-        scenario.timeline.push(Step {
-            at: Some(Span::millis(draws.between(&key("at"), step, 2_000, lasts_ms.max(8_000) - 4_000))),
+        scenario.timeline.push(TimelineStep {
+            at: Some(TimeSpan::millis(draws.between(&key("at"), step, 2_000, lasts_ms.max(8_000) - 4_000))),
             fault: Some(name.into()),
             node: Some(node("node")),
             other: Some(node("other")),
-            lasts: Some(Span::millis(draws.log_between(&key("lasts"), step, 200, kind.lasts_ms_max))),
-            ..Step::default()
+            lasts: Some(TimeSpan::millis(draws.log_between(&key("lasts"), step, 200, kind.max_duration_ms))),
+            ..TimelineStep::default()
         });
     }
 }
 
 /// All nodes are stopped cleanly one after the other, and started again in another order.
-fn stop_all(draws: &Draws, scenario: &mut Scenario) {
+fn stop_all(draws: &KeyedRng, scenario: &mut Scenario) {
     let cluster = &scenario.cluster;
-    let apart = if cluster.combined { 0 } else { cluster.controllers };
-    let nodes: Vec<i32> = (1..=cluster.brokers).chain(101..101 + apart).collect();
+    let dedicated = if cluster.combined { 0 } else { cluster.controllers };
+    let nodes: Vec<i32> = (1..=cluster.brokers).chain(101..101 + dedicated).collect();
     let lasts_ms = scenario.lasts.0.as_millis() as u64;
     let begins = draws.between("stop-all-at", 0, 4_000, lasts_ms.max(20_000) - 16_000);
     let pause = draws.log_between("stop-all-pause", 0, 50, 1_500);
@@ -187,13 +187,13 @@ fn stop_all(draws: &Draws, scenario: &mut Scenario) {
 
 /// Fewer replicas become enough while a leader is cut off that has written more than the others have: it hears of that and of the next
 /// leader at once.
-fn lowered_min_isr(draws: &Draws, scenario: &mut Scenario) {
+fn lowered_min_isr(draws: &KeyedRng, scenario: &mut Scenario) {
     (scenario.cluster.combined, scenario.cluster.brokers) = (false, scenario.cluster.brokers.max(2));
     scenario.cluster.properties.insert("replica.lag.time.max.ms".into(), "1000".into());
     let topic = &mut scenario.topics[0];
     (topic.replicas, topic.min_insync_replicas) = (2, 2);
-    let (name, begins) = (topic.name.clone(), draws.between("lowered-at", 0, 4_000, returns::BEGINS_MAX));
-    let on_replica = |nth: u32, kind: &str, at| Step {
+    let (name, begins) = (topic.name.clone(), draws.between("lowered-at", 0, 4_000, outages::START_MS_MAX));
+    let on_replica = |nth: u32, kind: &str, at| TimelineStep {
         node: Some(format!("replica {nth} of {name}-0")),
         ..fault(kind, 0, at, 8_000)
     };
@@ -210,11 +210,11 @@ fn lowered_min_isr(draws: &Draws, scenario: &mut Scenario) {
 }
 
 /// A rolling change of `min.insync.replicas` has reached some nodes, and no topic has a value of its own.
-fn uneven_min_isr(draws: &Draws, scenario: &mut Scenario) {
+fn uneven_min_isr(draws: &KeyedRng, scenario: &mut Scenario) {
     scenario.topics.iter_mut().for_each(|topic| topic.min_insync_replicas = 0);
     let cluster = &scenario.cluster;
-    let apart = if cluster.combined { 0 } else { cluster.controllers };
-    for id in (1..=cluster.brokers).chain(101..101 + apart) {
-        set(scenario, id, "min.insync.replicas", draws.between("uneven-min-isr", id as u64, 1, 2));
+    let dedicated = if cluster.combined { 0 } else { cluster.controllers };
+    for id in (1..=cluster.brokers).chain(101..101 + dedicated) {
+        set_property(scenario, id, "min.insync.replicas", draws.between("uneven-min-isr", id as u64, 1, 2));
     }
 }

@@ -3,10 +3,10 @@
 //!
 //! Every draw has keys of its own, and the steps come after those of the other faults, which stay as they are.
 
-use super::{Draws, LASTS_MS, QUIET_MS};
+use super::{DURATION_MS, KeyedRng, QUIET_MS};
 use crate::{
     faults::{client_kill, hold},
-    scenario::{Scenario, Span, Step, Workload, WorkloadKind},
+    scenario::{Scenario, TimeSpan, TimelineStep, Workload, WorkloadKind},
 };
 
 /// The most times that clients crash in one run.
@@ -17,8 +17,8 @@ const HOLDS_MAX: u64 = 4;
 const HOLD_MS_MAX: u64 = 6_000;
 
 /// Changes a scenario that was drawn: adds the clients that misbehave.
-pub fn draw(draws: &Draws, scenario: &mut Scenario) {
-    scenario.workloads.extend(more(draws, &scenario.workloads));
+pub fn draw(draws: &KeyedRng, scenario: &mut Scenario) {
+    scenario.workloads.extend(extra(draws, &scenario.workloads));
     if scenario.workloads.iter().any(|workload| workload.kind == WorkloadKind::Raw) {
         let limit = draws.log_between("queued-bytes", 0, 65_536, 1 << 20);
         scenario.cluster.properties.insert("queued.max.request.bytes".into(), limit.to_string());
@@ -31,27 +31,27 @@ pub fn draw(draws: &Draws, scenario: &mut Scenario) {
 }
 
 /// Clients beside those of the other draws: one that speaks the protocol by hand, and some that outlive their topic.
-fn more(draws: &Draws, workloads: &[Workload]) -> Vec<Workload> {
+fn extra(draws: &KeyedRng, workloads: &[Workload]) -> Vec<Workload> {
     let first = &workloads[0];
-    let mut more = Vec::new();
+    let mut extra = Vec::new();
     if draws.chance("raw", 0, 20) {
-        more.push(Workload { kind: WorkloadKind::Raw, clients: 1, ..first.clone() });
+        extra.push(Workload { kind: WorkloadKind::Raw, clients: 1, ..first.clone() });
     }
     if let Some(recreate) = workloads.iter().find(|workload| workload.kind == WorkloadKind::Recreate) {
-        let like = Workload { topic: recreate.topic.clone(), clients: 1, ..first.clone() };
+        let template = Workload { topic: recreate.topic.clone(), clients: 1, ..first.clone() };
         if draws.chance("producer-outlives", 0, 50) {
-            more.push(Workload { kind: WorkloadKind::Produce, ..like.clone() });
+            extra.push(Workload { kind: WorkloadKind::Produce, ..template.clone() });
         }
         if draws.chance("group-outlives", 0, 50) {
-            more.push(Workload { kind: WorkloadKind::Group, clients: 2, ..like });
+            extra.push(Workload { kind: WorkloadKind::Group, clients: 2, ..template });
         }
     }
-    more
+    extra
 }
 
-fn options(draws: &Draws, nth: u64, workload: &mut Workload) {
+fn options(draws: &KeyedRng, nth: u64, workload: &mut Workload) {
     if draws.chance("metadata-age", nth, 60) {
-        workload.metadata_age = Some(Span::millis(draws.log_between("metadata-age-ms", nth, 1_000, 10_000)));
+        workload.metadata_age = Some(TimeSpan::millis(draws.log_between("metadata-age-ms", nth, 1_000, 10_000)));
     }
     let reads = matches!(workload.kind, WorkloadKind::Consume | WorkloadKind::Reread | WorkloadKind::Group);
     if reads && draws.chance("fetch-min-bytes", nth, 25) {
@@ -63,19 +63,19 @@ fn options(draws: &Draws, nth: u64, workload: &mut Workload) {
 }
 
 /// When clients crash, and for how long they are down.
-fn kills(draws: &Draws) -> Vec<Step> {
+fn kills(draws: &KeyedRng) -> Vec<TimelineStep> {
     let count =
         if draws.chance("client-kills", 0, 35) { draws.between("client-kills-are", 0, 1, KILLS_MAX) } else { 0 };
     let (least, most) = client_kill::KIND.strength.expect("the strength picks the client");
-    let kill = |nth| Step {
+    let kill = |nth| TimelineStep {
         strength: Some(draws.between("client-kill-whom", nth, least, most)),
-        ..step(draws, "client-kill", nth, client_kill::KIND.name, client_kill::KIND.lasts_ms_max)
+        ..step(draws, "client-kill", nth, client_kill::KIND.name, client_kill::KIND.max_duration_ms)
     };
     (0..count).map(kill).collect()
 }
 
 /// Which requests or responses are late, of a client or of a broker that any of its faults could hit.
-fn holds(draws: &Draws, scenario: &Scenario) -> Vec<Step> {
+fn holds(draws: &KeyedRng, scenario: &Scenario) -> Vec<TimelineStep> {
     let count =
         if draws.chance("late-messages", 0, 30) { draws.between("late-messages-are", 0, 1, HOLDS_MAX) } else { 0 };
     let clients: Vec<WorkloadKind> =
@@ -87,12 +87,12 @@ fn holds(draws: &Draws, scenario: &Scenario) -> Vec<Step> {
             let client = draws.draw("late-client", nth) as usize % clients.len();
             (format!("client {}", client + 1), apis_of(clients[client]))
         };
-        let fault = if draws.chance("late-requests", nth, 50) { hold::REQUESTS.name } else { hold::ANSWERS.name };
-        Step {
+        let fault = if draws.chance("late-requests", nth, 50) { hold::REQUESTS.name } else { hold::RESPONSES.name };
+        TimelineStep {
             node: Some(node),
             api: Some(apis[draws.draw("late-api", nth) as usize % apis.len()].into()),
             strength: Some(draws.log_between("late-by", nth, 50, HOLD_MS_MAX)),
-            ..step(draws, "late", nth, fault, hold::REQUESTS.lasts_ms_max)
+            ..step(draws, "late", nth, fault, hold::REQUESTS.max_duration_ms)
         }
     };
     (0..count).map(hold).collect()
@@ -124,8 +124,13 @@ fn apis_of(kind: WorkloadKind) -> &'static [&'static str] {
 }
 
 /// A fault at some time of the run. `key` tells its draws from others.
-fn step(draws: &Draws, key: &str, nth: u64, fault: &str, lasts_ms_max: u64) -> Step {
-    let at = draws.between(&format!("{key}-at"), nth, QUIET_MS, LASTS_MS - QUIET_MS);
+fn step(draws: &KeyedRng, key: &str, nth: u64, fault: &str, lasts_ms_max: u64) -> TimelineStep {
+    let at = draws.between(&format!("{key}-at"), nth, QUIET_MS, DURATION_MS - QUIET_MS);
     let lasts = draws.log_between(&format!("{key}-lasts"), nth, 200, lasts_ms_max);
-    Step { at: Some(Span::millis(at)), fault: Some(fault.into()), lasts: Some(Span::millis(lasts)), ..Step::default() }
+    TimelineStep {
+        at: Some(TimeSpan::millis(at)),
+        fault: Some(fault.into()),
+        lasts: Some(TimeSpan::millis(lasts)),
+        ..TimelineStep::default()
+    }
 }

@@ -1,15 +1,15 @@
 //! Pure. The dice of the swarm.
 
 /// A generator that is a function of the seed and of what is asked, so that one more question moves no other answer.
-pub struct Draws {
+pub struct KeyedRng {
     /// The seed.
     pub seed: u64,
 }
 
-impl Draws {
+impl KeyedRng {
     /// Any number.
-    pub fn draw(&self, what: &str, ordinal: u64) -> u64 {
-        let name = what
+    pub fn draw(&self, key: &str, ordinal: u64) -> u64 {
+        let name = crate::stable_keys::key(key)
             .bytes()
             .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3));
         mix(mix(self.seed ^ 0x9e37_79b9_7f4a_7c15)
@@ -18,20 +18,20 @@ impl Draws {
     }
 
     /// A number in a range, both ends included.
-    pub fn between(&self, what: &str, ordinal: u64, least: u64, most: u64) -> u64 {
-        least + self.draw(what, ordinal) % (most - least + 1)
+    pub fn between(&self, key: &str, ordinal: u64, least: u64, most: u64) -> u64 {
+        least + self.draw(key, ordinal) % (most - least + 1)
     }
 
     /// Log-uniform: as often between 1 and 10 as between 10 and 100.
-    pub fn log_between(&self, what: &str, ordinal: u64, least: u64, most: u64) -> u64 {
-        let fraction = (self.draw(what, ordinal) >> 11) as f64 / (1u64 << 53) as f64;
+    pub fn log_between(&self, key: &str, ordinal: u64, least: u64, most: u64) -> u64 {
+        let fraction = (self.draw(key, ordinal) >> 11) as f64 / (1u64 << 53) as f64;
         let (low, high) = ((least.max(1) as f64).ln(), (most.max(1) as f64).ln());
         ((low + (high - low) * fraction).exp().round() as u64).clamp(least, most)
     }
 
     /// Whether something happens that happens so often.
-    pub fn chance(&self, what: &str, ordinal: u64, percent: u64) -> bool {
-        self.draw(what, ordinal) % 100 < percent
+    pub fn chance(&self, key: &str, ordinal: u64, percent: u64) -> bool {
+        self.draw(key, ordinal) % 100 < percent
     }
 }
 

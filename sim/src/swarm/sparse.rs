@@ -1,25 +1,25 @@
 //! Pure. Draws runs of many virtual minutes in which little happens: what expires, is rolled by age, or is checked once in a while
 //! has its time there.
 
-use super::Draws;
-use crate::scenario::{Scenario, Span, Step};
+use super::KeyedRng;
+use crate::scenario::{Scenario, TimeSpan, TimelineStep};
 
 /// So many seeds of a hundred are sparse.
-const SPARSE: u64 = 4;
+const SPARSE_PERCENT: u64 = 4;
 
 /// Stretches the scenario of a sparse seed: everything comes as much later as there are fewer records.
-pub fn stretch(draws: &Draws, scenario: &mut Scenario) {
-    if draws.chance("sparse", 0, SPARSE) {
-        by(draws.log_between("sparse-by", 0, 4, 40), scenario);
+pub fn stretch(draws: &KeyedRng, scenario: &mut Scenario) {
+    if draws.chance("sparse", 0, SPARSE_PERCENT) {
+        stretch_by(draws.log_between("sparse-by", 0, 4, 40), scenario);
     }
 }
 
-fn by(times: u64, scenario: &mut Scenario) {
-    let later = |span: &mut Span| *span = Span::millis(span.0.as_millis() as u64 * times);
+fn stretch_by(factor: u64, scenario: &mut Scenario) {
+    let later = |span: &mut TimeSpan| *span = TimeSpan::millis(span.0.as_millis() as u64 * factor);
     later(&mut scenario.lasts);
-    scenario.timeline.iter_mut().filter_map(|step: &mut Step| step.at.as_mut()).for_each(later);
+    scenario.timeline.iter_mut().filter_map(|step: &mut TimelineStep| step.at.as_mut()).for_each(later);
     for workload in &mut scenario.workloads {
-        workload.rate_per_s = (workload.rate_per_s / times as u32).max(1);
+        workload.rate_per_s = (workload.rate_per_s / factor as u32).max(1);
     }
 }
 
@@ -28,9 +28,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sparse_run_has_the_same_faults_over_many_minutes() {
+    fn stretching_scales_duration_and_rates_and_keeps_all_steps() {
         let (dense, mut sparse) = (super::super::scenario(3), super::super::scenario(3));
-        by(40, &mut sparse);
+        stretch_by(40, &mut sparse);
         assert_eq!(sparse.lasts.0, dense.lasts.0 * 40);
         assert_eq!(sparse.timeline.len(), dense.timeline.len());
         assert!(sparse.timeline.iter().all(|step| step.at.is_none_or(|at| at.0 < sparse.lasts.0)));

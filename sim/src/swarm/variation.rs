@@ -4,35 +4,36 @@
 //! A story is kept because four things that happened in the right order were dangerous once. Dice seldom throw those four
 //! again, and what was mended there breaks next beside it. So fuzzers start from a corpus, and so does this.
 
-use super::{Draws, has_group, timeline};
+use super::{KeyedRng, has_group, timeline};
 use crate::{
     faults,
-    scenario::{Expect, Scenario, Span, Step},
+    scenario::{Expect, Scenario, TimeSpan, TimelineStep},
     token::SCENARIOS,
 };
 use std::time::Duration;
 
 /// Stories that a program has made out of a failing seed vary nothing but that seed.
-const MADE: &str = "regressions/";
+const GENERATED: &str = "regressions/";
 /// Steps that a story borrows from the swarm, at most.
 const BORROWED_MAX: u64 = 3;
 
 /// The variation that a seed draws.
-pub fn scenario(draws: &Draws) -> Scenario {
-    let stories = SCENARIOS.iter().filter(|(name, _)| !name.starts_with(MADE));
+pub fn scenario(draws: &KeyedRng) -> Scenario {
+    let corpus = SCENARIOS.iter().filter(|(name, _)| !name.starts_with(GENERATED));
     // Each story bids for the seed, so that one story more moves only the seeds that it gets.
-    let most = stories.max_by_key(|(name, _)| draws.draw(name, 0));
+    let most = corpus.max_by_key(|(name, _)| draws.draw(name, 0));
     let (name, text) = most.expect("there are kept stories");
-    let story = Scenario::parse(text).expect("a kept story is valid");
-    let steps = story.timeline.iter().enumerate();
-    let mut timeline: Vec<Step> = steps.filter_map(|(nth, step)| vary(draws, nth as u64, step, &story)).collect();
+    let base = Scenario::parse(text).expect("a kept story is valid");
+    let steps = base.timeline.iter().enumerate();
+    let mut timeline: Vec<TimelineStep> =
+        steps.filter_map(|(nth, step)| vary(draws, nth as u64, step, &base)).collect();
     if draws.chance("borrow", 0, 50) {
-        let theirs = self::timeline(draws, story.cluster.brokers, has_group(&story.workloads));
-        let first = draws.draw("borrow-first", 0) as usize % theirs.len().max(1);
+        let random = self::timeline(draws, base.cluster.brokers, has_group(&base.workloads));
+        let first = draws.draw("borrow-first", 0) as usize % random.len().max(1);
         let count = draws.between("borrow-count", 0, 1, BORROWED_MAX) as usize;
-        timeline.extend(theirs.into_iter().skip(first).take(count).filter(|step| step.at < Some(story.lasts)));
+        timeline.extend(random.into_iter().skip(first).take(count).filter(|step| step.at < Some(base.lasts)));
     }
-    let mut workloads = story.workloads;
+    let mut workloads = base.workloads;
     for (nth, workload) in workloads.iter_mut().enumerate() {
         let rate = u64::from(workload.rate_per_s);
         workload.rate_per_s = draws.log_between("varied-rate", nth as u64, rate.div_ceil(2), rate * 2) as u32;
@@ -45,12 +46,12 @@ pub fn scenario(draws: &Draws) -> Scenario {
         workloads,
         // What the story expects it need not expect of its variations; every invariant holds of them.
         expect: Expect::default(),
-        ..story
+        ..base
     }
 }
 
 /// A step as it might have been, or none.
-fn vary(draws: &Draws, nth: u64, step: &Step, story: &Scenario) -> Option<Step> {
+fn vary(draws: &KeyedRng, nth: u64, step: &TimelineStep, base: &Scenario) -> Option<TimelineStep> {
     if draws.chance("forgotten", nth, 8) {
         return None;
     }
@@ -58,15 +59,15 @@ fn vary(draws: &Draws, nth: u64, step: &Step, story: &Scenario) -> Option<Step> 
     // A seed hurries everything a little, or moves it a lot.
     let shift_ms = draws.log_between("shift-most", 0, 20, 3_000);
     let later = Duration::from_millis(draws.between("shift", nth, 0, 2 * shift_ms));
-    let shifted = |at: Span| Span((at.0 + later).saturating_sub(Duration::from_millis(shift_ms)));
+    let shifted = |at: TimeSpan| TimeSpan((at.0 + later).saturating_sub(Duration::from_millis(shift_ms)));
     varied.at = step.at.map(shifted);
     varied.after = step.after.map(shifted);
     if let Some(lasts) = step.lasts.filter(|_| draws.chance("other-length", nth, 50)) {
         let millis = lasts.0.as_millis() as u64;
-        varied.lasts = Some(Span::millis(draws.log_between("length", nth, (millis / 2).max(1), millis * 2)));
+        varied.lasts = Some(TimeSpan::millis(draws.log_between("length", nth, (millis / 2).max(1), millis * 2)));
     }
     if step.fault.is_some() && draws.chance("other-node", nth, 8) {
-        varied.node = Some(draws.between("other-node-is", nth, 1, story.cluster.brokers as u64).to_string());
+        varied.node = Some(draws.between("other-node-is", nth, 1, base.cluster.brokers as u64).to_string());
     }
     let strengths = step.fault.as_ref().and_then(|kind| faults::find(kind)).and_then(|kind| kind.strength);
     if let Some((least, most)) = strengths.filter(|_| draws.chance("other-strength", nth, 30)) {
@@ -81,19 +82,19 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_story_that_somebody_wrote_is_varied_and_no_other() {
-        let varied: BTreeSet<String> = (0..600).map(|seed| scenario(&Draws { seed }).title).collect();
+    fn variations_cover_exactly_all_handwritten_scenarios() {
+        let varied: BTreeSet<String> = (0..600).map(|seed| scenario(&KeyedRng { seed }).title).collect();
         for (name, _) in SCENARIOS {
             let is_varied = varied.iter().any(|title| title.contains(&format!(" {name} ")));
-            assert_eq!(is_varied, !name.starts_with(MADE), "{name}");
+            assert_eq!(is_varied, !name.starts_with(GENERATED), "{name}");
         }
     }
 
     #[test]
-    fn a_variation_is_a_scenario_that_differs_from_its_story_and_from_the_others() {
+    fn variations_round_trip_through_toml_and_have_distinct_timelines() {
         let mut files = BTreeSet::new();
         for seed in 0..200 {
-            let varied = scenario(&Draws { seed });
+            let varied = scenario(&KeyedRng { seed });
             assert_eq!(Scenario::parse(&varied.to_toml()).expect("a variation's own file"), varied);
             files.insert(format!("{:?}", varied.timeline));
         }

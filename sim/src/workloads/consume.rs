@@ -1,6 +1,6 @@
 //! Reads all partitions of a topic from the beginning, and goes on reading.
 
-use super::{failed, polled};
+use super::{emit_polled, on_poll_error};
 use crate::scenario::Workload;
 use client::{
     PartitionName,
@@ -12,12 +12,13 @@ use runtime::sync::Shutdown;
 use std::time::Duration;
 
 pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, reader: u32, stopping: Shutdown) {
-    let options = ConsumerOptions { bytes_min: workload.fetch_min_bytes.unwrap_or(1), ..ConsumerOptions::default() };
+    let options =
+        ConsumerOptions { fetch_min_bytes: workload.fetch_min_bytes.unwrap_or(1), ..ConsumerOptions::default() };
     let consumer = Consumer::new(cluster.clone(), options);
     let mut assigned = 0;
     while !stopping.is_requested() {
         // An operator may have added some.
-        let known = cluster.known_topic(&workload.topic).map_or(0, |topic| topic.partitions.len() as i32);
+        let known = cluster.cached_topic(&workload.topic).map_or(0, |topic| topic.partitions.len() as i32);
         let wanted = partitions.max(known).max(assigned);
         if wanted > assigned {
             let all = (0..wanted).map(|partition| PartitionName::new(&workload.topic, PartitionIndex(partition)));
@@ -29,9 +30,9 @@ pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, 
             assigned = wanted;
         }
         match consumer.poll(Duration::from_millis(500)).await {
-            Ok(records) => records.iter().for_each(|record| polled(record, reader)),
+            Ok(records) => records.iter().for_each(|record| emit_polled(record, reader)),
             // A truncation is what the checkers look for in what was read.
-            Err(error) => failed(&cluster, &consumer, &error).await,
+            Err(error) => on_poll_error(&cluster, &consumer, &error).await,
         }
     }
 }

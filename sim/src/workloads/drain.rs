@@ -1,11 +1,11 @@
 //! The end of every story: nothing grows old any more, each partition takes one more record with acks=all, and is then read
 //! from the beginning to it.
 
-use super::{ADMIN_TIMEOUT, failed, polled, seen};
-use crate::event::{ClientEvent, NamedPartition, Tag};
+use super::{ADMIN_TIMEOUT, emit_polled, on_poll_error, with_topic_id};
+use crate::event::{ClientEvent, NamedPartition, RecordTag};
 use client::{
     PartitionName,
-    admin::{Admin, ConfigChange, ConfigResource},
+    admin::{Admin, AlterConfigOp, ConfigResource},
     cluster::Cluster,
     consumer::{Consumer, ConsumerOptions},
     producer::{Producer, ProducerOptions, ProducerRecord},
@@ -15,7 +15,7 @@ use runtime::{observe, time};
 use std::{collections::BTreeMap, time::Duration};
 
 /// How long brokers may take to hear that nothing grows old any more.
-const SETTINGS_ARRIVE_WITHIN: Duration = Duration::from_secs(1);
+const CONFIG_PROPAGATION: Duration = Duration::from_secs(1);
 
 /// `topics` are those that keep their records for a while only; what is `lost` takes no new record.
 pub(super) async fn run(
@@ -27,7 +27,7 @@ pub(super) async fn run(
     // A broker that loses its controller in the middle says that it does not know: then it is asked again.
     let deadline = time::now() + ADMIN_TIMEOUT;
     while !topics.is_empty() {
-        match keep_everything(&cluster, topics.clone()).await {
+        match disable_retention(&cluster, topics.clone()).await {
             Ok(()) => break,
             Err(error) if time::now() >= deadline => return Err(error),
             Err(_) => time::sleep(Duration::from_millis(200)).await,
@@ -36,8 +36,8 @@ pub(super) async fn run(
     let producer = Producer::new(cluster.clone(), ProducerOptions::default());
     let mut ends: BTreeMap<PartitionName, Offset> = BTreeMap::new();
     for (operation, partition) in partitions.iter().filter(|name| !lost.contains(name)).enumerate() {
-        let tag = Tag { writer: Tag::DRAIN_WRITER, operation: operation as u64 };
-        let to = seen(&cluster, partition.clone());
+        let tag = RecordTag { writer: RecordTag::DRAIN_WRITER, operation: operation as u64 };
+        let to = with_topic_id(&cluster, partition.clone());
         observe::emit(|| ClientEvent::SendInvoked { to, tag, safe: true, keyed: None });
         // Where records are kept by their keys, one has to have a key.
         let record = ProducerRecord::value(tag.to_value().to_vec()).with_key(&b"drain"[..]);
@@ -58,25 +58,25 @@ pub(super) async fn run(
         match consumer.poll(Duration::from_millis(500)).await {
             Ok(records) => {
                 for record in records {
-                    polled(&record, ClientEvent::DRAIN);
+                    emit_polled(&record, ClientEvent::DRAIN);
                     let partition = PartitionName { topic: record.topic, partition: record.partition };
                     if ends.get(&partition).is_some_and(|end| *end <= record.offset) {
                         ends.remove(&partition);
                     }
                 }
             }
-            Err(error) => failed(&cluster, &consumer, &error).await,
+            Err(error) => on_poll_error(&cluster, &consumer, &error).await,
         }
     }
     Ok(())
 }
 
 /// What is there now is to be read, so retention ends.
-async fn keep_everything(cluster: &Cluster, topics: Vec<String>) -> Result<(), String> {
-    let for_ever = ["retention.ms", "retention.bytes"].map(|key| (key.to_string(), ConfigChange::Set("-1".into())));
-    let changes = topics.into_iter().map(|topic| (ConfigResource::Topic(topic), for_ever.iter().cloned().collect()));
+async fn disable_retention(cluster: &Cluster, topics: Vec<String>) -> Result<(), String> {
+    let unlimited = ["retention.ms", "retention.bytes"].map(|key| (key.to_string(), AlterConfigOp::Set("-1".into())));
+    let changes = topics.into_iter().map(|topic| (ConfigResource::Topic(topic), unlimited.iter().cloned().collect()));
     let changes: BTreeMap<ConfigResource, _> = changes.collect();
-    let altered = Admin::new(cluster.clone(), ADMIN_TIMEOUT).alter_configs(&changes, false).await;
+    let altered = Admin::new(cluster.clone(), ADMIN_TIMEOUT).incremental_alter_configs(&changes, false).await;
     match altered
         .map_err(|error| error.to_string())?
         .into_iter()
@@ -84,7 +84,7 @@ async fn keep_everything(cluster: &Cluster, topics: Vec<String>) -> Result<(), S
     {
         Some((topic, error)) => Err(format!("the settings of {topic:?}: {error}")),
         None => {
-            time::sleep(SETTINGS_ARRIVE_WITHIN).await;
+            time::sleep(CONFIG_PROPAGATION).await;
             Ok(())
         }
     }

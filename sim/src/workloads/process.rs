@@ -1,7 +1,7 @@
 //! A client as a process that can be killed and started again, and the operations that it leaves without an outcome.
 
-use super::Program;
-use crate::event::{ClientEvent, Member, MemberDid, MemberEvent, NamedPartition, Tag};
+use super::ClientProgram;
+use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition, RecordTag};
 use runtime::{observe, sync::Lock};
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -9,72 +9,72 @@ use std::{collections::BTreeMap, sync::Arc};
 const RANK: u8 = 95;
 
 /// A client of a scenario.
-pub struct Client {
+pub struct WorkloadClient {
     /// The program of a new process. Each process is another writer and reader.
-    program: Box<dyn Fn() -> Program + Send>,
-    open: OpenOperations,
+    program: Box<dyn Fn() -> ClientProgram + Send>,
+    pending: PendingOperations,
     /// Whether its process may be killed.
     pub may_be_killed: bool,
 }
 
-impl Client {
+impl WorkloadClient {
     pub(super) fn new(
         may_be_killed: bool,
-        open: OpenOperations,
-        program: impl Fn() -> Program + Send + 'static,
+        pending: PendingOperations,
+        program: impl Fn() -> ClientProgram + Send + 'static,
     ) -> Self {
-        Self { program: Box::new(program), open, may_be_killed }
+        Self { program: Box::new(program), pending, may_be_killed }
     }
 
     /// The program of a new process.
-    pub fn start(&self) -> Program {
+    pub fn start(&self) -> ClientProgram {
         (self.program)()
     }
 
     /// Records the outcome of what the process had begun when it was killed.
-    pub fn killed(&self) {
+    pub fn on_killed(&self) {
         let (sent, member) = {
-            let mut open = self.open.0.lock();
-            (std::mem::take(&mut open.sent), open.member.take())
+            let mut pending = self.pending.0.lock();
+            (std::mem::take(&mut pending.sent), pending.member.take())
         };
         for (tag, to) in sent {
             observe::emit(|| ClientEvent::SendUnknown { to, tag });
         }
         if let Some(member) = member {
-            observe::emit(|| MemberEvent { member, what: MemberDid::Ended });
+            observe::emit(|| MemberEvent { member, action: MemberAction::Ended });
         }
     }
 }
 
 /// The operations of a client that have no outcome yet.
 #[derive(Clone)]
-pub struct OpenOperations(Arc<Lock<Open>>);
+pub struct PendingOperations(Arc<Lock<Pending>>);
 
 #[derive(Default)]
-struct Open {
-    sent: BTreeMap<Tag, NamedPartition>,
-    member: Option<Member>,
+struct Pending {
+    sent: BTreeMap<RecordTag, NamedPartition>,
+    member: Option<GroupMember>,
 }
 
-impl Default for OpenOperations {
+impl Default for PendingOperations {
     fn default() -> Self {
-        Self(Arc::new(Lock::new(RANK, Open::default())))
+        Self(Arc::new(Lock::new(RANK, Pending::default())))
     }
 }
 
-impl OpenOperations {
+impl PendingOperations {
     /// A record is sent.
-    pub fn send(&self, tag: Tag, to: &NamedPartition) {
+    pub fn send(&self, tag: RecordTag, to: &NamedPartition) {
         self.0.lock().sent.insert(tag, to.clone());
     }
 
     /// The outcome of a record is known, or known to be unknown.
-    pub fn settle(&self, tag: Tag) {
+    pub fn complete(&self, tag: RecordTag) {
         self.0.lock().sent.remove(&tag);
     }
 
     /// The client becomes this member of a group, or leaves it.
-    pub fn join(&self, member: Option<&Member>) {
+    pub fn set_member(&self, member: Option<&GroupMember>) {
         self.0.lock().member = member.cloned();
     }
 }

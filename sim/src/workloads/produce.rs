@@ -1,8 +1,8 @@
 //! Writes tagged records to the partitions of a topic in turn, at a rate, and tells what became of each.
 
-use super::{TAG_HEADER, process::OpenOperations, seen};
+use super::{TAG_HEADER, process::PendingOperations, with_topic_id};
 use crate::{
-    event::{ClientEvent, Keyed, NamedPartition, Tag},
+    event::{ClientEvent, NamedPartition, RecordKey, RecordTag},
     scenario::{Acks, Workload},
 };
 use client::{
@@ -10,7 +10,7 @@ use client::{
     cluster::Cluster,
     producer::{self, ProduceErrorKind, Producer, ProducerOptions, ProducerRecord},
 };
-use protocol::{ids::PartitionIndex, record_batch::Header};
+use protocol::{ids::PartitionIndex, record_batch::RecordHeader};
 use runtime::{observe, sync::Shutdown, task, time};
 use std::time::Duration;
 
@@ -23,11 +23,11 @@ pub(super) async fn run(
     cluster: Cluster,
     workload: &Workload,
     partitions: i32,
-    (writer, open): (u32, OpenOperations),
+    (writer, pending): (u32, PendingOperations),
     stopping: Shutdown,
 ) {
-    let is_kept = workload.acks == Acks::All;
-    let safe = is_kept && workload.idempotent;
+    let is_acks_all = workload.acks == Acks::All;
+    let safe = is_acks_all && workload.idempotent;
     let delivery_timeout = workload.gives_up.map_or(DELIVERY_TIMEOUT, |span| span.0);
     let options = ProducerOptions {
         acks: match workload.acks {
@@ -47,21 +47,21 @@ pub(super) async fn run(
             break;
         }
         // Whoever hears of partitions that an operator has added writes to them too.
-        let known = cluster.known_topic(&workload.topic).map_or(0, |topic| topic.partitions.len() as i32);
+        let known = cluster.cached_topic(&workload.topic).map_or(0, |topic| topic.partitions.len() as i32);
         let partitions = partitions.max(known);
         let partition = PartitionIndex((operation % partitions as u64) as i32);
-        let to = seen(&cluster, PartitionName::new(&workload.topic, partition));
-        let tag = Tag { writer, operation };
-        let keyed = workload.keys.map(|keys| Keyed::of(tag, keys));
+        let to = with_topic_id(&cluster, PartitionName::new(&workload.topic, partition));
+        let tag = RecordTag { writer, operation };
+        let keyed = workload.keys.map(|keys| RecordKey::from_tag(tag, keys));
         observe::emit(|| ClientEvent::SendInvoked { to: to.clone(), tag, safe, keyed });
-        open.send(tag, &to);
+        pending.send(tag, &to);
         let record = record(tag, keyed);
         match producer.enqueue(&workload.topic, Some(partition), record).await {
-            Ok(delivery) if workload.waits => settle(to, tag, is_kept, delivery, open.clone()).await,
-            Ok(delivery) => drop(task::spawn(settle(to, tag, is_kept, delivery, open.clone()))),
+            Ok(delivery) if workload.waits => await_outcome(to, tag, is_acks_all, delivery, pending.clone()).await,
+            Ok(delivery) => drop(task::spawn(await_outcome(to, tag, is_acks_all, delivery, pending.clone()))),
             Err(error) => {
-                open.settle(tag);
-                ended(&to, tag, &error);
+                pending.complete(tag);
+                emit_failure(&to, tag, &error);
             }
         }
         runtime::select! {
@@ -75,33 +75,41 @@ pub(super) async fn run(
 }
 
 /// The record of a tag. One that deletes its key has no value to say whose it is.
-fn record(tag: Tag, keyed: Option<Keyed>) -> ProducerRecord {
+fn record(tag: RecordTag, keyed: Option<RecordKey>) -> ProducerRecord {
     let value = tag.to_value().to_vec();
     match keyed {
         None => ProducerRecord::value(value),
-        Some(Keyed { key, deletes: false }) => ProducerRecord::value(value).with_key(key.to_be_bytes().to_vec()),
-        Some(Keyed { key, deletes: true }) => {
-            let tag = Header { key: TAG_HEADER.into(), value: Some(value.into()) };
+        Some(RecordKey { key, is_tombstone: false }) => {
+            ProducerRecord::value(value).with_key(key.to_be_bytes().to_vec())
+        }
+        Some(RecordKey { key, is_tombstone: true }) => {
+            let tag = RecordHeader { key: TAG_HEADER.into(), value: Some(value.into()) };
             ProducerRecord { headers: vec![tag], ..ProducerRecord::default() }.with_key(key.to_be_bytes().to_vec())
         }
     }
 }
 
-async fn settle(to: NamedPartition, tag: Tag, safe: bool, delivery: producer::Delivery, open: OpenOperations) {
+async fn await_outcome(
+    to: NamedPartition,
+    tag: RecordTag,
+    safe: bool,
+    delivery: producer::FutureRecordMetadata,
+    pending: PendingOperations,
+) {
     let outcome = delivery.await;
-    open.settle(tag);
+    pending.complete(tag);
     match outcome {
         Ok(metadata) => {
             let (to, offset) = (NamedPartition { topic_id: metadata.topic_id, ..to }, metadata.offset);
             observe::emit(|| ClientEvent::SendAcknowledged { to, tag, offset, safe });
         }
-        Err(error) => ended(&to, tag, &error),
+        Err(error) => emit_failure(&to, tag, &error),
     }
 }
 
-fn ended(to: &NamedPartition, tag: Tag, error: &producer::ProduceError) {
+fn emit_failure(to: &NamedPartition, tag: RecordTag, error: &producer::ProduceError) {
     observe::emit(|| match error.kind {
-        ProduceErrorKind::Refused => ClientEvent::SendRefused { to: to.clone(), tag, error: error.to_string() },
+        ProduceErrorKind::Rejected => ClientEvent::SendRejected { to: to.clone(), tag, error: error.to_string() },
         ProduceErrorKind::Unknown => ClientEvent::SendUnknown { to: to.clone(), tag },
     });
 }

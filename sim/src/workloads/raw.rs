@@ -26,9 +26,9 @@ use std::{collections::VecDeque, time::Duration};
 /// The pause between two requests, in milliseconds.
 const PAUSE_MS: std::ops::Range<u64> = 100..1_500;
 /// How long it waits for a reply, and for metadata.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// How many connections it keeps without finishing a request or reading a response; the oldest one goes first.
-const KEPT_MAX: usize = 12;
+const CONNECTIONS_MAX: usize = 12;
 /// The largest response that it reads.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 /// How many groups an admin client may well ask for at once.
@@ -50,8 +50,8 @@ const CLIENT_ID: &str = "raw";
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
 pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, stopping: Shutdown) {
-    let raw = Raw { cluster };
-    let mut kept = VecDeque::new();
+    let raw = RawClient { cluster };
+    let mut connections = VecDeque::new();
     loop {
         runtime::select! {
             () = stopping.requested() => return,
@@ -60,24 +60,24 @@ pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, 
         let partition = PartitionIndex(rand::range(0..partitions as u64) as i32);
         let name = PartitionName::new(&workload.topic, partition);
         match rand::range(0..10) {
-            0 => kept.extend(raw.leave_idle(&name).await),
-            1 | 2 => kept.extend(raw.leave_unfinished(&name).await),
-            3 => kept.extend(raw.leave_unread(&name).await),
-            _ => raw.ask(&name).await,
+            0 => connections.extend(raw.leave_idle(&name).await),
+            1 | 2 => connections.extend(raw.leave_unfinished(&name).await),
+            3 => connections.extend(raw.leave_unread(&name).await),
+            _ => raw.send_random(&name).await,
         }
-        while kept.len() > KEPT_MAX {
-            kept.pop_front();
+        while connections.len() > CONNECTIONS_MAX {
+            connections.pop_front();
         }
     }
 }
 
-struct Raw {
+struct RawClient {
     cluster: Cluster,
 }
 
-impl Raw {
+impl RawClient {
     /// Sends a request that has to be refused, and records the reply.
-    async fn ask(&self, name: &PartitionName) {
+    async fn send_random(&self, name: &PartitionName) {
         let request = Self::draw();
         let at = match request {
             RawRequest::ToInternalTopic { .. } => PartitionName::new(INTERNAL_TOPIC, PartitionIndex(0)),
@@ -85,12 +85,12 @@ impl Raw {
         };
         self.cluster.track(&at.topic);
         let Some(address) = self.leader(&at).await else { return };
-        let at = super::seen(&self.cluster, at);
+        let at = super::with_topic_id(&self.cluster, at);
         observe::emit(|| ClientEvent::RawSent { at: at.clone(), request });
         let exchange = || async {
-            match time::timeout(PATIENCE, exchange(&address, &at, request)).await {
+            match time::timeout(TIMEOUT, exchange(&address, &at, request)).await {
                 Ok(reply) => reply.unwrap_or(RawReply::Unknown),
-                Err(_) => RawReply::Silent,
+                Err(_) => RawReply::TimedOut,
             }
         };
         let mut reply = exchange().await;
@@ -104,26 +104,26 @@ impl Raw {
     fn draw() -> RawRequest {
         let one_of = |all: &[BadBatch]| RawRequest::Batch(all[rand::range(0..all.len() as u64) as usize]);
         match rand::range(0..8) {
-            0 | 1 => one_of(&BadBatch::INSIDE),
+            0 | 1 => one_of(&BadBatch::RECORD_DEFECTS),
             2 => RawRequest::ToInternalTopic { as_admin: true },
             3 => RawRequest::ManyGroups(MANY_GROUPS),
             4 => RawRequest::ToInternalTopic { as_admin: false },
             5 => RawRequest::FirstSequence,
-            6 => RawRequest::AbsurdCount,
-            _ => one_of(&BadBatch::OUTSIDE),
+            6 => RawRequest::OversizedCount,
+            _ => one_of(&BadBatch::HEADER_DEFECTS),
         }
     }
 
     /// Where the leader of a partition listens.
     async fn leader(&self, name: &PartitionName) -> Option<String> {
-        self.cluster.topic(&name.topic, PATIENCE).await.ok()?;
+        self.cluster.topic(&name.topic, TIMEOUT).await.ok()?;
         let leader = self.cluster.leader(name)?;
         self.cluster.view().brokers().get(&leader.broker).map(|broker| broker.endpoint())
     }
 
     async fn connect(&self, name: &PartitionName) -> Option<Stream> {
         let address = self.leader(name).await?;
-        time::timeout(PATIENCE, Stream::connect(&address)).await.ok()?.ok()
+        time::timeout(TIMEOUT, Stream::connect(&address)).await.ok()?.ok()
     }
 
     async fn leave_idle(&self, name: &PartitionName) -> Option<Stream> {
@@ -159,42 +159,42 @@ async fn exchange(address: &str, at: &NamedPartition, request: RawRequest) -> Op
         RawRequest::Batch(bad) => {
             let mut noise = [0; 64];
             rand::fill(&mut noise);
-            is_served(&mut stream).await?;
-            match produce(&mut stream, CLIENT_ID, at, batches::bad(bad, now, &noise)).await {
+            ping(&mut stream).await?;
+            match produce(&mut stream, CLIENT_ID, at, batches::invalid_batch(bad, now, &noise)).await {
                 Some(reply) => Some(reply),
-                None => closed(address).await,
+                None => confirm_closed(address).await,
             }
         }
         RawRequest::ToInternalTopic { as_admin } => {
             let client_id = if as_admin { ADMIN_CLIENT_ID } else { CLIENT_ID };
-            let batch = sound(now, ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
-            is_served(&mut stream).await?;
+            let batch = valid_batch(now, ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
+            ping(&mut stream).await?;
             match produce(&mut stream, client_id, at, batch).await {
                 Some(reply) => Some(reply),
-                None => closed(address).await,
+                None => confirm_closed(address).await,
             }
         }
         RawRequest::FirstSequence => {
-            let wanted = InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(-1);
-            let given = call(&mut stream, CLIENT_ID, INIT_PRODUCER_ID, &wanted).await?;
-            let (id, epoch) = (ProducerId(given.producer_id.0), ProducerEpoch(given.producer_epoch));
-            if given.error_code != 0 {
+            let request = InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(-1);
+            let response = call(&mut stream, CLIENT_ID, INIT_PRODUCER_ID, &request).await?;
+            let (id, epoch) = (ProducerId(response.producer_id.0), ProducerEpoch(response.producer_epoch));
+            if response.error_code != 0 {
                 return None;
             }
-            produce(&mut stream, CLIENT_ID, at, sound(now, id, epoch, Sequence(7))).await
+            produce(&mut stream, CLIENT_ID, at, valid_batch(now, id, epoch, Sequence(7))).await
         }
         RawRequest::ManyGroups(count) => {
             let names = (0..count).map(|group| StrBytes::from_string(format!("group-{group}"))).collect();
-            let wanted = FindCoordinatorRequest::default().with_key_type(0).with_coordinator_keys(names);
+            let request = FindCoordinatorRequest::default().with_key_type(0).with_coordinator_keys(names);
             // A broker that dies closes the connection too: this one answers before and after.
-            is_served(&mut stream).await?;
-            if let Some(found) = call(&mut stream, CLIENT_ID, FIND_COORDINATOR, &wanted).await {
+            ping(&mut stream).await?;
+            if let Some(found) = call(&mut stream, CLIENT_ID, FIND_COORDINATOR, &request).await {
                 let code = found.coordinators.first().map_or(0, |first| first.error_code);
                 return Some(reply(code, 0));
             }
-            closed(address).await
+            confirm_closed(address).await
         }
-        RawRequest::AbsurdCount => {
+        RawRequest::OversizedCount => {
             let mut frame = encode_request(1, Some(CLIENT_ID), METADATA, &MetadataRequest::default()).ok()?;
             // The count of topics is a compact one, the byte after the header; five bytes make it the largest that there is.
             let count_at = frame.len() - 5;
@@ -205,25 +205,25 @@ async fn exchange(address: &str, at: &NamedPartition, request: RawRequest) -> Op
             let length = frame.len() as i32 - 4;
             frame[..4].copy_from_slice(&length.to_be_bytes());
             send(&mut stream, &frame).await?;
-            let answered = receive(&mut stream).await.is_some();
-            Some(if answered { RawReply::Refused(ErrorCode::InvalidRequest) } else { RawReply::Closed })
+            let responded = receive(&mut stream).await.is_some();
+            Some(if responded { RawReply::Rejected(ErrorCode::InvalidRequest) } else { RawReply::Closed })
         }
     }
 }
 
 /// The reply of a broker that did not answer and closed the connection, and serves others still.
-async fn closed(address: &str) -> Option<RawReply> {
-    is_served(&mut Stream::connect(address).await.ok()?).await?;
+async fn confirm_closed(address: &str) -> Option<RawReply> {
+    ping(&mut Stream::connect(address).await.ok()?).await?;
     Some(RawReply::Closed)
 }
 
 /// Whether the broker answers a harmless request.
-async fn is_served(stream: &mut Stream) -> Option<()> {
+async fn ping(stream: &mut Stream) -> Option<()> {
     call(stream, CLIENT_ID, API_VERSIONS, &ApiVersionsRequest::default()).await.map(drop)
 }
 
 /// A batch with one record that nothing is wrong with.
-fn sound(now: WallMillis, id: ProducerId, epoch: ProducerEpoch, sequence: Sequence) -> Bytes {
+fn valid_batch(now: WallMillis, id: ProducerId, epoch: ProducerEpoch, sequence: Sequence) -> Bytes {
     let mut batch = BatchBuilder::new(protocol::compression::Compression::None);
     batch.push(now, Some(b"raw"), Some(b"written by hand"), &[]);
     batch.finish(id, epoch, sequence)
@@ -242,7 +242,7 @@ async fn produce(stream: &mut Stream, client_id: &str, at: &NamedPartition, batc
 fn reply(code: i16, offset: i64) -> RawReply {
     match ErrorCode::from_code(code) {
         Some(ErrorCode::None) => RawReply::Accepted(Offset(offset)),
-        other => RawReply::Refused(other.unwrap_or(ErrorCode::UnknownServerError)),
+        other => RawReply::Rejected(other.unwrap_or(ErrorCode::UnknownServerError)),
     }
 }
 
@@ -253,7 +253,7 @@ async fn call<R: Request>(stream: &mut Stream, client_id: &str, version: i16, re
 }
 
 async fn send(stream: &mut Stream, bytes: &[u8]) -> Option<()> {
-    time::timeout(PATIENCE, stream.send(bytes, &[])).await.ok()?.ok()
+    time::timeout(TIMEOUT, stream.send(bytes, &[])).await.ok()?.ok()
 }
 
 async fn receive(stream: &mut Stream) -> Option<Bytes> {

@@ -1,6 +1,6 @@
 //! Reads all partitions of a topic from the beginning to where they end, and begins anew: whoever reads what is old.
 
-use super::{failed, polled};
+use super::{emit_polled, on_poll_error};
 use crate::scenario::Workload;
 use client::{
     PartitionName,
@@ -12,34 +12,34 @@ use runtime::{sync::Shutdown, time};
 use std::time::Duration;
 
 /// How long to wait for records, or for where they end, and between two passes.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 /// Each pass is another reader: the ids of clients are far below.
-const PASS: u32 = 1_000;
+const READER_ID_STRIDE: u32 = 1_000;
 
 pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, reader: u32, stopping: Shutdown) {
     for pass in 0.. {
         // An operator may have added some.
-        let known = cluster.known_topic(&workload.topic).map_or(0, |topic| topic.partitions.len() as i32);
+        let known = cluster.cached_topic(&workload.topic).map_or(0, |topic| topic.partitions.len() as i32);
         let all = (0..partitions.max(known)).map(|at| PartitionName::new(&workload.topic, PartitionIndex(at)));
         let all: Vec<PartitionName> = all.collect();
         let options =
-            ConsumerOptions { bytes_min: workload.fetch_min_bytes.unwrap_or(1), ..ConsumerOptions::default() };
+            ConsumerOptions { fetch_min_bytes: workload.fetch_min_bytes.unwrap_or(1), ..ConsumerOptions::default() };
         let consumer = Consumer::new(cluster.clone(), options);
         consumer.assign(all.iter().cloned());
         for partition in &all {
             consumer.seek_to_beginning(partition);
         }
-        let mut left = consumer.end_offsets(&all, PATIENCE).await.unwrap_or_default();
-        while !left.is_empty() && !stopping.is_requested() {
-            match consumer.poll(PATIENCE).await {
-                Ok(records) => records.iter().for_each(|record| polled(record, reader + pass * PASS)),
-                Err(error) => failed(&cluster, &consumer, &error).await,
+        let mut remaining = consumer.end_offsets(&all, TIMEOUT).await.unwrap_or_default();
+        while !remaining.is_empty() && !stopping.is_requested() {
+            match consumer.poll(TIMEOUT).await {
+                Ok(records) => records.iter().for_each(|record| emit_polled(record, reader + pass * READER_ID_STRIDE)),
+                Err(error) => on_poll_error(&cluster, &consumer, &error).await,
             }
-            left.retain(|partition, end| consumer.position(partition).is_none_or(|at| at.offset < *end));
+            remaining.retain(|partition, end| consumer.position(partition).is_none_or(|at| at.offset < *end));
         }
         if stopping.is_requested() {
             return;
         }
-        time::sleep(PATIENCE).await;
+        time::sleep(TIMEOUT).await;
     }
 }

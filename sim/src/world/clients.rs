@@ -1,9 +1,9 @@
 //! The machines of clients.
 
 use super::*;
-use crate::workloads::Client;
+use crate::workloads::WorkloadClient;
 
-impl World {
+impl SimCluster {
     /// A machine for a client. Returns its id.
     pub fn add_client(&mut self) -> i32 {
         let id = FIRST_CLIENT + self.clients.len() as i32;
@@ -11,7 +11,7 @@ impl World {
         let ip = IpAddr::from([10, 1, (number / 200) as u8, (number % 200 + 1) as u8]);
         let node = simulation::add_node(&format!("c{number}"), ip);
         self.clients.insert(id, node);
-        self.know(node, id);
+        self.register(node, id);
         self.set_links(id);
         id
     }
@@ -22,7 +22,7 @@ impl World {
     }
 
     /// Runs a client of the scenario on its machine; where that is killed, a new process can take its place.
-    pub fn run_client(&mut self, id: i32, client: Client) {
+    pub fn run_client(&mut self, id: i32, client: WorkloadClient) {
         self.start_client(id, client.start());
         if client.may_be_killed {
             self.restartable.insert(id, client);
@@ -31,14 +31,14 @@ impl World {
 
     /// Crashes the machine of a client: `wanted`, or one that runs, chosen by `pick`. Returns which.
     pub fn kill_client(&mut self, wanted: Option<i32>, pick: u64) -> Option<i32> {
-        let may = |id: &i32| !self.paused_clients.contains(id) && simulation::is_running(self.node(*id));
-        let all: Vec<i32> = self.restartable.keys().copied().filter(may).collect();
+        let eligible = |id: &i32| !self.paused_clients.contains(id) && simulation::is_running(self.node(*id));
+        let all: Vec<i32> = self.restartable.keys().copied().filter(eligible).collect();
         let id = match wanted {
             Some(id) => all.contains(&id).then_some(id)?,
             None => *all.get(pick as usize % all.len().max(1))?,
         };
-        simulation::crash(self.node(id), Crash::Power);
-        self.restartable[&id].killed();
+        simulation::crash(self.node(id), CrashKind::Power);
+        self.restartable[&id].on_killed();
         Some(id)
     }
 
@@ -51,14 +51,14 @@ impl World {
 
     /// Where clients find the cluster.
     pub fn bootstrap(&self) -> Vec<String> {
-        let brokers = self.machines.values().filter(|machine| machine.is_broker);
-        brokers.map(|machine| format!("{}:{CLIENT_PORT}", machine.ip)).collect()
+        let brokers = self.hosts.values().filter(|host| host.is_broker);
+        brokers.map(|host| format!("{}:{CLIENT_PORT}", host.ip)).collect()
     }
 
     /// Freezes a client that runs and is not frozen already: `wanted`, or one chosen by `pick`. Returns which.
     pub fn pause_client(&mut self, wanted: Option<i32>, pick: u64) -> Option<i32> {
-        let awake = |id: &i32| !self.paused_clients.contains(id) && simulation::is_running(self.node(*id));
-        let all: Vec<i32> = self.clients().filter(awake).collect();
+        let eligible = |id: &i32| !self.paused_clients.contains(id) && simulation::is_running(self.node(*id));
+        let all: Vec<i32> = self.clients().filter(eligible).collect();
         let id = match wanted {
             Some(id) => all.contains(&id).then_some(id)?,
             None => *all.get(pick as usize % all.len().max(1))?,

@@ -1,23 +1,23 @@
 //! The disks of the simulated machines: what is wrong with them, and what a machine loses for it.
 
-use super::World;
-use crate::event::WorldEvent;
+use super::SimCluster;
+use crate::event::ClusterEvent;
 use protocol::ids::BrokerId;
 use runtime::{
     observe, simulation,
-    simulation::disk::{self, Damage, Faults},
+    simulation::disk::{self, DiskFaults, FileCorruption},
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
 /// The checkpoints whose loss costs work and nothing else. In a checkpoint that is scrambled nobody can tell.
-const MADE_ANEW: [&str; 2] = ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"];
+const REBUILDABLE: [&str; 2] = ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"];
 /// How many bits of a file are scrambled.
 const FLIPS: u64 = 16;
 
 /// Which of a machine's disks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Which {
+pub enum DiskSelector {
     /// All of them.
     All,
     /// The one with the partitions; of a controller on a machine of its own, the one with the metadata.
@@ -28,11 +28,11 @@ pub enum Which {
 
 /// What is wrong with the disks of each machine.
 #[derive(Default)]
-pub(super) struct Disks {
+pub(super) struct DiskFaultState {
     /// Each entry by a fault that lasts.
-    worse: BTreeMap<i32, Vec<(Which, Faults)>>,
+    active: BTreeMap<i32, Vec<(DiskSelector, DiskFaults)>>,
     /// The machines whose process may end by itself at any time.
-    ailing: BTreeMap<i32, Vec<Ailment>>,
+    failing: BTreeMap<i32, Vec<IoErrorFault>>,
     /// The machines whose process starts once their disks work.
     waiting: BTreeSet<i32>,
     /// The machines that have the disks of another one.
@@ -41,45 +41,45 @@ pub(super) struct Disks {
 
 /// Why a process may end by itself.
 #[derive(Clone, Copy)]
-struct Ailment {
-    faults: Faults,
+struct IoErrorFault {
+    faults: DiskFaults,
     /// Whether what was not on the device is lost with it.
-    loses: bool,
+    loses_unsynced: bool,
     /// What its disks had refused when it began.
-    refusals: u64,
+    io_errors: u64,
 }
 
-impl Disks {
+impl DiskFaultState {
     /// A machine's process is to start once its disks work.
-    pub fn wait(&mut self, id: i32) {
+    pub fn defer_start(&mut self, id: i32) {
         self.waiting.insert(id);
     }
 
     /// The machines whose process may end at any time, and whether that may lose what was not on the device.
     pub fn at_risk(&self) -> BTreeMap<BrokerId, bool> {
-        let ailing = self.ailing.iter().filter(|(_, ailments)| !ailments.is_empty());
-        ailing.map(|(id, ailments)| (BrokerId(*id), ailments.iter().any(|ailment| ailment.loses))).collect()
+        let failing = self.failing.iter().filter(|(_, faults)| !faults.is_empty());
+        failing.map(|(id, faults)| (BrokerId(*id), faults.iter().any(|fault| fault.loses_unsynced))).collect()
     }
 }
 
-impl World {
+impl SimCluster {
     /// Makes a machine's disks worse, until the same is taken back by [`World::mend_disks`].
-    pub fn worsen_disks(&mut self, id: i32, faults: Faults) {
-        self.worsen(id, Which::All, faults);
+    pub fn degrade_disks(&mut self, id: i32, faults: DiskFaults) {
+        self.add_disk_faults(id, DiskSelector::All, faults);
     }
 
-    fn worsen(&mut self, id: i32, which: Which, faults: Faults) {
-        self.disks.worse.entry(id).or_default().push((which, faults));
-        self.set_disks(id);
+    fn add_disk_faults(&mut self, id: i32, selector: DiskSelector, faults: DiskFaults) {
+        self.disks.active.entry(id).or_default().push((selector, faults));
+        self.apply_disk_faults(id);
     }
 
     /// Takes back what [`World::worsen_disks`] did.
-    pub fn mend_disks(&mut self, id: i32, faults: Faults) {
-        let all = self.disks.worse.entry(id).or_default();
+    pub fn repair_disks(&mut self, id: i32, faults: DiskFaults) {
+        let all = self.disks.active.entry(id).or_default();
         if let Some(at) = all.iter().position(|(_, one)| *one == faults) {
             all.remove(at);
         }
-        self.set_disks(id);
+        self.apply_disk_faults(id);
     }
 
     /// Makes operations on a machine's disks fail, for which its process may end by itself at any time; with `loses`, what
@@ -87,55 +87,61 @@ impl World {
     ///
     /// # Errors
     /// Where it would exceed the fault budget, or the machine is down.
-    pub fn ail_disks(&mut self, id: i32, which: Which, faults: Faults, loses: bool) -> Result<(), &'static str> {
+    pub fn start_disk_errors(
+        &mut self,
+        id: i32,
+        selector: DiskSelector,
+        faults: DiskFaults,
+        loses_unsynced: bool,
+    ) -> Result<(), &'static str> {
         if self.down().contains(&id) {
             return Err("it was down already");
         }
-        let refusals = self.refusals(id);
-        self.disks.ailing.entry(id).or_default().push(Ailment { faults, loses, refusals });
-        if !self.may_crash(id, loses) {
-            self.disks.ailing.entry(id).or_default().pop();
+        let io_errors = self.io_errors(id);
+        self.disks.failing.entry(id).or_default().push(IoErrorFault { faults, loses_unsynced, io_errors });
+        if !self.may_crash(id, loses_unsynced) {
+            self.disks.failing.entry(id).or_default().pop();
             return Err("it would exceed the fault budget");
         }
-        self.worsen(id, which, faults);
+        self.add_disk_faults(id, selector, faults);
         Ok(())
     }
 
     /// Takes back what [`World::ail_disks`] did. A machine of which anything was refused gets its process started anew.
-    pub fn cure_disks(&mut self, id: i32, faults: Faults) {
-        self.mend_disks(id, faults);
-        let refusals = self.refusals(id);
-        let all = self.disks.ailing.entry(id).or_default();
+    pub fn stop_disk_errors(&mut self, id: i32, faults: DiskFaults) {
+        self.repair_disks(id, faults);
+        let io_errors = self.io_errors(id);
+        let all = self.disks.failing.entry(id).or_default();
         let Some(at) = all.iter().position(|one| one.faults == faults) else { return };
-        let struck = all[at].refusals < refusals;
-        if struck {
+        let has_failed = all[at].io_errors < io_errors;
+        if has_failed {
             // It may not have ended: another of its directories works, or what failed was of no account.
             self.crash(id, false);
         }
-        self.disks.ailing.entry(id).or_default().remove(at);
-        if self.disks.waiting.remove(&id) || struck {
+        self.disks.failing.entry(id).or_default().remove(at);
+        if self.disks.waiting.remove(&id) || has_failed {
             self.start(id);
         }
     }
 
     /// Accounts for the processes that have ended by themselves. Whoever's disk dropped what it was to sync comes back
     /// without that, as a machine does that was given another disk and what could be read of the old one.
-    pub fn notice_ends(&mut self) {
-        let ended = self
-            .machines
+    pub fn reap_exited(&mut self) {
+        let exited = self
+            .hosts
             .iter()
-            .filter(|(_, machine)| machine.running && machine.stop.is_some() && !simulation::is_running(machine.node));
-        for id in ended.map(|(id, _)| *id).collect::<Vec<_>>() {
-            if self.machines[&id].restarts.load(Ordering::Relaxed) {
-                let explained = self.shared.borrow().judge.ledger.is_quorum_restored();
-                observe::emit(|| WorldEvent::EndedItself { broker: id, explained });
+            .filter(|(_, host)| host.running && host.stop.is_some() && !simulation::is_running(host.node));
+        for id in exited.map(|(id, _)| *id).collect::<Vec<_>>() {
+            if self.hosts[&id].restarts.load(Ordering::Relaxed) {
+                let justified = self.shared.borrow().checker.ledger.is_quorum_restored();
+                observe::emit(|| ClusterEvent::Exited { broker: id, justified });
                 self.stop(id);
                 self.crash(id, false);
                 self.start(id);
                 continue;
             }
-            let explained = self.disks.swapped.contains(&id) || self.struck(id).is_some();
-            observe::emit(|| WorldEvent::EndedItself { broker: id, explained });
+            let justified = self.disks.swapped.contains(&id) || self.disk_failure(id).is_some();
+            observe::emit(|| ClusterEvent::Exited { broker: id, justified });
             self.crash(id, false);
         }
     }
@@ -145,7 +151,7 @@ impl World {
     /// # Errors
     /// Where it keeps no partitions, is down already, or it would exceed the fault budget.
     pub fn replace_disk(&mut self, id: i32) -> Result<(), &'static str> {
-        if !self.machines.get(&id).is_some_and(|machine| machine.is_broker) {
+        if !self.hosts.get(&id).is_some_and(|host| host.is_broker) {
             return Err("it keeps no partitions");
         }
         if !self.may_lose_disk(id) {
@@ -159,93 +165,98 @@ impl World {
     }
 
     pub(super) fn may_lose_disk(&self, id: i32) -> bool {
-        let ledger = &self.shared.borrow().judge.ledger;
+        let ledger = &self.shared.borrow().checker.ledger;
         !self.disks.swapped.contains(&id) && ledger.may_lose_disk(BrokerId(id), &self.disks.at_risk())
     }
 
     pub(super) fn empty_disks(&mut self, id: i32) {
-        let machine = self.machines.get_mut(&id).expect("it is a broker's");
-        machine.replaced += 1;
-        machine.refusals += machine.log_disks.iter().map(disk::Disk::refusals).sum::<u64>();
-        let directories = 0..machine.log_disks.len() as u64;
-        machine.log_disks = directories.map(|number| log_disk(id, number, machine.replaced)).collect();
-        observe::emit(|| WorldEvent::DiskReplaced { broker: id });
-        self.set_disks(id);
+        let host = self.hosts.get_mut(&id).expect("it is a broker's");
+        host.replacements += 1;
+        host.io_errors += host.log_disks.iter().map(disk::SimDisk::injected_errors).sum::<u64>();
+        let directories = 0..host.log_disks.len() as u64;
+        host.log_disks = directories.map(|number| log_disk(id, number, host.replacements)).collect();
+        observe::emit(|| ClusterEvent::DiskReplaced { broker: id });
+        self.apply_disk_faults(id);
     }
 
     /// Spoils files of a machine that is down which can be made anew from its logs; which ones, and how, is a function of
     /// `pick`. Answers how many.
     pub fn lose_files(&mut self, id: i32, pick: u64) -> usize {
-        let disks = self.machines[&id].log_disks.iter().filter(|_| !self.disks.swapped.contains(&id));
+        let disks = self.hosts[&id].log_disks.iter().filter(|_| !self.disks.swapped.contains(&id));
         disks.map(|disk| lose_files_of(disk, pick)).sum()
     }
 
     /// Whether a machine's disks have refused anything for which its process may end: `Some(true)` if they have dropped what
     /// they were to sync.
-    pub(super) fn struck(&self, id: i32) -> Option<bool> {
-        let refusals = self.refusals(id);
-        let all = self.disks.ailing.get(&id).map(Vec::as_slice).unwrap_or_default();
-        all.iter().filter(|ailment| ailment.refusals < refusals).map(|ailment| ailment.loses).max()
+    pub(super) fn disk_failure(&self, id: i32) -> Option<bool> {
+        let io_errors = self.io_errors(id);
+        let all = self.disks.failing.get(&id).map(Vec::as_slice).unwrap_or_default();
+        all.iter().filter(|fault| fault.io_errors < io_errors).map(|fault| fault.loses_unsynced).max()
     }
 
-    fn refusals(&self, id: i32) -> u64 {
-        let of_all = |machine: &super::Machine| {
-            let of_logs: u64 = machine.log_disks.iter().map(disk::Disk::refusals).sum();
-            machine.refusals + machine.metadata_disk.refusals() + of_logs
+    fn io_errors(&self, id: i32) -> u64 {
+        let of_all = |host: &super::Host| {
+            let of_logs: u64 = host.log_disks.iter().map(disk::SimDisk::injected_errors).sum();
+            host.io_errors + host.metadata_disk.injected_errors() + of_logs
         };
-        self.machines.get(&id).map_or(0, of_all)
+        self.hosts.get(&id).map_or(0, of_all)
     }
 
-    pub(super) fn set_disks(&self, id: i32) {
-        let Some(machine) = self.machines.get(&id) else { return };
-        let all = self.disks.worse.get(&id).map(Vec::as_slice).unwrap_or_default();
-        let of =
-            |hit: &dyn Fn(Which) -> bool| together(all.iter().filter(|(which, _)| hit(*which)).map(|(_, one)| one));
-        let of_metadata = of(&|which| which == Which::All || (which == Which::Data && !machine.is_broker));
-        machine.metadata_disk.set_faults(of_metadata);
-        let last = machine.log_disks.len() - 1;
-        for (number, disk) in machine.log_disks.iter().enumerate() {
-            disk.set_faults(of(&|which| which != Which::LastDirectory || (number == last && last > 0)));
+    pub(super) fn apply_disk_faults(&self, id: i32) {
+        let Some(host) = self.hosts.get(&id) else { return };
+        let all = self.disks.active.get(&id).map(Vec::as_slice).unwrap_or_default();
+        let faults_for = |hit: &dyn Fn(DiskSelector) -> bool| {
+            combine(all.iter().filter(|(selector, _)| hit(*selector)).map(|(_, one)| one))
+        };
+        let of_metadata = faults_for(&|selector| {
+            selector == DiskSelector::All || (selector == DiskSelector::Data && !host.is_broker)
+        });
+        host.metadata_disk.set_faults(of_metadata);
+        let last = host.log_disks.len() - 1;
+        for (number, disk) in host.log_disks.iter().enumerate() {
+            disk.set_faults(faults_for(&|selector| {
+                selector != DiskSelector::LastDirectory || (number == last && last > 0)
+            }));
         }
     }
 }
 
 /// An empty disk for one of a broker's log directories, the first or one that replaces it.
-pub(super) fn log_disk(id: i32, number: u64, replaced: u64) -> disk::Disk {
-    disk::Disk::new((replaced << 32) + (number << 24) + 2 * id as u64 + 1)
+pub(super) fn log_disk(id: i32, number: u64, replaced: u64) -> disk::SimDisk {
+    disk::SimDisk::new((replaced << 32) + (number << 24) + 2 * id as u64 + 1)
 }
 
-fn lose_files_of(disk: &disk::Disk, pick: u64) -> usize {
+fn lose_files_of(disk: &disk::SimDisk, pick: u64) -> usize {
     let files = disk.files();
     // A snapshot is not made anew from records that retention has deleted.
     let first_segment = format!("/{:020}.log", 0);
-    let whole: BTreeSet<&str> = files.iter().filter_map(|file| file.strip_suffix(&first_segment)).collect();
-    let spoil = |(at, path): (usize, &String)| {
-        let fate = simulation::prf(pick, &[at as u64]);
+    let complete: BTreeSet<&str> = files.iter().filter_map(|file| file.strip_suffix(&first_segment)).collect();
+    let corrupt = |(at, path): (usize, &String)| {
+        let choice = simulation::prf(pick, &[at as u64]);
         let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
         let may_be_scrambled = match name.rsplit_once('.') {
             Some((_, "index" | "timeindex")) => true,
-            Some((_, "snapshot")) if whole.contains(directory) => true,
-            _ if MADE_ANEW.contains(&name) => false,
+            Some((_, "snapshot")) if complete.contains(directory) => true,
+            _ if REBUILDABLE.contains(&name) => false,
             _ => return false,
         };
         let length = disk.written(path).map_or(0, |bytes| bytes.len() as u64);
-        match fate % 4 {
-            0 => disk.damage(path, Damage::Remove),
-            1 if length > 0 => disk.damage(path, Damage::LoseTail { length: fate / 4 % length }),
+        match choice % 4 {
+            0 => disk.corrupt(path, FileCorruption::Remove),
+            1 if length > 0 => disk.corrupt(path, FileCorruption::LoseTail { length: choice / 4 % length }),
             2 if may_be_scrambled && length > 0 => (0..FLIPS).all(|flip| {
-                let draw = simulation::prf(fate, &[flip]);
-                disk.damage(path, Damage::FlipBit { position: draw / 8 % length, bit: (draw % 8) as u8 })
+                let draw = simulation::prf(choice, &[flip]);
+                disk.corrupt(path, FileCorruption::FlipBit { position: draw / 8 % length, bit: (draw % 8) as u8 })
             }),
             _ => false,
         }
     };
-    files.iter().enumerate().filter(|file| spoil(*file)).count()
+    files.iter().enumerate().filter(|file| corrupt(*file)).count()
 }
 
 /// Everything that is wrong, each to its worst.
-fn together<'a>(all: impl Iterator<Item = &'a Faults>) -> Faults {
-    all.fold(Faults::default(), |sum, one| Faults {
+fn combine<'a>(all: impl Iterator<Item = &'a DiskFaults>) -> DiskFaults {
+    all.fold(DiskFaults::default(), |sum, one| DiskFaults {
         read_error: sum.read_error.max(one.read_error),
         append_error: sum.append_error.max(one.append_error),
         short_write: sum.short_write.max(one.short_write),

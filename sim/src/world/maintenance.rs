@@ -1,26 +1,26 @@
 //! What operators do to the disks of a node whose process is down, and what a broker does that starts without one of them.
 
-use super::{World, disks::log_disk};
-use crate::event::{DiskChange, WorldEvent};
+use super::{SimCluster, disks::log_disk};
+use crate::event::{ClusterEvent, DiskChange};
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use runtime::{observe, simulation::disk};
 
 /// Why an operator leaves the disks alone.
-const BEYOND: &str = "it would exceed the fault budget";
+const OVER_BUDGET: &str = "it would exceed the fault budget";
 
-fn changed(broker: i32, change: DiskChange) {
-    observe::emit(|| WorldEvent::DiskChanged { broker, change });
+fn emit_change(broker: i32, change: DiskChange) {
+    observe::emit(|| ClusterEvent::DiskChanged { broker, change });
 }
 
-impl World {
+impl SimCluster {
     /// How many log directories a node has: none where it is no broker.
     pub fn log_directories(&self, id: i32) -> usize {
-        self.machines.get(&id).filter(|machine| machine.is_broker).map_or(0, |machine| machine.log_disks.len())
+        self.hosts.get(&id).filter(|host| host.is_broker).map_or(0, |host| host.log_disks.len())
     }
 
     /// Whether a broker has a disk that its next start will format.
     pub fn has_unformatted_disk(&self, id: i32) -> bool {
-        self.machines[&id].log_disks.iter().any(|disk| disk.files().is_empty())
+        self.hosts[&id].log_disks.iter().any(|disk| disk.files().is_empty())
     }
 
     /// Gives a broker that is down empty disks for its partitions.
@@ -29,7 +29,7 @@ impl World {
     /// Where it would exceed the fault budget.
     pub fn replace_disks(&mut self, id: i32) -> Result<(), &'static str> {
         if !self.may_lose_disk(id) {
-            return Err(BEYOND);
+            return Err(OVER_BUDGET);
         }
         self.empty_disks(id);
         Ok(())
@@ -40,17 +40,17 @@ impl World {
     /// # Errors
     /// Where there is only one, or it would exceed the fault budget.
     pub fn remove_directory(&mut self, id: i32) -> Result<(), &'static str> {
-        let count = self.machines[&id].log_disks.len();
+        let count = self.hosts[&id].log_disks.len();
         let lost = self.partitions_on(id, count - 1);
         if count < 2 {
             return Err("it has one log directory only");
         }
         if !self.may_lose(id, &lost) {
-            return Err(BEYOND);
+            return Err(OVER_BUDGET);
         }
-        let machine = self.machines.get_mut(&id).expect("it is a node");
-        machine.refusals += machine.log_disks.pop().map_or(0, |disk| disk.refusals());
-        changed(id, DiskChange::DirectoryLost(lost));
+        let host = self.hosts.get_mut(&id).expect("it is a node");
+        host.io_errors += host.log_disks.pop().map_or(0, |disk| disk.injected_errors());
+        emit_change(id, DiskChange::DirectoryLost(lost));
         Ok(())
     }
 
@@ -58,16 +58,16 @@ impl World {
     ///
     /// # Errors
     /// Where something there has rotted, which a backup would bring back, or where the disks are another broker's.
-    pub fn copy_disks(&mut self, id: i32) -> Result<(), &'static str> {
+    pub fn back_up_disks(&mut self, id: i32) -> Result<(), &'static str> {
         if self.disks.swapped.contains(&id) {
             return Err("it has another broker's disks");
         }
-        if self.shared.borrow().judge.ledger.has_rot(BrokerId(id)) {
+        if self.shared.borrow().checker.ledger.has_corruption(BrokerId(id)) {
             return Err("what it has is damaged");
         }
-        let machine = self.machines.get_mut(&id).filter(|machine| machine.is_broker).ok_or("it keeps no partitions")?;
-        machine.copies = machine.log_disks.iter().map(disk::Disk::copy).collect();
-        changed(id, DiskChange::PartitionsCopied);
+        let host = self.hosts.get_mut(&id).filter(|host| host.is_broker).ok_or("it keeps no partitions")?;
+        host.backups = host.log_disks.iter().map(disk::SimDisk::copy).collect();
+        emit_change(id, DiskChange::PartitionsBackedUp);
         Ok(())
     }
 
@@ -77,83 +77,83 @@ impl World {
     /// Where it would exceed the fault budget, or there is no backup.
     pub fn restore_disks(&mut self, id: i32) -> Result<(), &'static str> {
         if !self.may_lose_disk(id) {
-            return Err(BEYOND);
+            return Err(OVER_BUDGET);
         }
-        let machine = self.machines.get_mut(&id).filter(|machine| !machine.copies.is_empty()).ok_or("no backup")?;
-        machine.refusals += machine.log_disks.iter().map(disk::Disk::refusals).sum::<u64>();
-        machine.log_disks = std::mem::take(&mut machine.copies);
-        changed(id, DiskChange::PartitionsRestored);
-        self.set_disks(id);
+        let host = self.hosts.get_mut(&id).filter(|host| !host.backups.is_empty()).ok_or("no backup")?;
+        host.io_errors += host.log_disks.iter().map(disk::SimDisk::injected_errors).sum::<u64>();
+        host.log_disks = std::mem::take(&mut host.backups);
+        emit_change(id, DiskChange::PartitionsRestored);
+        self.apply_disk_faults(id);
         Ok(())
     }
 
     /// Puts the disks with the partitions of two brokers that are down into each other's machine. Each of them is to refuse
     /// them.
     pub fn swap_disks(&mut self, one: i32, other: i32) {
-        let theirs = std::mem::take(&mut self.machines.get_mut(&other).expect("it is a node").log_disks);
-        let own = std::mem::replace(&mut self.machines.get_mut(&one).expect("it is a node").log_disks, theirs);
-        self.machines.get_mut(&other).expect("it is a node").log_disks = own;
+        let of_other = std::mem::take(&mut self.hosts.get_mut(&other).expect("it is a node").log_disks);
+        let own = std::mem::replace(&mut self.hosts.get_mut(&one).expect("it is a node").log_disks, of_other);
+        self.hosts.get_mut(&other).expect("it is a node").log_disks = own;
         for (id, owner) in [(one, other), (other, one)] {
             let is_own = self.disks.swapped.remove(&id) || !self.disks.swapped.insert(id);
-            changed(id, DiskChange::SwappedWith(if is_own { id } else { owner }));
-            self.set_disks(id);
+            emit_change(id, DiskChange::SwappedWith(if is_own { id } else { owner }));
+            self.apply_disk_faults(id);
         }
     }
 
     /// Whether a node has anything to do: a controller of its own has not once it was taken out of the quorum.
-    pub fn has_work(&self, id: i32) -> bool {
-        let machine = self.machines.get(&id);
-        machine.is_some_and(|machine| machine.is_broker || (machine.is_controller && !self.retired.contains(&id)))
+    pub fn has_role(&self, id: i32) -> bool {
+        let host = self.hosts.get(&id);
+        host.is_some_and(|host| host.is_broker || (host.is_controller && !self.removed_voters.contains(&id)))
     }
 
     /// What a broker does that is to start while some of its log directories do not work: it starts without them, and an
     /// operator replaces their disks, so that no partition is ever found in two directories. Returns false where it has to
     /// wait until they work: what they hold must not be lost, or nobody knows which of them will fail.
-    pub(super) fn leave_failed_directories(&mut self, id: i32) -> bool {
-        let Some(machine) = self.machines.get(&id).filter(|one| one.log_disks.len() > 1 && !one.running) else {
+    pub(super) fn replace_failed_directories(&mut self, id: i32) -> bool {
+        let Some(host) = self.hosts.get(&id).filter(|one| one.log_disks.len() > 1 && !one.running) else {
             return true;
         };
-        let faults: Vec<disk::Faults> = machine.log_disks.iter().map(disk::Disk::faults).collect();
+        let faults: Vec<disk::DiskFaults> = host.log_disks.iter().map(disk::SimDisk::faults).collect();
         let failed: Vec<usize> = (0..faults.len()).filter(|number| faults[*number].offline).collect();
-        let errors = |one: &disk::Faults| one.read_error + one.append_error + one.short_write + one.sync_error;
+        let errors = |one: &disk::DiskFaults| one.read_error + one.append_error + one.short_write + one.sync_error;
         let is_erratic = faults.iter().any(|one| errors(one) > 0 || one.no_space);
         if !is_erratic && (failed.is_empty() || failed.len() == faults.len()) {
             return true;
         }
         let lost: Vec<_> = failed.iter().map(|number| (*number, self.partitions_on(id, *number))).collect();
         if is_erratic || !lost.iter().all(|(_, lost)| self.may_lose(id, lost)) {
-            self.disks.wait(id);
+            self.disks.defer_start(id);
             return false;
         }
         for (number, lost) in lost {
-            let machine = self.machines.get_mut(&id).expect("it is a broker's");
-            machine.replaced += 1;
-            machine.refusals += machine.log_disks[number].refusals();
-            machine.log_disks[number] = log_disk(id, number as u64, machine.replaced);
-            changed(id, DiskChange::DirectoryLost(lost));
+            let host = self.hosts.get_mut(&id).expect("it is a broker's");
+            host.replacements += 1;
+            host.io_errors += host.log_disks[number].injected_errors();
+            host.log_disks[number] = log_disk(id, number as u64, host.replacements);
+            emit_change(id, DiskChange::DirectoryLost(lost));
         }
-        self.set_disks(id);
+        self.apply_disk_faults(id);
         true
     }
 
     fn may_lose(&self, id: i32, lost: &[TopicPartition]) -> bool {
-        let ledger = &self.shared.borrow().judge.ledger;
+        let ledger = &self.shared.borrow().checker.ledger;
         !self.disks.swapped.contains(&id) && ledger.may_lose(BrokerId(id), lost, &self.disks.at_risk())
     }
 
     /// The partitions whose logs lie in one of a broker's directories.
     fn partitions_on(&self, id: i32, number: usize) -> Vec<TopicPartition> {
-        let disk = &self.machines[&id].log_disks[number];
-        let image = &self.shared.borrow().judge.ledger.image;
+        let disk = &self.hosts[&id].log_disks[number];
+        let image = &self.shared.borrow().checker.ledger.image;
         let files = disk.files();
         let directories = files.iter().filter_map(|path| path.strip_suffix("/partition.metadata"));
         let found = directories.filter_map(|directory| {
             let (topic, partition) = directory.rsplit_once('-')?;
             let topic_id = image.topic_by_name(topic)?.id;
             let metadata = disk.written(&format!("{directory}/partition.metadata"))?;
-            let is_its = String::from_utf8_lossy(&metadata).contains(&topic_id.to_string());
+            let has_topic_id = String::from_utf8_lossy(&metadata).contains(&topic_id.to_string());
             let partition = PartitionIndex(partition.parse().ok()?);
-            is_its.then_some(TopicPartition { topic_id, partition })
+            has_topic_id.then_some(TopicPartition { topic_id, partition })
         });
         found.collect()
     }

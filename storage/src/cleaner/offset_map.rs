@@ -44,7 +44,7 @@ impl OffsetMap {
     }
 
     /// Notes that every key up to this offset is in the map.
-    pub fn reached(&mut self, offset: Offset) {
+    pub fn advance_to(&mut self, offset: Offset) {
         self.latest = self.latest.max(offset);
     }
 
@@ -67,7 +67,7 @@ impl OffsetMap {
             self.keys += 1;
         }
         self.slots[at] = Slot { hash, offset };
-        self.reached(offset);
+        self.advance_to(offset);
         true
     }
 
@@ -93,13 +93,13 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn a_key_takes_twenty_four_bytes_as_kafkas_does() {
+    fn slot_takes_24_bytes_as_in_kafka() {
         assert_eq!(SLOT_BYTES, 24);
     }
 
     proptest! {
         #[test]
-        fn it_is_a_map_until_it_is_full(
+        fn offset_map_matches_model_until_full(
             keys in prop::collection::vec(prop::collection::vec(0..4u8, 0..3), 1..80), memory in 0..2000u64, keys_max in 0..100u64,
         ) {
             let (mut map, mut model) = (OffsetMap::new(memory, 0.9, keys_max), BTreeMap::new());
@@ -124,7 +124,7 @@ mod tests {
         }
 
         #[test]
-        fn as_many_keys_fit_as_were_asked_for(keys_max in 1..500u64) {
+        fn offset_map_fits_requested_number_of_keys(keys_max in 1..500u64) {
             let mut map = OffsetMap::new(1 << 20, 0.9, keys_max);
             for at in 0..keys_max {
                 prop_assert!(map.put(&at.to_be_bytes(), Offset(at as i64)));

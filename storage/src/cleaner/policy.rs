@@ -7,7 +7,7 @@ use protocol::ids::{Offset, WallMillis};
 
 /// What counts of one segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Stretch {
+pub(crate) struct CleanerSegmentInfo {
     pub base_offset: Offset,
     /// In bytes.
     pub size: u64,
@@ -23,7 +23,7 @@ pub(crate) struct Stretch {
 
 /// Where a log stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Position {
+pub(crate) struct LogOffsets {
     /// Below it the log was cleaned, as far as is known.
     pub first_dirty: Offset,
     pub log_start_offset: Offset,
@@ -34,7 +34,7 @@ pub(crate) struct Position {
 
 /// What may be cleaned of a log, and how much that is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cleanable {
+pub struct CleanableRange {
     /// Below it every key has one record.
     pub first_dirty: Offset,
     /// Neither this nor what follows may be touched.
@@ -47,7 +47,7 @@ pub struct Cleanable {
     pub is_overdue: bool,
 }
 
-impl Cleanable {
+impl CleanableRange {
     /// How much of the log is dirty: from 0 to 1.
     pub fn dirty_ratio(&self) -> f64 {
         let total = self.clean_bytes + self.cleanable_bytes;
@@ -61,28 +61,35 @@ impl Cleanable {
 }
 
 /// What may be cleaned of a log with these segments, the last of which is active and never cleaned.
-pub(crate) fn cleanable(segments: &[Stretch], at: &Position, config: &LogConfig, now: WallMillis) -> Cleanable {
+pub(crate) fn cleanable(
+    segments: &[CleanerSegmentInfo],
+    at: &LogOffsets,
+    config: &LogConfig,
+    now: WallMillis,
+) -> CleanableRange {
     // An offset that does not lie in the log is of another one: then nothing is known to be clean.
-    let known = at.log_start_offset <= at.first_dirty && at.first_dirty <= at.log_end_offset;
-    let first_dirty = if known { at.first_dirty } else { at.log_start_offset };
+    let is_valid = at.log_start_offset <= at.first_dirty && at.first_dirty <= at.log_end_offset;
+    let first_dirty = if is_valid { at.first_dirty } else { at.log_start_offset };
     let (closed, active) = segments.split_at(segments.len() - 1);
-    let dirty = &closed[holding(closed, first_dirty)..];
+    let dirty = &closed[segment_index(closed, first_dirty)..];
     let dirty = if first_dirty >= active[0].base_offset { &[] } else { dirty };
-    let young = |segment: &&Stretch| segment.largest_timestamp.0 > now.0.saturating_sub(config.min_compaction_lag_ms);
+    let young = |segment: &&CleanerSegmentInfo| {
+        segment.largest_timestamp.0 > now.0.saturating_sub(config.min_compaction_lag_ms)
+    };
     let lagging = if config.min_compaction_lag_ms > 0 { dirty.iter().find(young) } else { None };
     let bounds = [Some(at.last_stable_offset), Some(active[0].base_offset), lagging.map(|segment| segment.base_offset)];
     let first_uncleanable = bounds.into_iter().flatten().fold(Offset(i64::MAX), Offset::min).max(first_dirty);
     let uncleanable_from = if first_uncleanable >= active[0].base_offset {
         active[0].base_offset
     } else {
-        closed[holding(closed, first_uncleanable)].base_offset
+        closed[segment_index(closed, first_uncleanable)].base_offset
     };
-    let size = |segments: &[Stretch]| segments.iter().map(|segment| segment.size).sum();
+    let size = |segments: &[CleanerSegmentInfo]| segments.iter().map(|segment| segment.size).sum();
     let clean = closed.partition_point(|segment| segment.base_offset < first_dirty);
     let whole = dirty.partition_point(|segment| segment.base_offset < uncleanable_from);
     let oldest = dirty.iter().filter_map(|segment| segment.first_timestamp).filter(|first| first.0 > 0).min();
     let latest = now.0.saturating_sub(config.max_compaction_lag_ms);
-    Cleanable {
+    CleanableRange {
         first_dirty,
         first_uncleanable,
         clean_bytes: size(&closed[..clean]),
@@ -92,13 +99,13 @@ pub(crate) fn cleanable(segments: &[Stretch], at: &Position, config: &LogConfig,
 }
 
 /// Which segment holds an offset; the first for offsets before.
-fn holding(segments: &[Stretch], offset: Offset) -> usize {
+fn segment_index(segments: &[CleanerSegmentInfo], offset: Offset) -> usize {
     segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1)
 }
 
 /// How many segments go into each cleaned one: as long as together they are no larger than `segment.bytes`, nor their
 /// indexes than `segment.index.bytes`, and their offsets fit one index.
-pub(crate) fn groups(segments: &[Stretch], first_uncleanable: Offset, config: &LogConfig) -> Vec<usize> {
+pub(crate) fn groups(segments: &[CleanerSegmentInfo], first_uncleanable: Offset, config: &LogConfig) -> Vec<usize> {
     let mut groups = Vec::new();
     let mut rest = segments;
     while let Some(first) = rest.first() {
@@ -128,8 +135,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn segment(base_offset: i64, size: u64, timestamp: i64) -> Stretch {
-        Stretch {
+    fn segment(base_offset: i64, size: u64, timestamp: i64) -> CleanerSegmentInfo {
+        CleanerSegmentInfo {
             base_offset: Offset(base_offset),
             size,
             index_bytes: size / 10,
@@ -139,8 +146,8 @@ mod tests {
         }
     }
 
-    fn at(first_dirty: i64, last_stable_offset: i64) -> Position {
-        Position {
+    fn at(first_dirty: i64, last_stable_offset: i64) -> LogOffsets {
+        LogOffsets {
             first_dirty: Offset(first_dirty),
             log_start_offset: Offset(0),
             log_end_offset: Offset(40),
@@ -150,7 +157,7 @@ mod tests {
 
     const SEGMENTS: [i64; 4] = [0, 10, 20, 30];
 
-    fn log() -> Vec<Stretch> {
+    fn log() -> Vec<CleanerSegmentInfo> {
         SEGMENTS.into_iter().map(|base| segment(base, 100, 1000 + base)).collect()
     }
 
@@ -158,13 +165,13 @@ mod tests {
         LogConfig { compacts: true, deletes: false, ..LogConfig::default() }
     }
 
-    fn bounds(position: Position, config: &LogConfig, now: i64) -> (i64, i64, u64, u64) {
+    fn bounds(position: LogOffsets, config: &LogConfig, now: i64) -> (i64, i64, u64, u64) {
         let found = cleanable(&log(), &position, config, WallMillis(now));
         (found.first_dirty.0, found.first_uncleanable.0, found.clean_bytes, found.cleanable_bytes)
     }
 
     #[test]
-    fn the_active_segment_and_what_is_not_stable_are_left_alone() {
+    fn cleanable_range_excludes_active_segment_and_unstable_offsets() {
         assert_eq!(bounds(at(0, 40), &compacted(), 2000), (0, 30, 0, 300));
         assert_eq!(
             bounds(at(0, 15), &compacted(), 2000),
@@ -178,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn young_segments_wait_for_the_minimum_lag() {
+    fn cleanable_range_excludes_segments_within_min_compaction_lag() {
         let config = LogConfig { min_compaction_lag_ms: 100, ..compacted() };
         assert_eq!(bounds(at(0, 40), &config, 1115), (0, 20, 0, 200));
         assert_eq!(bounds(at(0, 40), &config, 1099), (0, 0, 0, 0));
@@ -186,14 +193,14 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_outside_the_log_says_nothing() {
+    fn first_dirty_offset_resets_to_log_start_when_out_of_range() {
         assert_eq!(bounds(at(41, 40), &compacted(), 2000), (0, 30, 0, 300));
-        let moved = Position { log_start_offset: Offset(15), ..at(3, 40) };
+        let moved = LogOffsets { log_start_offset: Offset(15), ..at(3, 40) };
         assert_eq!(bounds(moved, &compacted(), 2000).0, 15);
     }
 
     #[test]
-    fn a_log_is_cleaned_when_it_is_dirty_enough_or_overdue() {
+    fn compaction_is_due_when_dirty_ratio_or_max_lag_is_exceeded() {
         let due =
             |position, config: &LogConfig, now| cleanable(&log(), &position, config, WallMillis(now)).is_due(config);
         let half = LogConfig { min_cleanable_dirty_ratio: 0.5, ..compacted() };
@@ -210,11 +217,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_group_has_no_more_than_a_segment_may(
+        fn segment_group_respects_segment_and_index_size_limits(
             sizes in prop::collection::vec(0..900u64, 0..20), segment_bytes in 1..2000u64, segment_index_bytes in 1..200u64,
         ) {
             let config = LogConfig { segment_bytes, segment_index_bytes, ..compacted() };
-            let segments: Vec<Stretch> = sizes.iter().enumerate().map(|(at, size)| segment(at as i64 * 10, *size, 0)).collect();
+            let segments: Vec<CleanerSegmentInfo> = sizes.iter().enumerate().map(|(at, size)| segment(at as i64 * 10, *size, 0)).collect();
             let counts = groups(&segments, Offset(1000), &config);
             prop_assert_eq!(counts.iter().sum::<usize>(), segments.len());
             let mut rest = &segments[..];
@@ -232,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_of_a_group_fit_its_index() {
+    fn segment_group_ends_before_relative_offset_overflows() {
         let far = i64::from(i32::MAX);
         let segments = [segment(0, 10, 0), segment(far, 10, 0), segment(far + 5, 10, 0)];
         assert_eq!(groups(&segments, Offset(far + 9), &compacted()), [1, 2]);

@@ -21,7 +21,7 @@ pub(crate) struct AbortedTransactions {
 
 impl AbortedTransactions {
     /// Takes the next batch; a control batch with what it says.
-    pub fn note(&mut self, header: &BatchHeader, marker: Option<EndTransactionMarker>) {
+    pub fn on_batch(&mut self, header: &BatchHeader, marker: Option<EndTransactionMarker>) {
         if !header.is_transactional() {
             return;
         }
@@ -37,14 +37,14 @@ impl AbortedTransactions {
 
     /// The first offset of a transaction that is not decided in these batches, if there is one. A log that was just opened
     /// does not know of one that is decided above the high watermark.
-    pub fn undecided(&self) -> Option<Offset> {
+    pub fn first_undecided_offset(&self) -> Option<Offset> {
         self.ongoing.values().min().copied()
     }
 
     /// Ready to go through the same batches again, from an offset on.
-    pub fn cleaned_from(&self, offset: Offset) -> CleanedTransactions {
-        let told = self.aborted.iter().filter(|(_, (_, marker))| *marker >= offset);
-        let aborted = told.map(|(first_offset, (producer_id, _))| (*first_offset, *producer_id)).collect();
+    pub fn tracker_from(&self, offset: Offset) -> CleanedTransactions {
+        let remaining = self.aborted.iter().filter(|(_, (_, marker))| *marker >= offset);
+        let aborted = remaining.map(|(first_offset, (producer_id, _))| (*first_offset, *producer_id)).collect();
         CleanedTransactions { aborted, ..CleanedTransactions::default() }
     }
 }
@@ -63,7 +63,7 @@ pub(crate) struct CleanedTransactions {
 impl CleanedTransactions {
     /// Whether a batch of data is of an aborted transaction.
     pub fn on_data(&mut self, header: &BatchHeader) -> bool {
-        self.come_to(header.last_offset());
+        self.advance_to(header.last_offset());
         if !header.is_transactional() {
             return false;
         }
@@ -82,7 +82,7 @@ impl CleanedTransactions {
     /// Whether nothing is left of the transaction that a control batch ends, so that it may go. One without records was
     /// cleaned before.
     pub fn on_control(&mut self, header: &BatchHeader, marker: Option<EndTransactionMarker>) -> bool {
-        self.come_to(header.last_offset());
+        self.advance_to(header.last_offset());
         if header.record_count == 0 {
             return true;
         }
@@ -95,7 +95,7 @@ impl CleanedTransactions {
         }
     }
 
-    fn come_to(&mut self, offset: Offset) {
+    fn advance_to(&mut self, offset: Offset) {
         while let Some((first_offset, producer_id)) = self.aborted.front().copied()
             && first_offset <= offset
         {

@@ -10,7 +10,7 @@ use crate::{
     event::LogEvent,
     gap_index::GAP_INDEX,
     recovery,
-    retention::{self, Stretch},
+    retention::{self, RetentionCandidate},
     segment::{Segment, stem},
 };
 use protocol::ids::{Offset, WallMillis};
@@ -48,17 +48,17 @@ impl Log {
     ///
     /// # Errors
     /// When the disk refuses; the log is then offline.
-    pub fn retire_old_segments(&mut self, now: WallMillis, high_watermark: Offset) -> Result<bool, LogError> {
+    pub fn apply_retention(&mut self, now: WallMillis, high_watermark: Offset) -> Result<bool, LogError> {
         self.check_online()?;
-        let stretch = |segment: &Segment| Stretch {
+        let info = |segment: &Segment| RetentionCandidate {
             end_offset: segment.end_offset,
             size: segment.size,
-            newest: segment.newest(),
+            largest_timestamp: segment.largest_timestamp(),
         };
-        let stretches: Vec<Stretch> = self.segments.iter().map(stretch).collect();
-        let mut count = retention::expired(&stretches, &self.config, high_watermark, now);
+        let infos: Vec<RetentionCandidate> = self.segments.iter().map(info).collect();
+        let mut count = retention::deletable_count(&infos, &self.config, high_watermark, now);
         if runtime::mutant!("Z18") {
-            let eager = retention::beyond_retention(&stretches, &self.config, now);
+            let eager = retention::beyond_retention(&infos, &self.config, now);
             if eager > count {
                 runtime::mutant_diverged!("Z18");
             }
@@ -80,16 +80,16 @@ impl Log {
     ///
     /// # Errors
     /// When the disk refuses; the log is then offline.
-    pub fn delete_segments_below(&mut self, stored: Offset) -> Result<DeletedFiles, LogError> {
+    pub fn delete_segments_below(&mut self, checkpointed: Offset) -> Result<DeletedFiles, LogError> {
         self.check_online()?;
-        let count = self.segments_below(stored.min(self.log_start_offset));
-        let gone: Vec<Segment> = self.segments.drain(..count).collect();
+        let count = self.segments_below(checkpointed.min(self.log_start_offset));
+        let removed: Vec<Segment> = self.segments.drain(..count).collect();
         let mut deleted = DeletedFiles::default();
-        for segment in &gone {
+        for segment in &removed {
             let renamed = self.rename_files_of(segment, &mut deleted);
-            self.guarded(renamed)?;
+            self.offline_on_error(renamed)?;
         }
-        runtime::sometimes!(!gone.is_empty(), "segments below the log start offset were deleted");
+        runtime::sometimes!(!removed.is_empty(), "segments below the log start offset were deleted");
         Ok(deleted)
     }
 
@@ -125,9 +125,9 @@ impl Log {
 
     /// What to wait for before another log may have this one's directory name: what is being brought to the device, files that are
     /// replaced by name among it. Nothing where there is nothing to wait for.
-    pub fn tasks_end(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
+    pub fn wait_for_tasks(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
         let durability = self.durability.clone();
-        durability.is_busy().then_some(async move { durability.tasks_end(0).await })
+        durability.is_busy().then_some(async move { durability.wait_for_tasks(0).await })
     }
 
     fn rename_files_of(&mut self, segment: &Segment, deleted: &mut DeletedFiles) -> Result<(), LogError> {
@@ -136,7 +136,7 @@ impl Log {
             self.rename_deleted(&format!("{stem}.{suffix}"), deleted)?;
         }
         self.snapshots.remove(&segment.base_offset);
-        self.durability.names_changed();
+        self.durability.dir_changed();
         Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! When a log is brought to the device, and how far it is there.
 
 use super::Log;
-use crate::durability::{Plan, SyncTask};
+use crate::durability::{SyncPlan, SyncTask};
 use crate::{error::LogError, recovery};
 use protocol::ids::{Offset, WallMillis};
 
@@ -19,9 +19,9 @@ impl Log {
         {
             tracing::warn!(%error, "a truncation is not noted");
         }
-        let is_checkpoint_true = self.durability.recovery_point() >= self.durability.recovery_point_max();
-        if self.is_truncated && is_checkpoint_true && !self.has_unsynced_truncation() {
-            match recovery::forget_truncated(&self.disk, &self.directory) {
+        let is_checkpoint_valid = self.durability.recovery_point() >= self.durability.recovery_point_max();
+        if self.is_truncated && is_checkpoint_valid && !self.has_unsynced_truncation() {
+            match recovery::unmark_truncated(&self.disk, &self.directory) {
                 Ok(()) => self.is_truncated = false,
                 Err(error) => tracing::warn!(%error, "the next start writes the last segment again"),
             }
@@ -30,7 +30,7 @@ impl Log {
 
     /// Notes in the directory that the log ends below its checkpointed recovery point, if it does: what is appended there is not on the
     /// device, whatever the checkpoint file says.
-    pub(crate) fn note_truncation(&mut self) -> Result<(), LogError> {
+    pub(crate) fn mark_if_below_checkpoint(&mut self) -> Result<(), LogError> {
         match self.log_end_offset() < self.durability.recovery_point_max() {
             true => self.mark_truncated(),
             false => Ok(()),
@@ -49,7 +49,7 @@ impl Log {
         match recovery::mark_truncated(&self.disk, &self.directory) {
             Ok(()) => self.is_truncated = true,
             // A full disk truncates all the same.
-            Err(error) if error.is_for_lack_of_space() => tracing::warn!(%error, "a truncation is not noted"),
+            Err(error) if error.is_disk_full() => tracing::warn!(%error, "a truncation is not noted"),
             Err(error) => return Err(error),
         }
         Ok(())
@@ -57,12 +57,12 @@ impl Log {
 
     /// Whether a flush is due: a segment was closed since the last one, a truncation is to be made good, or the topic's
     /// `flush.messages` or `flush.ms` says so.
-    pub fn wants_flush(&self, now: WallMillis) -> bool {
+    pub fn is_flush_due(&self, now: WallMillis) -> bool {
         let unflushed = self.log_end_offset().0 - self.durability.recovery_point().0;
         let early = runtime::buggify!("a log is flushed that need not be");
         unflushed > 0
             && (self.active().base_offset > self.recovery_point()
-                || self.is_overstated()
+                || self.is_checkpoint_ahead()
                 || early
                 || unflushed as u64 >= self.config.flush_messages
                 || now.0.saturating_sub(self.durability.flushed_at().0).max(0) as u64 >= self.config.flush_ms)
@@ -74,6 +74,13 @@ impl Log {
         let segments = self.segments.iter().filter(|segment| segment.end_offset > from);
         let files = segments.map(|segment| segment.file.clone()).collect();
         let target = Some(end);
-        self.durability.task(Plan { files, others: true, epochs: true, names: true, target, ..Plan::default() })
+        self.durability.task(SyncPlan {
+            files,
+            aux_files: true,
+            epochs: true,
+            dir: true,
+            target,
+            ..SyncPlan::default()
+        })
     }
 }

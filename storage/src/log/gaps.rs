@@ -6,12 +6,12 @@
 
 use super::Log;
 use crate::{
-    durability::{Plan, SyncTask},
+    durability::{SyncPlan, SyncTask},
     error::LogError,
     recovery,
 };
 use protocol::ids::Offset;
-use runtime::disk::{Disk, Open};
+use runtime::disk::{Disk, OpenMode};
 
 /// Records that are missing, from one offset to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,8 +30,8 @@ impl Gap {
         let (offsets, suffix) = name.rsplit_once('.')?;
         let (from, to) = offsets.split_once('-')?;
         let is_accepted = suffix == "accepted";
-        let is_note = is_accepted || suffix == "missing";
-        Some(Self { from: Offset(from.parse().ok()?), to: Offset(to.parse().ok()?), is_accepted }).filter(|_| is_note)
+        let is_marker = is_accepted || suffix == "missing";
+        Some(Self { from: Offset(from.parse().ok()?), to: Offset(to.parse().ok()?), is_accepted }).filter(|_| is_marker)
     }
 
     fn path(&self, directory: &str) -> String {
@@ -43,9 +43,9 @@ impl Gap {
     ///
     /// # Errors
     /// When the disk refuses.
-    pub(crate) async fn note(&self, disk: &Disk, directory: &str) -> Result<(), LogError> {
+    pub(crate) async fn persist(&self, disk: &Disk, directory: &str) -> Result<(), LogError> {
         let path = self.path(directory);
-        disk.open(&path, Open::Create).map_err(|error| LogError::io("create", &path, error))?;
+        disk.open(&path, OpenMode::Create).map_err(|error| LogError::io("create", &path, error))?;
         disk.sync_directory(directory).await.map_err(|error| LogError::io("sync", directory, error))
     }
 }
@@ -64,7 +64,7 @@ impl Log {
     }
 
     /// Whether records are missing, and another replica may have them: the log counts up to the first only.
-    pub fn lacks_records(&self) -> bool {
+    pub fn is_missing_records(&self) -> bool {
         self.first_gap().is_some()
     }
 
@@ -100,11 +100,11 @@ impl Log {
             return Ok(Some(self.flush()));
         }
         let end = self.log_end_offset();
-        let forgotten = self.change_gaps(|disk, directory, gap| match gap.from >= end || !gap.is_accepted {
+        let cleared = self.change_gaps(|disk, directory, gap| match gap.from >= end || !gap.is_accepted {
             true => recovery::remove_if_present(disk, &gap.path(directory)).map(|()| None),
             false => Ok(Some(gap)),
         });
-        forgotten.map(Some)
+        cleared.map(Some)
     }
 
     /// No replica that leads has the records that are missing before an offset. Await the task before anything is appended. Nothing, where
@@ -113,7 +113,7 @@ impl Log {
     /// # Errors
     /// When the disk refuses; the log is then offline.
     pub fn accept_missing(&mut self, before: Offset) -> Result<Option<SyncTask>, LogError> {
-        if !self.lacks_records() {
+        if !self.is_missing_records() {
             return Ok(None);
         }
         let end = self.log_end_offset();
@@ -143,8 +143,8 @@ impl Log {
         self.check_online()?;
         let changed = self.missing.iter().map(|gap| change(&self.disk, &self.directory, *gap));
         let changed: Result<Vec<Option<Gap>>, LogError> = changed.collect();
-        self.missing = self.guarded(changed)?.into_iter().flatten().collect();
-        self.durability.names_must_last(None);
-        Ok(self.durability.task(Plan { names: true, ..Plan::default() }))
+        self.missing = self.offline_on_error(changed)?.into_iter().flatten().collect();
+        self.durability.block_until_dir_synced(None);
+        Ok(self.durability.task(SyncPlan { dir: true, ..SyncPlan::default() }))
     }
 }

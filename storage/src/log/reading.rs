@@ -6,7 +6,7 @@ use crate::{
     error::{LogError, ReadError},
     gap_index::GapIndex,
     leader_epochs::EpochEntry,
-    segment::{Boundary, Segment, Span, corrupt},
+    segment::{BatchBoundary, BatchSpan, Segment, corrupt},
 };
 use protocol::{
     ids::Offset,
@@ -30,39 +30,39 @@ pub struct LogSlice {
     /// Whether the slice ends with its segment's last batch.
     pub ends_segment: bool,
     /// What its batches must be; nothing for what this process wrote a moment ago.
-    expected: Option<Box<Expected>>,
+    expected: Option<Box<SliceMetadata>>,
 }
 
 /// What is known of batches before they are read.
 #[derive(Clone, Debug)]
-struct Expected {
+struct SliceMetadata {
     /// The path of the segment's files, less the suffix.
     stem: Arc<str>,
     /// Where the segment's file ends, and at which offset.
-    end: Boundary,
+    end: BatchBoundary,
     /// In which leader epochs the batches were written.
     epochs: Vec<EpochEntry>,
     gap_index: GapIndex,
     /// The batch before, where offsets between it and the first one seem to be missing.
-    before: Option<Before>,
+    before: Option<PreviousBatch>,
 }
 
 /// See [`Expected::before`].
 #[derive(Clone, Debug)]
-struct Before {
+struct PreviousBatch {
     stem: Arc<str>,
     file: File,
-    span: Span,
+    span: BatchSpan,
     gap_index: GapIndex,
 }
 
-impl Before {
+impl PreviousBatch {
     /// Whether it ends where it says. If not, it may hold the offset that was asked for.
     fn check(&self) -> Result<(), LogError> {
         let Self { stem, file, span, .. } = self;
         let mut reader = BatchReader::new(file.clone(), span.end, HEADER_BYTES);
         let (header, bytes) = read(reader.batch(span.position), stem, span.position)?
-            .map_err(|what| corrupt(stem, span.position, what))?;
+            .map_err(|reason| corrupt(stem, span.position, reason))?;
         check_crc(&header, bytes).map_err(|error| corrupt(stem, span.position, error))?;
         self.check_base_offset(&header)
     }
@@ -72,13 +72,13 @@ impl Before {
         let Self { stem, file, span, .. } = self;
         let mut reader = BatchReader::new(file.clone(), span.end, HEADER_BYTES);
         let header = read(reader.header(span.position), stem, span.position)?;
-        self.check_base_offset(&header.map_err(|what| corrupt(stem, span.position, what))?)
+        self.check_base_offset(&header.map_err(|reason| corrupt(stem, span.position, reason))?)
     }
 
     fn check_base_offset(&self, header: &BatchHeader) -> Result<(), LogError> {
         let Self { stem, span, gap_index, .. } = self;
         let gap_entries = gap_index.entries(stem, span.position..span.end)?;
-        gap_entries.check(header, span.position).map_err(|what| corrupt(stem, span.position, what))
+        gap_entries.check(header, span.position).map_err(|reason| corrupt(stem, span.position, reason))
     }
 }
 
@@ -91,26 +91,26 @@ impl LogSlice {
     /// # Errors
     /// `Corrupt` where it is something else; otherwise when the disk refuses.
     pub fn check(&self) -> Result<(), LogError> {
-        self.check_prefix().map_err(|unsound| unsound.error)
+        self.check_prefix().map_err(|invalid| invalid.error)
     }
 
     /// As [`Self::check`].
     ///
     /// # Errors
     /// The error, with the sound batches before it.
-    pub fn check_prefix(&self) -> Result<(), Box<UnsoundSlice>> {
+    pub fn check_prefix(&self) -> Result<(), Box<InvalidSlice>> {
         let Some(expected) = &self.expected else { return Ok(()) };
-        let mut sound = Boundary { position: self.slice.position, offset: self.base_offset };
-        self.check_against(expected, &mut sound).map_err(|error| {
-            let slice = FileSlice { length: sound.position - self.slice.position, ..self.slice.clone() };
-            let prefix = (error.is_damage() && !slice.is_empty()).then_some(Self {
+        let mut valid = BatchBoundary { position: self.slice.position, offset: self.base_offset };
+        self.check_against(expected, &mut valid).map_err(|error| {
+            let slice = FileSlice { length: valid.position - self.slice.position, ..self.slice.clone() };
+            let prefix = (error.is_corruption() && !slice.is_empty()).then_some(Self {
                 slice,
                 base_offset: self.base_offset,
-                next_offset: sound.offset,
+                next_offset: valid.offset,
                 ends_segment: false,
                 expected: None,
             });
-            Box::new(UnsoundSlice { error, prefix })
+            Box::new(InvalidSlice { error, prefix })
         })
     }
 
@@ -134,21 +134,21 @@ impl LogSlice {
 
     /// No CRC covers a base offset. So `sound` passes a batch only if it follows the one before without a gap, or the next header
     /// agrees with it. Next to a gap the gap index must agree too.
-    fn check_against(&self, expected: &Expected, sound: &mut Boundary) -> Result<(), LogError> {
-        expected.before.as_ref().map_or(Ok(()), Before::check)?;
-        let corrupt = |position, what: String| corrupt(&expected.stem, position, what);
+    fn check_against(&self, expected: &SliceMetadata, valid: &mut BatchBoundary) -> Result<(), LogError> {
+        expected.before.as_ref().map_or(Ok(()), PreviousBatch::check)?;
+        let corrupt = |position, reason: String| corrupt(&expected.stem, position, reason);
         let (mut at, end) = (self.slice.position, self.slice.position + self.slice.length);
         let mut reader = BatchReader::new(self.slice.file.clone(), end, CHECK_BYTES);
         let gap_entries = expected.gap_index.entries(&expected.stem, at..end)?;
         let mut offset = self.base_offset;
         while at < end {
-            let header = read(reader.header(at), &expected.stem, at)?.map_err(|what| corrupt(at, what))?;
+            let header = read(reader.header(at), &expected.stem, at)?.map_err(|reason| corrupt(at, reason))?;
             if header.base_offset < offset {
                 return Err(corrupt(at, format!("offset {} where {offset} was expected", header.base_offset)));
             }
-            *sound = Boundary { position: at, offset };
-            gap_entries.check(&header, at).map_err(|what| corrupt(at, what))?;
-            let (_, bytes) = read(reader.batch(at), &expected.stem, at)?.map_err(|what| corrupt(at, what))?;
+            *valid = BatchBoundary { position: at, offset };
+            gap_entries.check(&header, at).map_err(|reason| corrupt(at, reason))?;
+            let (_, bytes) = read(reader.batch(at), &expected.stem, at)?.map_err(|reason| corrupt(at, reason))?;
             check_crc(&header, bytes).map_err(|error| corrupt(at, error.to_string()))?;
             if header.last_offset_delta < 0 {
                 return Err(corrupt(at, format!("a last offset delta of {}", header.last_offset_delta)));
@@ -163,13 +163,13 @@ impl LogSlice {
             let is_contiguous = at > self.slice.position && header.base_offset == offset;
             (at, offset) = (at + header.size() as u64, header.next_offset());
             if is_contiguous {
-                *sound = Boundary { position: at, offset };
+                *valid = BatchBoundary { position: at, offset };
             }
         }
         let next = if at < expected.end.position {
             let mut following = BatchReader::new(self.slice.file.clone(), expected.end.position, HEADER_BYTES);
             let header = read(following.header(at), &expected.stem, at)?;
-            header.map_err(|what| corrupt(at, what))?.base_offset
+            header.map_err(|reason| corrupt(at, reason))?.base_offset
         } else {
             expected.end.offset
         };
@@ -182,7 +182,7 @@ impl LogSlice {
 
 /// A [`LogSlice`] that failed its check.
 #[derive(Debug)]
-pub struct UnsoundSlice {
+pub struct InvalidSlice {
     /// What is wrong.
     pub error: LogError,
     /// The verified batches before the corrupt one, if there are any.
@@ -247,8 +247,9 @@ impl Log {
         };
         let slice = FileSlice { file: segment.file.clone(), position: start.position, length: end - start.position };
         let base_offset = start.base_offset;
-        let known = before.is_none() && segment.is_fresh(start.position);
-        let expected = (!known).then(|| self.expected(segment, base_offset..next_offset, start.position..end, before));
+        let is_recent = before.is_none() && segment.is_recently_written(start.position);
+        let expected =
+            (!is_recent).then(|| self.expected(segment, base_offset..next_offset, start.position..end, before));
         Ok(LogSlice { slice, base_offset, next_offset, ends_segment: end == segment.size, expected })
     }
 
@@ -259,7 +260,7 @@ impl Log {
     /// When the disk refuses, or the batch cannot be located.
     pub fn read_one(&self, from: Offset, bound: Offset) -> Result<Option<LogSlice>, LogError> {
         let found = self.first_batch(from)?.filter(|(_, span, _)| span.next_offset <= bound);
-        Ok(found.map(|(segment, Span { base_offset, next_offset, position, end }, before)| LogSlice {
+        Ok(found.map(|(segment, BatchSpan { base_offset, next_offset, position, end }, before)| LogSlice {
             slice: FileSlice { file: segment.file.clone(), position, length: end - position },
             base_offset,
             next_offset,
@@ -273,18 +274,18 @@ impl Log {
         segment: &Segment,
         offsets: Range<Offset>,
         positions: Range<u64>,
-        before: Option<Before>,
-    ) -> Box<Expected> {
+        before: Option<PreviousBatch>,
+    ) -> Box<SliceMetadata> {
         let entries = self.epochs.entries();
         let first = entries.partition_point(|entry| entry.start_offset <= offsets.start).saturating_sub(1);
         let after = entries.partition_point(|entry| entry.start_offset < offsets.end);
         let epochs = entries[first.min(after)..after].to_vec();
-        let end = Boundary { position: segment.size, offset: segment.end_offset };
-        Box::new(Expected {
+        let end = BatchBoundary { position: segment.size, offset: segment.end_offset };
+        Box::new(SliceMetadata {
             stem: segment.stem().clone(),
             end,
             epochs,
-            gap_index: segment.gap_index.part(positions),
+            gap_index: segment.gap_index.slice(positions),
             before,
         })
     }
@@ -298,29 +299,29 @@ impl Log {
     /// The batch that holds `offset`, or the next one where compaction left a gap, and then the one before that. Nothing
     /// where the log ends in a gap.
     #[expect(clippy::type_complexity, reason = "read once, where it is taken apart")]
-    fn first_batch(&self, offset: Offset) -> Result<Option<(&Segment, Span, Option<Before>)>, LogError> {
+    fn first_batch(&self, offset: Offset) -> Result<Option<(&Segment, BatchSpan, Option<PreviousBatch>)>, LogError> {
         let at = self.segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1);
         let mut before = None;
         for segment in &self.segments[at..] {
             let found = segment.look_up(offset.max(segment.base_offset))?;
-            let of_segment = |span: Span| Before {
+            let previous_batch = |span: BatchSpan| PreviousBatch {
                 stem: segment.stem().clone(),
                 file: segment.file.clone(),
                 span,
-                gap_index: segment.gap_index.part(span.position..span.end),
+                gap_index: segment.gap_index.slice(span.position..span.end),
             };
-            before = found.before.map(of_segment).or(before);
+            before = found.previous.map(previous_batch).or(before);
             if let Some(span) = found.span {
                 return Ok(Some((segment, span, before.filter(|_| span.base_offset > offset))));
             }
         }
         if self.gaps {
             // No slice follows whose check would show that the last batch has moved.
-            before.as_ref().map_or(Ok(()), Before::check_header)?;
+            before.as_ref().map_or(Ok(()), PreviousBatch::check_header)?;
             return Ok(None);
         }
         let path = self.segments[at].path("log");
-        Err(LogError::Corrupt { path, position: 0, what: format!("offset {offset} is not in it") })
+        Err(LogError::Corrupt { path, position: 0, reason: format!("offset {offset} is not in it") })
     }
 }
 

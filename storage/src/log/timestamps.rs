@@ -7,11 +7,11 @@ use super::{Log, read};
 use crate::{
     error::LogError,
     gap_index::GapIndex,
-    segment::{Headers, Segment, corrupt},
+    segment::{HeaderIterator, Segment, corrupt},
 };
 use protocol::{
     ids::{LeaderEpoch, Offset, WallMillis},
-    record_batch::{BatchHeader, TimestampType, Unpacked, check_crc},
+    record_batch::{BatchHeader, DecompressedBatch, TimestampType, check_crc},
 };
 use runtime::disk::{File, FileSlice};
 use std::ops::{ControlFlow, Range};
@@ -27,7 +27,7 @@ const DECOMPRESSED_BYTES_MAX: usize = 100 << 20;
 
 /// A record that was looked up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FoundOffset {
+pub struct TimestampAndOffset {
     /// Its offset.
     pub offset: Offset,
     /// Its timestamp.
@@ -73,8 +73,8 @@ struct SegmentView {
 }
 
 impl SegmentView {
-    fn headers(&self, position: u64) -> Headers {
-        Headers::new(self.file.clone(), self.stem.clone(), position, self.size)
+    fn headers(&self, position: u64) -> HeaderIterator {
+        HeaderIterator::new(self.file.clone(), self.stem.clone(), position, self.size)
     }
 }
 
@@ -137,7 +137,7 @@ impl TimestampLookup {
     ///
     /// # Errors
     /// When the disk refuses, or a batch on the way is corrupt.
-    pub fn run(mut self) -> Result<Option<FoundOffset>, LogError> {
+    pub fn run(mut self) -> Result<Option<TimestampAndOffset>, LogError> {
         loop {
             match self.step()? {
                 ControlFlow::Continue(rest) => self = rest,
@@ -150,8 +150,8 @@ impl TimestampLookup {
     ///
     /// # Errors
     /// As [`Self::run`].
-    pub fn step(mut self) -> Result<ControlFlow<Option<FoundOffset>, Self>, LogError> {
-        let found = match (self.walk(), self.is_hint) {
+    pub fn step(mut self) -> Result<ControlFlow<Option<TimestampAndOffset>, Self>, LogError> {
+        let found = match (self.scan(), self.is_hint) {
             (Err(LogError::Corrupt { .. }), true) => {
                 (self.next, self.is_hint) = ((0, 0), false);
                 ControlFlow::Continue(())
@@ -161,7 +161,7 @@ impl TimestampLookup {
         Ok(found.map_break(|found| found.filter(|found| found.offset < self.bound)).map_continue(|()| self))
     }
 
-    fn walk(&mut self) -> Result<ControlFlow<Option<FoundOffset>>, LogError> {
+    fn scan(&mut self) -> Result<ControlFlow<Option<TimestampAndOffset>>, LogError> {
         let (index, position) = self.next;
         let Some(segment) = self.segments.get(index) else {
             let Target::Largest { best: Some((_, best)) } = self.target else { return Ok(ControlFlow::Break(None)) };
@@ -170,9 +170,9 @@ impl TimestampLookup {
         };
         let (mut headers, mut previous_end) = (segment.headers(position), segment.offsets.start);
         for _ in 0..STEP_BATCHES {
-            let is_beaten =
+            let can_skip =
                 matches!(self.target, Target::Largest { best: Some((largest, _)) } if largest >= segment.largest);
-            let Some((header, position)) = headers.next()?.filter(|_| !is_beaten) else {
+            let Some((header, position)) = headers.next()?.filter(|_| !can_skip) else {
                 self.next = (index + 1, 0);
                 break;
             };
@@ -185,8 +185,9 @@ impl TimestampLookup {
             match self.target {
                 Target::AtLeast(_) if header.base_offset >= self.bound => return Ok(ControlFlow::Break(None)),
                 Target::AtLeast(timestamp) if is_live && header.max_timestamp >= timestamp => {
-                    let matches =
-                        |record: &FoundOffset| record.timestamp >= timestamp && record.offset >= self.log_start_offset;
+                    let matches = |record: &TimestampAndOffset| {
+                        record.timestamp >= timestamp && record.offset >= self.log_start_offset
+                    };
                     match self.find_record(segment, &header, position, matches)? {
                         None => break,
                         found => return Ok(ControlFlow::Break(found)),
@@ -198,7 +199,7 @@ impl TimestampLookup {
                     break;
                 }
                 Target::LargestOfBatch => {
-                    let matches = |record: &FoundOffset| record.timestamp >= header.max_timestamp;
+                    let matches = |record: &TimestampAndOffset| record.timestamp >= header.max_timestamp;
                     return self.find_record(segment, &header, position, matches).map(ControlFlow::Break);
                 }
                 Target::Largest { best }
@@ -219,34 +220,37 @@ impl TimestampLookup {
         segment: &SegmentView,
         header: &BatchHeader,
         position: u64,
-        matches: impl Fn(&FoundOffset) -> bool,
-    ) -> Result<Option<FoundOffset>, LogError> {
+        matches: impl Fn(&TimestampAndOffset) -> bool,
+    ) -> Result<Option<TimestampAndOffset>, LogError> {
         let batch = FileSlice { file: segment.file.clone(), position, length: header.size() as u64 };
         let bytes = read(batch.read(), &segment.stem, position)?;
         check_crc(header, &bytes).map_err(|error| corrupt(&segment.stem, position, error))?;
         let gap_entries = segment.gap_index.entries(&segment.stem, position..position + 1)?;
-        gap_entries.check(header, position).map_err(|what| corrupt(&segment.stem, position, what))?;
+        gap_entries.check(header, position).map_err(|reason| corrupt(&segment.stem, position, reason))?;
         // The gap index does not report a base offset that has flipped past the next batch's.
         if let Some((next, _)) = segment.headers(position + header.size() as u64).next()?
             && next.base_offset < header.next_offset()
         {
-            let what = format!("offset {} before a batch at offset {}", header.last_offset(), next.base_offset);
-            return Err(corrupt(&segment.stem, position, what));
+            let reason = format!("offset {} before a batch at offset {}", header.last_offset(), next.base_offset);
+            return Err(corrupt(&segment.stem, position, reason));
         }
-        let unpacked = Unpacked::checked(&bytes, DECOMPRESSED_BYTES_MAX).inspect_err(|error| {
+        let unpacked = DecompressedBatch::decompress_and_validate(&bytes, DECOMPRESSED_BYTES_MAX).inspect_err(|error| {
             let offset = header.base_offset.0;
             if self.undecodable_logged.fetch_max(offset, Ordering::Relaxed) < offset {
                 tracing::warn!(segment = &*segment.stem, offset, %error, "offset lookup skips an undecodable batch");
             }
         });
-        let mut records = unpacked.iter().flat_map(Unpacked::records).flatten().map(|record| FoundOffset {
-            offset: header.base_offset.plus(i64::from(record.offset_delta)),
-            timestamp: match header.timestamp_type() {
-                TimestampType::LogAppendTime => header.max_timestamp,
-                TimestampType::CreateTime => WallMillis(header.base_timestamp.0.wrapping_add(record.timestamp_delta)),
-            },
-            leader_epoch: header.leader_epoch,
-        });
+        let mut records =
+            unpacked.iter().flat_map(DecompressedBatch::records).flatten().map(|record| TimestampAndOffset {
+                offset: header.base_offset.plus(i64::from(record.offset_delta)),
+                timestamp: match header.timestamp_type() {
+                    TimestampType::LogAppendTime => header.max_timestamp,
+                    TimestampType::CreateTime => {
+                        WallMillis(header.base_timestamp.0.wrapping_add(record.timestamp_delta))
+                    }
+                },
+                leader_epoch: header.leader_epoch,
+            });
         Ok(records.find(matches))
     }
 }

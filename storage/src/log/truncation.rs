@@ -2,7 +2,7 @@
 
 use super::Log;
 use crate::{
-    durability::{EPOCHS_FILE, Plan, SyncTask},
+    durability::{EPOCHS_FILE, SyncPlan, SyncTask},
     error::LogError,
     event::LogEvent,
     gap_index::GAP_INDEX,
@@ -12,7 +12,7 @@ use crate::{
     stray::StrayCopy,
 };
 use protocol::ids::{Offset, WallMillis};
-use runtime::disk::{File, Open};
+use runtime::disk::{File, OpenMode};
 
 impl Log {
     /// Removes every batch that holds `offset` or a later one, and the leader epochs that begin there; epochs that begin at
@@ -37,9 +37,9 @@ impl Log {
         if offset < self.segments[0].base_offset {
             return self.truncate_fully_and_start_at(offset);
         }
-        self.note_cut(offset);
-        let cut = self.cut_segments(offset);
-        let (cut, removed) = self.guarded(cut)?;
+        self.abort_compaction(offset);
+        let truncation = self.truncate_segments(offset);
+        let (truncation, removed) = self.offline_on_error(truncation)?;
         let to = self.log_end_offset();
         if self.truncate_epochs(to) {
             self.durability.set_epochs(&self.epochs);
@@ -49,23 +49,23 @@ impl Log {
         // so recovery has to look into the whole segment, and it is not rolled.
         self.durability.truncated(self.active().base_offset.min(to));
         self.truncated_segment = Some(self.active().base_offset.min(to));
-        let noted = self.mark_truncated();
-        self.guarded(noted)?;
+        let marked = self.mark_truncated();
+        self.offline_on_error(marked)?;
         let rebuilt = self.rebuild_producers(now);
-        let removed = self.guarded(rebuilt)? || removed;
+        let removed = self.offline_on_error(rebuilt)? || removed;
         // Nor may it be cut before an earlier removal is durable.
-        if removed || self.durability.check_settled().is_err() {
-            self.durability.names_must_last(cut);
-        } else if let Some((file, length)) = cut {
+        if removed || self.durability.check_no_sync_pending().is_err() {
+            self.durability.block_until_dir_synced(truncation);
+        } else if let Some((file, length)) = truncation {
             let truncated =
                 file.truncate(length).map_err(|error| LogError::io("truncate", self.active().path("log"), error));
-            self.guarded(truncated)?;
+            self.offline_on_error(truncated)?;
         }
         let partition = self.partition;
         runtime::observe::emit(|| LogEvent::Truncated { partition, to, from });
         self.emit_epochs();
         runtime::sometimes!(removed, "a truncation removed a file");
-        Ok(self.durability.task(Plan { names: removed, ..Plan::default() }))
+        Ok(self.durability.task(SyncPlan { dir: removed, ..SyncPlan::default() }))
     }
 
     /// Removes the leader epochs that begin at the log's new end. S03 of the bug zoo keeps them, so that the log answers for
@@ -82,7 +82,7 @@ impl Log {
 
     /// Removes the segments after the one that holds `offset`, and forgets that one's batches from there on. Answers how its
     /// file is to be cut, and whether files were removed.
-    fn cut_segments(&mut self, offset: Offset) -> Result<(Option<(File, u64)>, bool), LogError> {
+    fn truncate_segments(&mut self, offset: Offset) -> Result<(Option<(File, u64)>, bool), LogError> {
         let kept = self.segments.partition_point(|segment| segment.base_offset <= offset).max(1);
         let removed: Vec<Segment> = self.segments.drain(kept..).collect();
         // The last goes first: whatever part of this a crash leaves, there is no hole.
@@ -93,18 +93,18 @@ impl Log {
         let active = self.active_mut();
         if !removed.is_empty() && !active.load_indexes(&disk, gaps)? {
             active.size = active.file.len().map_err(|error| LogError::io("measure", active.path("log"), error))?;
-            active.index_by_headers(interval_bytes)?;
+            active.rebuild_indexes(interval_bytes)?;
         }
-        let cut = active.truncate(offset)?.map(|length| (active.file.clone(), length));
-        Ok((cut, !removed.is_empty()))
+        let truncation = active.truncate(offset)?.map(|length| (active.file.clone(), length));
+        Ok((truncation, !removed.is_empty()))
     }
 
     /// Asks the next start to check the whole log, for something in it was found not to be what was written.
     ///
     /// # Errors
     /// When the disk refuses.
-    pub fn mark_damaged(&self) -> Result<(), LogError> {
-        recovery::mark_damaged(&self.disk, &self.directory)
+    pub fn mark_corrupt(&self) -> Result<(), LogError> {
+        recovery::mark_corrupt(&self.disk, &self.directory)
     }
 
     /// The whole file of the segment that has an offset, with its first offset, and where the next one begins, if there is one.
@@ -144,25 +144,25 @@ impl Log {
         let partition = self.partition;
         runtime::observe::emit(|| LogEvent::Emptying { partition, at: offset });
         let restarted = self.restart_at(offset, WallMillis(runtime::time::wall_now()));
-        self.guarded(restarted)?;
+        self.offline_on_error(restarted)?;
         runtime::observe::emit(|| LogEvent::Restarted { partition, at: offset });
         self.emit_epochs();
         if has_producers {
             self.replace_producers(producers)?;
         }
-        Ok(self.durability.task(Plan { names: true, epochs: true, others: has_producers, ..Plan::default() }))
+        Ok(self.durability.task(SyncPlan { dir: true, epochs: true, aux_files: has_producers, ..SyncPlan::default() }))
     }
 
     fn restart_at(&mut self, offset: Offset, now: WallMillis) -> Result<(), LogError> {
-        self.note_cut(offset);
+        self.abort_compaction(offset);
         // Before any segment: of a log whose first segment is gone, the epochs say that it began earlier.
         recovery::remove_if_present(&self.disk, &format!("{}/{EPOCHS_FILE}", self.directory))?;
         // Where the disk refuses, the log keeps what it knew: it goes offline, and is asked where it ended.
-        let before = std::mem::take(&mut self.segments);
-        match self.replace_files(&before, offset, now) {
+        let old_segments = std::mem::take(&mut self.segments);
+        match self.replace_files(&old_segments, offset, now) {
             Ok(segment) => self.segments.push(segment),
             Err(error) => {
-                self.segments = before;
+                self.segments = old_segments;
                 return Err(error);
             }
         }
@@ -170,14 +170,14 @@ impl Log {
         self.epochs.clear();
         self.producers = ProducerState::new(offset);
         self.durability.set_epochs(&self.epochs);
-        self.durability.restarted(offset);
-        self.durability.names_must_last(None);
+        self.durability.truncated_fully(offset);
+        self.durability.block_until_dir_synced(None);
         self.truncated_segment = None;
-        self.note_truncation()
+        self.mark_if_below_checkpoint()
     }
 
     /// Whether the log starts after records that it never had, and knows none of their producers.
-    pub fn lacks_producers(&self) -> bool {
+    pub fn needs_producer_state(&self) -> bool {
         self.log_end_offset() > Offset::ZERO && self.producers.is_empty() && self.size() == 0
     }
 
@@ -188,27 +188,32 @@ impl Log {
     /// When the disk refuses; the log is then offline.
     pub fn seed_producers(&mut self, producers: ProducerState) -> Result<SyncTask, LogError> {
         self.check_online()?;
-        if producers.is_empty() || !self.lacks_producers() || producers.end_offset() != self.log_end_offset() {
+        if producers.is_empty() || !self.needs_producer_state() || producers.end_offset() != self.log_end_offset() {
             return Ok(SyncTask::done());
         }
         self.replace_producers(producers)?;
-        Ok(self.durability.task(Plan { others: true, names: true, ..Plan::default() }))
+        Ok(self.durability.task(SyncPlan { aux_files: true, dir: true, ..SyncPlan::default() }))
     }
 
     fn replace_producers(&mut self, producers: ProducerState) -> Result<(), LogError> {
         self.snapshots.remove(&producers.end_offset());
         self.producers = producers;
         let written = self.write_snapshot();
-        self.guarded(written)
+        self.offline_on_error(written)
     }
 
     /// Removes all files of these segments, and begins another at an offset.
-    fn replace_files(&mut self, before: &[Segment], offset: Offset, now: WallMillis) -> Result<Segment, LogError> {
-        for segment in before.iter().rev() {
+    fn replace_files(
+        &mut self,
+        old_segments: &[Segment],
+        offset: Offset,
+        now: WallMillis,
+    ) -> Result<Segment, LogError> {
+        for segment in old_segments.iter().rev() {
             self.remove_files_of(segment)?;
         }
         self.remove_snapshots(|_| true)?;
-        Segment::open(&self.disk, &self.directory, offset, Open::CreateNew, now)
+        Segment::open(&self.disk, &self.directory, offset, OpenMode::CreateNew, now)
     }
 
     /// Raises the first offset that may be read; a lower one changes nothing. The caller sees to it that the high watermark
@@ -229,7 +234,7 @@ impl Log {
         if self.epochs.truncate_from_start(offset) {
             self.durability.set_epochs(&self.epochs);
         }
-        self.producers.forget_transactions_below(offset);
+        self.producers.remove_transactions_below(offset);
         let partition = self.partition;
         let kept = self.segments.iter().filter(|segment| segment.end_offset > offset).map(|segment| segment.size);
         runtime::observe::emit(|| LogEvent::StartAdvanced { partition, to: offset, kept_bytes: kept.sum() });
@@ -257,18 +262,18 @@ impl Log {
             recovery::remove_if_present(&self.disk, &path)?;
         }
         self.remove_snapshots(|offset| offset == segment.base_offset)?;
-        self.durability.names_changed();
+        self.durability.dir_changed();
         Ok(())
     }
 
     /// Removes producer snapshots. Answers whether there were any.
-    pub(crate) fn remove_snapshots(&mut self, goes: impl Fn(Offset) -> bool) -> Result<bool, LogError> {
-        let gone: Vec<Offset> = self.snapshots.iter().copied().filter(|offset| goes(*offset)).collect();
-        for offset in &gone {
+    pub(crate) fn remove_snapshots(&mut self, should_delete: impl Fn(Offset) -> bool) -> Result<bool, LogError> {
+        let deleted: Vec<Offset> = self.snapshots.iter().copied().filter(|offset| should_delete(*offset)).collect();
+        for offset in &deleted {
             recovery::remove_if_present(&self.disk, &format!("{}.snapshot", stem(&self.directory, *offset)))?;
             self.snapshots.remove(offset);
         }
-        Ok(!gone.is_empty())
+        Ok(!deleted.is_empty())
     }
 
     /// Makes the producers' table what it was at the log's end: from the newest snapshot not above, and the batches after
@@ -276,7 +281,7 @@ impl Log {
     fn rebuild_producers(&mut self, now: WallMillis) -> Result<bool, LogError> {
         let end = self.log_end_offset();
         let removed = self.remove_snapshots(|offset| offset > end)?;
-        self.durability.forget_others_above(end);
+        self.durability.drop_aux_files_above(end);
         // Without producers before there are none after.
         if self.producers.is_empty() {
             self.producers = ProducerState::new(end);
@@ -288,12 +293,12 @@ impl Log {
 
     /// What the mutant Z13 does where a replica becomes leader: only the last snapshot counts.
     pub(crate) fn forget_replayed_producers(&mut self) {
-        let snapshot = recovery::newest_snapshot(self, WallMillis(0)).ok().flatten();
-        let forgetful = snapshot.unwrap_or_else(|| ProducerState::new(self.log_start_offset));
-        if forgetful.iter().ne(self.producers.iter()) {
+        let snapshot = recovery::latest_snapshot(self, WallMillis(0)).ok().flatten();
+        let stale = snapshot.unwrap_or_else(|| ProducerState::new(self.log_start_offset));
+        if stale.iter().ne(self.producers.iter()) {
             runtime::mutant_diverged!("Z13");
         }
-        self.producers = forgetful;
+        self.producers = stale;
         self.producers.advance_to(self.log_end_offset());
     }
 }

@@ -17,7 +17,9 @@
 //!
 //! Source: `ProducerStateManager.writeSnapshot`, `ProducerSnapshot.json`.
 
-use super::{BATCHES_RETAINED, BatchMetadata, CoordinatorEpoch, ProducerEntry, ProducerState, Window, is_expired};
+use super::{
+    BATCHES_RETAINED, BatchMetadata, CoordinatorEpoch, ProducerEntry, ProducerState, RecentBatches, is_expired,
+};
 use bytes::{Buf, BufMut};
 use protocol::{
     ids::{Offset, ProducerEpoch, ProducerId, Sequence, WallMillis},
@@ -69,14 +71,14 @@ impl ProducerState {
             file.put_i64(entry.transaction_first_offset.unwrap_or(Offset::UNKNOWN).0);
         }
         if !self.producers.is_empty() {
-            self.encode_windows(&mut file);
+            self.encode_trailer(&mut file);
         }
         let crc = crc32c(&file[ENTRIES_AT..]);
         file[CRC_AT..ENTRIES_AT].copy_from_slice(&crc.to_be_bytes());
         file
     }
 
-    fn encode_windows(&self, file: &mut Vec<u8>) {
+    fn encode_trailer(&self, file: &mut Vec<u8>) {
         file.put_slice(TRAILER);
         for entry in self.producers.values() {
             let batches = entry.batches.as_slice();
@@ -119,7 +121,7 @@ impl ProducerState {
         if rest.starts_with(TRAILER) {
             rest.advance(TRAILER.len());
             for (_, entry) in &mut entries {
-                decode_window(&mut rest, entry)?;
+                decode_recent_batches(&mut rest, entry)?;
             }
         }
         let mut state = Self::new(end_offset);
@@ -146,7 +148,7 @@ fn decode_entry(rest: &mut &[u8]) -> (ProducerId, ProducerEntry) {
     let last_timestamp = WallMillis(rest.get_i64());
     let coordinator_epoch = CoordinatorEpoch(rest.get_i32());
     let first_offset = Offset(rest.get_i64());
-    let mut batches = Window::EMPTY;
+    let mut batches = RecentBatches::EMPTY;
     if last_offset.0 >= 0 {
         batches.push(BatchMetadata { last_sequence, last_offset, offset_delta, timestamp: last_timestamp });
     }
@@ -155,12 +157,12 @@ fn decode_entry(rest: &mut &[u8]) -> (ProducerId, ProducerEntry) {
     (producer_id, entry)
 }
 
-fn decode_window(rest: &mut &[u8], entry: &mut ProducerEntry) -> Result<(), SnapshotError> {
+fn decode_recent_batches(rest: &mut &[u8], entry: &mut ProducerEntry) -> Result<(), SnapshotError> {
     let count = usize::from(rest.try_get_u8().map_err(|_| SnapshotError::Truncated)?);
     if count > BATCHES_RETAINED || rest.len() < count * BATCH_BYTES {
         return Err(SnapshotError::Truncated);
     }
-    entry.batches = Window::EMPTY;
+    entry.batches = RecentBatches::EMPTY;
     for _ in 0..count {
         entry.batches.push(BatchMetadata {
             last_sequence: Sequence(rest.get_i32()),

@@ -33,53 +33,55 @@ const COMMITTED: Option<EndTransactionMarker> =
     Some(EndTransactionMarker { committed: true, coordinator_epoch: CoordinatorEpoch(3) });
 
 /// A state after these batches of producer 1, epoch 0, two records each.
-fn after(batches: i32) -> ProducerState {
+fn state_after(batches: i32) -> ProducerState {
     let mut state = ProducerState::new(Offset(0));
     for at in 0..batches {
         let header = batch((1, 0), at * 2, 2, i64::from(at) * 2);
-        assert_eq!(state.check(&[header]), Ok(Verdict::Append));
+        assert_eq!(state.check(&[header]), Ok(AppendDecision::Append));
         state.apply(&header, None);
     }
     state
 }
 
 #[test]
-fn a_retry_of_any_of_the_last_five_is_answered_with_its_offsets() {
-    let state = after(7);
+fn duplicate_of_last_five_batches_returns_original_offsets() {
+    let state = state_after(7);
     for at in 2..7 {
-        let Ok(Verdict::Duplicate(known)) = state.check(&[batch((1, 0), at * 2, 2, 0)]) else { panic!("batch {at}") };
+        let Ok(AppendDecision::Duplicate(known)) = state.check(&[batch((1, 0), at * 2, 2, 0)]) else {
+            panic!("batch {at}")
+        };
         assert_eq!(
             (known.first_offset(), known.last_offset),
             (Offset(i64::from(at) * 2), Offset(i64::from(at) * 2 + 1))
         );
     }
-    let forgotten = state.check(&[batch((1, 0), 2, 2, 0)]);
+    let evicted = state.check(&[batch((1, 0), 2, 2, 0)]);
     assert_eq!(
-        forgotten,
+        evicted,
         Err(ProducerError::OutOfOrderSequence { producer_id: ProducerId(1), last: Sequence(13), got: Sequence(2) })
     );
 }
 
 #[test]
-fn a_retry_with_other_bounds_is_no_retry() {
-    let state = after(3);
+fn batch_with_different_sequence_range_is_not_duplicate() {
+    let state = state_after(3);
     assert!(state.check(&[batch((1, 0), 4, 1, 0)]).is_err());
     assert!(state.check(&[batch((1, 0), 4, 3, 0)]).is_err());
 }
 
 #[test]
-fn a_gap_is_refused_and_the_next_sequence_is_taken() {
-    let state = after(3);
+fn check_rejects_sequence_gap_and_accepts_next_sequence() {
+    let state = state_after(3);
     assert!(state.check(&[batch((1, 0), 7, 1, 0)]).is_err());
-    assert_eq!(state.check(&[batch((1, 0), 6, 1, 0)]), Ok(Verdict::Append));
+    assert_eq!(state.check(&[batch((1, 0), 6, 1, 0)]), Ok(AppendDecision::Append));
 }
 
 #[test]
-fn a_new_epoch_begins_at_zero_and_an_old_one_is_fenced() {
-    let mut state = after(3);
+fn new_epoch_starts_at_sequence_zero_and_fences_old_epoch() {
+    let mut state = state_after(3);
     assert!(matches!(state.check(&[batch((1, 1), 6, 1, 0)]), Err(ProducerError::OutOfOrderSequence { .. })));
     let first = batch((1, 1), 0, 1, 6);
-    assert_eq!(state.check(&[first]), Ok(Verdict::Append));
+    assert_eq!(state.check(&[first]), Ok(AppendDecision::Append));
     state.apply(&first, None);
     assert_eq!(
         state.check(&[batch((1, 0), 6, 1, 0)]),
@@ -94,30 +96,33 @@ fn a_new_epoch_begins_at_zero_and_an_old_one_is_fenced() {
 }
 
 #[test]
-fn sequences_wrap_past_the_largest() {
+fn sequence_wraps_around_after_i32_max() {
     let mut state = ProducerState::new(Offset(0));
     let last = batch((1, 0), i32::MAX - 1, 2, 0);
     assert_eq!(last.last_sequence(), Sequence(i32::MAX));
     state.apply(&last, None);
-    assert_eq!(state.check(&[batch((1, 0), 0, 1, 0)]), Ok(Verdict::Append));
+    assert_eq!(state.check(&[batch((1, 0), 0, 1, 0)]), Ok(AppendDecision::Append));
     let across = batch((2, 0), i32::MAX, 3, 2);
     state.apply(&across, None);
     assert_eq!(across.last_sequence(), Sequence(1));
-    assert!(matches!(state.check(&[across]), Ok(Verdict::Duplicate(_))), "a batch across the wrap is recognised");
-    assert_eq!(state.check(&[batch((2, 0), 2, 1, 0)]), Ok(Verdict::Append));
+    assert!(
+        matches!(state.check(&[across]), Ok(AppendDecision::Duplicate(_))),
+        "a batch across the wrap is recognised"
+    );
+    assert_eq!(state.check(&[batch((2, 0), 2, 1, 0)]), Ok(AppendDecision::Append));
 }
 
 #[test]
-fn batches_of_one_append_are_judged_one_after_another() {
+fn check_validates_batches_of_one_append_in_order() {
     let state = ProducerState::new(Offset(0));
-    let known = after(1);
-    assert_eq!(known.check(&[batch((1, 0), 2, 2, 0), batch((1, 0), 4, 1, 0)]), Ok(Verdict::Append));
+    let known = state_after(1);
+    assert_eq!(known.check(&[batch((1, 0), 2, 2, 0), batch((1, 0), 4, 1, 0)]), Ok(AppendDecision::Append));
     assert!(known.check(&[batch((1, 0), 2, 2, 0), batch((1, 0), 5, 1, 0)]).is_err());
-    assert_eq!(state.check(&[batch((-1, -1), -1, 1, 0), batch((-1, -1), -1, 1, 0)]), Ok(Verdict::Append));
+    assert_eq!(state.check(&[batch((-1, -1), -1, 1, 0), batch((-1, -1), -1, 1, 0)]), Ok(AppendDecision::Append));
 }
 
 #[test]
-fn a_transaction_holds_the_last_stable_offset_until_its_marker_is_replicated() {
+fn transaction_holds_last_stable_offset_until_marker_is_replicated() {
     let mut state = ProducerState::new(Offset(0));
     state.apply(&batch((-1, -1), -1, 5, 0), None);
     state.apply(&transactional(batch((1, 0), 0, 2, 5)), None);
@@ -131,14 +136,14 @@ fn a_transaction_holds_the_last_stable_offset_until_its_marker_is_replicated() {
     state.apply(&marker((1, 0), 10), COMMITTED);
     assert_eq!(state.last_stable_offset(Offset(10)), Offset(5), "the marker at 10 is not below the high watermark");
     assert_eq!(state.last_stable_offset(Offset(11)), Offset(11));
-    state.forget_transactions_below(Offset(11));
+    state.remove_transactions_below(Offset(11));
     assert_eq!(state.last_stable_offset(Offset(11)), Offset(11));
     assert_eq!(state.get(ProducerId(1)).map(|entry| entry.coordinator_epoch), Some(CoordinatorEpoch(3)));
 }
 
 #[test]
-fn a_silent_producer_is_forgotten_but_not_in_a_transaction() {
-    let mut state = after(1);
+fn idle_producer_expires_unless_transaction_is_open() {
+    let mut state = state_after(1);
     state.apply(&transactional(batch((2, 0), 0, 1, 2)), None);
     state.expire(WallMillis(1000 + DAY_MS - 1), DAY_MS);
     assert_eq!(state.iter().count(), 2);
@@ -147,7 +152,7 @@ fn a_silent_producer_is_forgotten_but_not_in_a_transaction() {
 }
 
 /// `t1-0/00000000000000000028.snapshot` and `t1-1/00000000000000000002.snapshot` of a Kafka 4.1.0 data directory.
-const KAFKAS: [&str; 2] = [
+const KAFKA_SNAPSHOTS: [&str; 2] = [
     "000102a5d966000000010000000000000001000effffffffffffffffffffffff00000000000001a1fd5be2a700000000ffffffffffffffff",
     "0001eac07bbc0000000100000000000000000000000000010000000000000001000000010000 01a1fd5afc80ffffffffffffffffffffffff",
 ];
@@ -159,14 +164,14 @@ fn unhex(text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn kafkas_own_snapshots_are_read() {
-    let state =
-        ProducerState::decode_snapshot(&unhex(KAFKAS[0]), Offset(28), WallMillis(0), DAY_MS).expect("it is Kafka's");
+fn decode_reads_snapshots_written_by_kafka() {
+    let state = ProducerState::decode_snapshot(&unhex(KAFKA_SNAPSHOTS[0]), Offset(28), WallMillis(0), DAY_MS)
+        .expect("it is Kafka's");
     let entry = state.get(ProducerId(1)).expect("producer 1");
     assert_eq!((entry.producer_epoch, entry.coordinator_epoch), (ProducerEpoch(14), CoordinatorEpoch(0)));
     assert_eq!((entry.last_batch(), entry.transaction_first_offset), (None, None));
-    let state =
-        ProducerState::decode_snapshot(&unhex(KAFKAS[1]), Offset(2), WallMillis(0), DAY_MS).expect("it is Kafka's");
+    let state = ProducerState::decode_snapshot(&unhex(KAFKA_SNAPSHOTS[1]), Offset(2), WallMillis(0), DAY_MS)
+        .expect("it is Kafka's");
     let entry = state.get(ProducerId(0)).expect("producer 0");
     let last = entry.last_batch().expect("one batch");
     assert_eq!((last.first_sequence(), last.last_sequence), (Sequence(0), Sequence(1)));
@@ -174,15 +179,18 @@ fn kafkas_own_snapshots_are_read() {
 }
 
 #[test]
-fn an_empty_snapshot_has_kafkas_ten_bytes() {
+fn empty_snapshot_has_ten_bytes_as_in_kafka() {
     assert_eq!(ProducerState::new(Offset(5)).encode_snapshot().len(), 10);
 }
 
 #[test]
-fn a_broken_snapshot_is_refused() {
-    let whole = after(3).encode_snapshot();
-    for cut in 0..whole.len() {
-        assert!(ProducerState::decode_snapshot(&whole[..cut], Offset(6), WallMillis(0), DAY_MS).is_err(), "{cut}");
+fn decode_rejects_truncated_or_corrupt_snapshot() {
+    let whole = state_after(3).encode_snapshot();
+    for length in 0..whole.len() {
+        assert!(
+            ProducerState::decode_snapshot(&whole[..length], Offset(6), WallMillis(0), DAY_MS).is_err(),
+            "{length}"
+        );
     }
     for at in 0..whole.len() {
         let mut flipped = whole.clone();
@@ -193,7 +201,7 @@ fn a_broken_snapshot_is_refused() {
 
 proptest! {
     #[test]
-    fn a_snapshot_holds_everything(steps in proptest::collection::vec((0..4i64, 0..3u8, 1..4i32), 0..60), cut in 0..60usize) {
+    fn snapshot_round_trips_and_supports_replay(steps in proptest::collection::vec((0..4i64, 0..3u8, 1..4i32), 0..60), split_at in 0..60usize) {
         let mut state = ProducerState::new(Offset(0));
         let mut sequences: BTreeMap<i64, (i16, i32)> = BTreeMap::new();
         let mut headers = Vec::new();
@@ -210,7 +218,7 @@ proptest! {
             }
             *sequence += count;
             offset += i64::from(count);
-            prop_assert_eq!(state.check(&[header]), Ok(Verdict::Append));
+            prop_assert_eq!(state.check(&[header]), Ok(AppendDecision::Append));
             state.apply(&header, None);
             headers.push(header);
         }
@@ -219,30 +227,30 @@ proptest! {
 
         // A snapshot in the middle and a replay of what follows give the same.
         let mut replayed = ProducerState::new(Offset(0));
-        let cut = cut.min(headers.len());
-        headers[..cut].iter().for_each(|header| replayed.apply(header, None));
+        let split_at = split_at.min(headers.len());
+        headers[..split_at].iter().for_each(|header| replayed.apply(header, None));
         let end = replayed.end_offset();
         let mut replayed =
             ProducerState::decode_snapshot(&replayed.encode_snapshot(), end, WallMillis(0), DAY_MS).expect("just encoded");
-        headers[cut..].iter().for_each(|header| replayed.apply(header, None));
+        headers[split_at..].iter().for_each(|header| replayed.apply(header, None));
         prop_assert_eq!(replayed, state);
     }
 }
 
 #[test]
-fn unknown_producer_must_start_at_sequence_zero_when_the_partition_never_held_a_record() {
-    let refused =
+fn unknown_producer_must_start_at_sequence_zero_when_partition_never_held_records() {
+    let rejected =
         ProducerError::OutOfOrderSequence { producer_id: ProducerId(2), last: Sequence::NONE, got: Sequence(17) };
     for epoch in [0, 3] {
-        assert_eq!(after(0).check(&[batch((2, epoch), 17, 1, 0)]), Err(refused));
-        assert_eq!(after(0).check(&[batch((2, epoch), 0, 1, 0)]), Ok(Verdict::Append));
+        assert_eq!(state_after(0).check(&[batch((2, epoch), 17, 1, 0)]), Err(rejected));
+        assert_eq!(state_after(0).check(&[batch((2, epoch), 0, 1, 0)]), Ok(AppendDecision::Append));
     }
-    assert_eq!(after(1).check(&[batch((2, 0), 17, 1, 0)]), Ok(Verdict::Append));
-    assert_eq!(ProducerState::new(Offset(9)).check(&[batch((2, 0), 17, 1, 0)]), Ok(Verdict::Append));
+    assert_eq!(state_after(1).check(&[batch((2, 0), 17, 1, 0)]), Ok(AppendDecision::Append));
+    assert_eq!(ProducerState::new(Offset(9)).check(&[batch((2, 0), 17, 1, 0)]), Ok(AppendDecision::Append));
 }
 
 #[test]
-fn state_below_an_offset_equals_the_state_at_that_offset() {
-    assert_eq!(after(5).below(Offset(6)), after(3));
-    assert!(after(3).below(Offset(1)).is_empty(), "the offset is inside the first batch");
+fn state_below_offset_equals_state_at_that_offset() {
+    assert_eq!(state_after(5).below(Offset(6)), state_after(3));
+    assert!(state_after(3).below(Offset(1)).is_empty(), "the offset is inside the first batch");
 }

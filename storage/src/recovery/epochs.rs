@@ -6,7 +6,7 @@ use protocol::{ids::Offset, record_batch::BatchHeader};
 /// Where batches are missing before one, so may be the first batch of an epoch: then its file knows where that began, as
 /// long as no batch says otherwise. A later beginning would let a follower keep what it must cut: so where nothing says it, an
 /// epoch begins with what `is_lost`, and not with what was cleaned.
-pub(super) fn adopt_in_gap(
+pub(super) fn assign_epochs_in_gap(
     epochs: &mut LeaderEpochs,
     stored: Option<&LeaderEpochs>,
     from: Offset,
@@ -40,7 +40,7 @@ pub(super) fn adopt_in_gap(
 }
 
 /// Notes the epoch of a batch, if it is a new one.
-pub(super) fn adopt(epochs: &mut LeaderEpochs, header: &BatchHeader) {
+pub(super) fn assign_epoch(epochs: &mut LeaderEpochs, header: &BatchHeader) {
     let newer = epochs.latest().is_none_or(|latest| header.leader_epoch > latest.leader_epoch);
     if header.leader_epoch.0 >= 0 && newer {
         epochs.assign(header.leader_epoch, header.base_offset);

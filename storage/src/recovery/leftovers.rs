@@ -4,97 +4,97 @@
 //! about to take the place of those whose batches it holds (`LogLoader.removeTempFilesAndCollectSwapFiles`): they go, and it
 //! gets its name. Its batches are renamed last, so that this can be interrupted and done again.
 
-use super::{Loading, parse_offset, remove_if_present};
+use super::{LogLoader, parse_offset, remove_if_present};
 use crate::{
     cleaner::SWAP_SUFFIX,
     error::LogError,
     gap_index::GAP_INDEX,
     log::Gap,
-    segment::{Headers, stem},
+    segment::{HeaderIterator, stem},
 };
 use protocol::ids::Offset;
-use runtime::disk::{Disk, File, Open};
+use runtime::disk::{Disk, File, OpenMode};
 
 /// The file that says that offsets may be missing between batches, whatever its topic's settings say: recovery must know
 /// before they are known.
-const GAPS: &str = "compacted";
+const COMPACTED_MARKER: &str = "compacted";
 
 /// The file that says that something in the log was found not to be what was written: the next start checks all of it.
-const DAMAGED: &str = "damaged";
+const CORRUPT_MARKER: &str = "damaged";
 
 /// The file that says that the log was not recovered after a crash: a clean shutdown since then says nothing of it.
-const UNRECOVERED: &str = "unrecovered";
+const UNRECOVERED_MARKER: &str = "unrecovered";
 
 /// Creates it.
 pub(crate) fn mark_unrecovered(disk: &Disk, directory: &str) -> Result<(), LogError> {
-    let path = format!("{directory}/{UNRECOVERED}");
-    disk.open(&path, Open::Create).map(drop).map_err(|error| LogError::io("create", path, error))
+    let path = format!("{directory}/{UNRECOVERED_MARKER}");
+    disk.open(&path, OpenMode::Create).map(drop).map_err(|error| LogError::io("create", path, error))
 }
 
 /// Whether it is there.
 pub(crate) fn is_unrecovered(disk: &Disk, directory: &str) -> bool {
-    disk.exists(&format!("{directory}/{UNRECOVERED}"))
+    disk.exists(&format!("{directory}/{UNRECOVERED_MARKER}"))
 }
 
 /// Removes it again.
-pub(super) fn forget_unrecovered(disk: &Disk, directory: &str) -> Result<(), LogError> {
-    remove_if_present(disk, &format!("{directory}/{UNRECOVERED}"))
+pub(super) fn unmark_unrecovered(disk: &Disk, directory: &str) -> Result<(), LogError> {
+    remove_if_present(disk, &format!("{directory}/{UNRECOVERED_MARKER}"))
 }
 
 /// The file that says that the log was truncated: the last segment's new length may not be durable, and the checkpointed recovery
 /// point may say nothing of what was written to that segment since.
-const TRUNCATED: &str = "truncated";
+const TRUNCATED_MARKER: &str = "truncated";
 
 /// Creates it. It need not be on the device: after a power loss nothing can be read that is not there too.
 pub(crate) fn mark_truncated(disk: &Disk, directory: &str) -> Result<(), LogError> {
-    let path = format!("{directory}/{TRUNCATED}");
-    disk.open(&path, Open::Create).map(drop).map_err(|error| LogError::io("create", path, error))
+    let path = format!("{directory}/{TRUNCATED_MARKER}");
+    disk.open(&path, OpenMode::Create).map(drop).map_err(|error| LogError::io("create", path, error))
 }
 
 /// Removes it again.
-pub(crate) fn forget_truncated(disk: &Disk, directory: &str) -> Result<(), LogError> {
-    remove_if_present(disk, &format!("{directory}/{TRUNCATED}"))
+pub(crate) fn unmark_truncated(disk: &Disk, directory: &str) -> Result<(), LogError> {
+    remove_if_present(disk, &format!("{directory}/{TRUNCATED_MARKER}"))
 }
 
 /// Creates the file that asks the next start to check the whole log.
-pub(crate) fn mark_damaged(disk: &Disk, directory: &str) -> Result<(), LogError> {
-    let path = format!("{directory}/{DAMAGED}");
-    disk.open(&path, Open::Create).map(drop).map_err(|error| LogError::io("create", path, error))
+pub(crate) fn mark_corrupt(disk: &Disk, directory: &str) -> Result<(), LogError> {
+    let path = format!("{directory}/{CORRUPT_MARKER}");
+    disk.open(&path, OpenMode::Create).map(drop).map_err(|error| LogError::io("create", path, error))
 }
 
 /// Removes it again.
-pub(super) fn forget_damaged(disk: &Disk, directory: &str) -> Result<(), LogError> {
-    remove_if_present(disk, &format!("{directory}/{DAMAGED}"))
+pub(super) fn unmark_corrupt(disk: &Disk, directory: &str) -> Result<(), LogError> {
+    remove_if_present(disk, &format!("{directory}/{CORRUPT_MARKER}"))
 }
 
 /// What it says of a log that Kafka compacted.
-pub(super) const BY_KAFKA: &[u8] = b"kafka";
+pub(super) const COMPACTED_BY_KAFKA: &[u8] = b"kafka";
 
 /// Creates the file that says that offsets may be missing, and returns it, to be synced.
 pub(crate) fn mark_gaps(disk: &Disk, directory: &str) -> Result<File, LogError> {
-    let path = format!("{directory}/{GAPS}");
-    disk.open(&path, Open::Create).map_err(|error| LogError::io("create", path, error))
+    let path = format!("{directory}/{COMPACTED_MARKER}");
+    disk.open(&path, OpenMode::Create).map_err(|error| LogError::io("create", path, error))
 }
 
 #[derive(Default)]
-struct Stock {
+struct FileListing {
     bases: Vec<Offset>,
     indexes: Vec<(Offset, String)>,
     /// Segments that are about to take others' place.
     swaps: Vec<Offset>,
 }
 
-impl Loading {
+impl LogLoader {
     /// Finds the segments and snapshots.
-    pub(super) fn take_stock(&mut self) -> Result<Vec<Offset>, LogError> {
-        let mut stock = self.look()?;
-        if !stock.swaps.is_empty() {
-            for base in &stock.swaps {
-                self.complete_swap(*base, &stock.bases)?;
+    pub(super) fn find_segments(&mut self) -> Result<Vec<Offset>, LogError> {
+        let mut listing = self.list_files()?;
+        if !listing.swaps.is_empty() {
+            for base in &listing.swaps {
+                self.complete_swap(*base, &listing.bases)?;
             }
-            stock = self.look()?;
+            listing = self.list_files()?;
         }
-        let Stock { bases, indexes, .. } = stock;
+        let FileListing { bases, indexes, .. } = listing;
         let is_orphan = |(base, _): &(Offset, String)| bases.binary_search(base).is_err();
         self.orphans = indexes.into_iter().filter(is_orphan).collect();
         Ok(bases)
@@ -104,59 +104,60 @@ impl Loading {
     pub(super) fn remove_orphans(&mut self) -> Result<(), LogError> {
         for (_, path) in std::mem::take(&mut self.orphans) {
             remove_if_present(&self.disk, &path)?;
-            self.names_changed = true;
+            self.dir_changed = true;
         }
         Ok(())
     }
 
-    fn look(&mut self) -> Result<Stock, LogError> {
+    fn list_files(&mut self) -> Result<FileListing, LogError> {
         let entries = self.disk.list(&self.directory).map_err(|error| LogError::io("list", &self.directory, error))?;
-        let mut stock = Stock::default();
-        let of_swap = |name: &str| name.strip_suffix(".log.swap").and_then(parse_offset);
-        stock.swaps = entries.iter().filter_map(|entry| of_swap(&entry.name)).collect();
+        let mut listing = FileListing::default();
+        let parse_swap = |name: &str| name.strip_suffix(".log.swap").and_then(parse_offset);
+        listing.swaps = entries.iter().filter_map(|entry| parse_swap(&entry.name)).collect();
         self.snapshots.clear();
         self.missing = entries.iter().filter_map(|entry| Gap::parse(&entry.name)).collect();
         for entry in entries.into_iter().filter(|entry| !entry.is_directory) {
             let path = format!("{}/{}", self.directory, entry.name);
             let (name, suffix) = entry.name.rsplit_once('.').unwrap_or((&entry.name, ""));
             match (suffix, parse_offset(name)) {
-                ("log", Some(base)) => stock.bases.push(base),
+                ("log", Some(base)) => listing.bases.push(base),
                 ("snapshot", Some(offset)) => {
                     self.snapshots.insert(offset);
                 }
-                ("index" | "timeindex" | "txnindex" | GAP_INDEX, Some(base)) => stock.indexes.push((base, path)),
+                ("index" | "timeindex" | "txnindex" | GAP_INDEX, Some(base)) => listing.indexes.push((base, path)),
                 ("swap", _)
-                    if name.get(..20).and_then(parse_offset).is_some_and(|base| stock.swaps.contains(&base)) => {}
+                    if name.get(..20).and_then(parse_offset).is_some_and(|base| listing.swaps.contains(&base)) => {}
                 ("deleted" | "cleaned" | "swap" | "tmp", _) => {
                     remove_if_present(&self.disk, &path)?;
-                    self.names_changed = true;
+                    self.dir_changed = true;
                 }
-                ("", _) if entry.name == GAPS => {
+                ("", _) if entry.name == COMPACTED_MARKER => {
                     (self.gaps, self.gaps_are_marked) = (true, true);
-                    self.is_kafkas = self.disk.read(&path).is_ok_and(|contents| contents == BY_KAFKA);
+                    self.compacted_by_kafka =
+                        self.disk.read(&path).is_ok_and(|contents| contents == COMPACTED_BY_KAFKA);
                 }
-                ("", _) if entry.name == DAMAGED => self.is_damaged = true,
-                ("", _) if entry.name == UNRECOVERED => self.is_unrecovered = true,
-                ("", _) if entry.name == TRUNCATED => self.is_truncated = true,
+                ("", _) if entry.name == CORRUPT_MARKER => self.is_corrupt = true,
+                ("", _) if entry.name == UNRECOVERED_MARKER => self.is_unrecovered = true,
+                ("", _) if entry.name == TRUNCATED_MARKER => self.is_truncated = true,
                 _ => {}
             }
         }
-        stock.bases.sort_unstable();
-        Ok(stock)
+        listing.bases.sort_unstable();
+        Ok(listing)
     }
 
     /// Removes the segments whose place another takes, and gives that its name.
     fn complete_swap(&mut self, base: Offset, bases: &[Offset]) -> Result<(), LogError> {
         let stem = stem(&self.directory, base);
-        let swapped = format!("{stem}.log{SWAP_SUFFIX}");
-        let (end, is_sound) = self.end_of(&swapped)?;
+        let swap_path = format!("{stem}.log{SWAP_SUFFIX}");
+        let (end, is_valid) = self.read_end_offset(&swap_path)?;
         // The first of the old segments is the first to go.
-        if !is_sound && bases.contains(&base) {
-            tracing::error!(path = swapped, "a cleaned segment is damaged, and those that it was made of stay");
-            self.names_changed = true;
-            return remove_if_present(&self.disk, &swapped);
+        if !is_valid && bases.contains(&base) {
+            tracing::error!(path = swap_path, "a cleaned segment is damaged, and those that it was made of stay");
+            self.dir_changed = true;
+            return remove_if_present(&self.disk, &swap_path);
         }
-        tracing::info!(path = swapped, "a cleaned segment takes its place");
+        tracing::info!(path = swap_path, "a cleaned segment takes its place");
         let end = end.max(base.plus(1));
         for replaced in bases.iter().filter(|replaced| base <= **replaced && **replaced < end) {
             let is_first = *replaced == base;
@@ -176,15 +177,15 @@ impl Loading {
                 remove_if_present(&self.disk, &to)?;
             }
         }
-        self.names_changed = true;
+        self.dir_changed = true;
         Ok(())
     }
 
     /// One past the last offset in a segment's file, and whether its batches can be read up to there; otherwise of those that can.
-    fn end_of(&self, path: &str) -> Result<(Offset, bool), LogError> {
-        let file = self.disk.open(path, Open::Existing).map_err(|error| LogError::io("open", path, error))?;
+    fn read_end_offset(&self, path: &str) -> Result<(Offset, bool), LogError> {
+        let file = self.disk.open(path, OpenMode::Existing).map_err(|error| LogError::io("open", path, error))?;
         let size = file.len().map_err(|error| LogError::io("measure", path, error))?;
-        let mut headers = Headers::new(file, path.strip_suffix(".log.swap").unwrap_or(path).into(), 0, size);
+        let mut headers = HeaderIterator::new(file, path.strip_suffix(".log.swap").unwrap_or(path).into(), 0, size);
         let mut end = Offset::ZERO;
         loop {
             match headers.next() {

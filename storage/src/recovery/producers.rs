@@ -10,7 +10,7 @@ use protocol::{
     ids::{Offset, WallMillis},
     record_batch::{BatchHeader, records},
 };
-use runtime::disk::Open;
+use runtime::disk::OpenMode;
 use std::{collections::BTreeSet, io};
 
 /// What a control batch may need to be decoded: it has one small record.
@@ -29,7 +29,7 @@ pub(crate) fn end_transaction_marker(batch: &[u8]) -> Option<EndTransactionMarke
 }
 
 /// The newest producer snapshot not above the log's end that can be read.
-pub(crate) fn newest_snapshot(log: &Log, now: WallMillis) -> Result<Option<ProducerState>, LogError> {
+pub(crate) fn latest_snapshot(log: &Log, now: WallMillis) -> Result<Option<ProducerState>, LogError> {
     for offset in log.snapshots.range(..=log.log_end_offset()).rev() {
         let path = format!("{}.snapshot", stem(&log.directory, *offset));
         let bytes = match log.disk.read(&path) {
@@ -50,7 +50,7 @@ pub(crate) fn newest_snapshot(log: &Log, now: WallMillis) -> Result<Option<Produ
 
 /// The producers as of the log's end: the newest snapshot, and what the batches after it say.
 pub(crate) fn load_producers(log: &Log, now: WallMillis) -> Result<ProducerState, LogError> {
-    let snapshot = newest_snapshot(log, now)?;
+    let snapshot = latest_snapshot(log, now)?;
     let mut producers = snapshot.clone().unwrap_or_else(|| ProducerState::new(log.log_start_offset));
     for segment in &log.segments {
         let from = producers.end_offset().max(segment.base_offset);
@@ -61,7 +61,7 @@ pub(crate) fn load_producers(log: &Log, now: WallMillis) -> Result<ProducerState
                 continue;
             }
             let marker = if header.is_control() {
-                end_transaction_marker(&segment.read(&crate::segment::Span::of(&header, position))?)
+                end_transaction_marker(&segment.read(&crate::segment::BatchSpan::new(&header, position))?)
             } else {
                 None
             };
@@ -70,12 +70,12 @@ pub(crate) fn load_producers(log: &Log, now: WallMillis) -> Result<ProducerState
     }
     producers.advance_to(log.log_end_offset());
     if runtime::mutant!("Z13") {
-        let mut forgetful = snapshot.unwrap_or_else(|| ProducerState::new(log.log_start_offset));
-        forgetful.advance_to(log.log_end_offset());
-        if forgetful != producers {
+        let mut stale = snapshot.unwrap_or_else(|| ProducerState::new(log.log_start_offset));
+        stale.advance_to(log.log_end_offset());
+        if stale != producers {
             runtime::mutant_diverged!("Z13");
         }
-        return Ok(forgetful);
+        return Ok(stale);
     }
     Ok(producers)
 }
@@ -85,8 +85,8 @@ impl Log {
     pub(super) fn include_last_snapshots_in_next_flush(&self, recovery_point: Offset) -> Result<(), LogError> {
         for offset in self.snapshots.range(recovery_point..) {
             let path = format!("{}.snapshot", stem(&self.directory, *offset));
-            let file = self.disk.open(&path, Open::Existing).map_err(|error| LogError::io("open", &path, error))?;
-            self.durability.to_sync(*offset, file);
+            let file = self.disk.open(&path, OpenMode::Existing).map_err(|error| LogError::io("open", &path, error))?;
+            self.durability.register_aux_file(*offset, file);
         }
         Ok(())
     }
@@ -97,9 +97,9 @@ impl Log {
         let end = self.log_end_offset();
         let mut removed = self.remove_snapshots(|offset| offset > end)?;
         self.producers = load_producers(self, now)?;
-        let newest = self.snapshots.last().copied();
+        let latest = self.snapshots.last().copied();
         let bases: BTreeSet<Offset> = self.segments.iter().map(|segment| segment.base_offset).collect();
-        removed |= self.remove_snapshots(|offset| !bases.contains(&offset) && Some(offset) != newest)?;
+        removed |= self.remove_snapshots(|offset| !bases.contains(&offset) && Some(offset) != latest)?;
         Ok(removed)
     }
 }

@@ -1,38 +1,38 @@
 //! Reading a log's batches again, up to the first that a crash tore.
 
 use super::{
-    Loading, SCAN_BYTES,
-    damage::{Damage, Failure},
+    LogLoader, SCAN_BYTES,
+    corruption::{LoadError, LogDefect},
     emit_recovered,
-    epochs::{adopt, adopt_in_gap},
+    epochs::{assign_epoch, assign_epochs_in_gap},
     remove_if_present,
-    soundness::{Expected, sound},
-    survey::{Known, Run, Survey},
+    survey::{SegmentSurvey, SurveyContext, ValidRun},
+    validation::{BatchConstraints, validate_batch},
 };
 use crate::{
     batch_reader::BatchReader,
     error::LogError,
     gap_index::GAP_INDEX,
     leader_epochs::LeaderEpochs,
-    segment::{Boundary, Segment, stem},
+    segment::{BatchBoundary, Segment, stem},
 };
 use protocol::{
     ids::{LeaderEpoch, Offset},
-    record_batch::{HEADER_BYTES, is_old_message},
+    record_batch::{HEADER_BYTES, is_legacy_message},
 };
-use runtime::disk::Open;
+use runtime::disk::OpenMode;
 
 /// A message of an old format is no larger than this.
-const OLD_BYTES_MAX: u64 = 16 << 20;
+const LEGACY_BYTES_MAX: u64 = 16 << 20;
 /// A batch that a crash tore is no larger than this, unless larger ones are allowed.
 const TORN_BYTES_MIN: u64 = 1 << 20;
 
-impl Loading {
+impl LogLoader {
     /// Checks the segments from here on batch by batch. What a crash tore at the log's end is cut.
     ///
     /// # Errors
     /// `Damaged` where something sound follows what is not, or what is not was on the device.
-    pub(super) fn scan(&mut self, bases: &[Offset], stored: Option<&LeaderEpochs>) -> Result<(), Failure> {
+    pub(super) fn scan(&mut self, bases: &[Offset], stored: Option<&LeaderEpochs>) -> Result<(), LoadError> {
         let Some(first) = bases.first() else { return Ok(()) };
         // What is read again says which epochs there are, and their file where batches are missing.
         if self.segments.is_empty() {
@@ -40,11 +40,11 @@ impl Loading {
         } else {
             self.epochs.truncate_from_end(*first);
         }
-        let (mut end, mut before) = (*first, *first);
+        let (mut end, mut previous_end) = (*first, *first);
         for (at, base) in bases.iter().enumerate() {
-            if !self.follows(end, *base) {
-                if self.is_any_sound(&bases[at..])? {
-                    return Err(Damage::Missing { from: end, to: Some(*base) }.into());
+            if !self.is_contiguous(end, *base) {
+                if self.has_valid_batch(&bases[at..])? {
+                    return Err(LogDefect::Missing { from: end, to: Some(*base) }.into());
                 }
                 return self.drop_segments(&bases[at..]);
             }
@@ -52,21 +52,21 @@ impl Loading {
                 self.close_segment(&mut closed, *base)?;
                 self.segments.push(closed);
             }
-            let mut segment = Segment::open(&self.disk, &self.directory, *base, Open::Existing, self.now)?;
+            let mut segment = Segment::open(&self.disk, &self.directory, *base, OpenMode::Existing, self.now)?;
             let size = segment.size;
             let after = &bases[at + 1..];
-            let known = self.scan_segment(&mut segment, after, stored, &mut before)?;
-            let cut_bytes = size - segment.size;
-            if cut_bytes > 0 || known.next_epoch.is_some() && known.next_epoch < self.latest_epoch() {
-                self.judge(&segment, size, &known, after)?;
+            let context = self.scan_segment(&mut segment, after, stored, &mut previous_end)?;
+            let truncated_bytes = size - segment.size;
+            if truncated_bytes > 0 || context.next_epoch.is_some() && context.next_epoch < self.latest_epoch() {
+                self.classify(&segment, size, &context, after)?;
             }
             end = segment.end_offset;
             if let Some(next) = next_after_empty(&segment, after) {
-                self.check_emptied(*base, next)?;
+                self.check_empty_segment(*base, next)?;
             }
-            self.cut_bytes += cut_bytes;
+            self.truncated_bytes += truncated_bytes;
             self.segments.push(segment);
-            if cut_bytes > 0 {
+            if truncated_bytes > 0 {
                 return self.drop_segments(after);
             }
         }
@@ -75,13 +75,14 @@ impl Loading {
 
     /// Whether a segment may begin at `base` where the one before it ends at `end`. Kafka's cleaner leaves gaps between segments. Above
     /// the recovery point one counts as never having been on the device, and where an index is left of a segment, that is missing.
-    pub(super) fn follows(&self, end: Offset, base: Offset) -> bool {
+    pub(super) fn is_contiguous(&self, end: Offset, base: Offset) -> bool {
         if base == end || self.missing.iter().any(|gap| gap.from == end && gap.to == base) {
             return true;
         }
         // Kafka leaves the gap index of a segment that it removes.
-        let is_lost = |(of, path): &(Offset, String)| (end..base).contains(of) && !path.ends_with(GAP_INDEX);
-        if base < end || !(self.config.compacts || self.is_kafkas) || self.orphans.iter().any(is_lost) {
+        let is_lost =
+            |(index_base, path): &(Offset, String)| (end..base).contains(index_base) && !path.ends_with(GAP_INDEX);
+        if base < end || !(self.config.compacts || self.compacted_by_kafka) || self.orphans.iter().any(is_lost) {
             return false;
         }
         if base > self.recovery_point && !self.is_clean && runtime::mutant!("S29") {
@@ -93,48 +94,54 @@ impl Loading {
 
     /// What is wrong with a segment that is not sound to its end, or whose last batch does not belong there. Nothing, where a crash
     /// tore the last write.
-    fn judge(&self, segment: &Segment, size: u64, known: &Known, after: &[Offset]) -> Result<(), Failure> {
+    fn classify(
+        &self,
+        segment: &Segment,
+        size: u64,
+        context: &SurveyContext,
+        after: &[Offset],
+    ) -> Result<(), LoadError> {
         let (base, next) = (segment.base_offset, after.first().copied());
-        if !self.gaps && self.is_compacted(segment, size, known)? {
-            return Err(Damage::Compacted.into());
+        if !self.gaps && self.is_compacted(segment, size, context)? {
+            return Err(LogDefect::Compacted.into());
         }
-        let found = self.survey(segment, size, known)?;
-        if found.is_whole() {
+        let survey = self.survey(segment, size, context)?;
+        if survey.is_intact() {
             return Ok(());
         }
-        self.check_format(segment, &found)?;
+        self.check_format(segment, &survey)?;
         if let Some(next) = next
-            && let Some(damage) = self.overlap(segment, size, &found.first, (next, &after[1..]))?
+            && let Some(defect) = self.resolve_overlap(segment, size, &survey.first, (next, &after[1..]))?
         {
-            return Err(damage.into());
+            return Err(defect.into());
         }
         // After a truncation the recovery point may be too high for the last segment.
         let was_durable = self.is_clean || next.is_some() && segment.end_offset < self.recovery_point;
-        if was_durable || !found.rest.is_empty() || self.is_any_sound(after)? {
-            return Err(Damage::Unsound { base, found, next, was_durable }.into());
+        if was_durable || !survey.rest.is_empty() || self.has_valid_batch(after)? {
+            return Err(LogDefect::Corrupt { base, survey, next, was_durable }.into());
         }
         Ok(())
     }
 
     /// A closed segment without a batch is damaged: a cleaner leaves none.
-    pub(super) fn check_emptied(&self, base: Offset, next: Offset) -> Result<(), Failure> {
+    pub(super) fn check_empty_segment(&self, base: Offset, next: Offset) -> Result<(), LoadError> {
         match self.missing.iter().any(|gap| gap.from == base && gap.to == next) {
             true => Ok(()),
-            false => Err(Damage::Missing { from: base, to: Some(next) }.into()),
+            false => Err(LogDefect::Missing { from: base, to: Some(next) }.into()),
         }
     }
 
     /// Refuses a segment of a format that Kafka wrote before version 0.11: it is as good as ever.
-    pub(super) fn check_format(&self, segment: &Segment, found: &Survey) -> Result<(), LogError> {
+    pub(super) fn check_format(&self, segment: &Segment, survey: &SegmentSurvey) -> Result<(), LogError> {
         let mut first = Vec::new();
-        if found.first.end == 0 {
-            first.resize(segment.file.len().unwrap_or(0).min(OLD_BYTES_MAX) as usize, 0);
+        if survey.first.end == 0 {
+            first.resize(segment.file.len().unwrap_or(0).min(LEGACY_BYTES_MAX) as usize, 0);
             segment
                 .file
                 .read_exact_at(&mut first, 0)
                 .map_err(|error| LogError::io("read", segment.path("log"), error))?;
         }
-        match is_old_message(&first) {
+        match is_legacy_message(&first) {
             true => Err(crate::segment::corrupt(segment.stem(), 0, "its records have a format from before Kafka 0.11")),
             false => Ok(()),
         }
@@ -142,41 +149,41 @@ impl Loading {
 
     /// Whether a segment is sound to its end, but for offsets that are missing between its batches: Kafka does not say of a log whether it
     /// was compacted. The last batch proves nothing, for its offset may have rotted.
-    pub(super) fn is_compacted(&self, segment: &Segment, size: u64, known: &Known) -> Result<bool, LogError> {
-        let expected = Expected { gaps: true, ..known.expected };
-        let found = self.survey(segment, size, &Known { expected, compacted: true, ..*known })?;
+    pub(super) fn is_compacted(&self, segment: &Segment, size: u64, context: &SurveyContext) -> Result<bool, LogError> {
+        let expected = BatchConstraints { allow_gaps: true, ..context.expected };
+        let survey = self.survey(segment, size, &SurveyContext { expected, compacted: true, ..*context })?;
         let mut headers = segment.headers(segment.size, size);
         let first = headers.next().ok().flatten().map(|(header, position)| position + header.size() as u64);
-        Ok(found.is_whole() && first.is_some_and(|end| end < size))
+        Ok(survey.is_intact() && first.is_some_and(|end| end < size))
     }
 
     /// Where the file of a segment goes on soundly past the beginning of the next one: which of them is to be believed. A truncation may
     /// have come undone, and then the next segment is newer, or has the same again; otherwise its file does not belong there.
-    pub(super) fn overlap(
+    pub(super) fn resolve_overlap(
         &self,
         segment: &Segment,
         size: u64,
-        bounded: &Run,
+        bounded: &ValidRun,
         (next, after): (Offset, &[Offset]),
-    ) -> Result<Option<Damage>, LogError> {
-        let unknown = self.unknown(segment.base_offset, None);
-        let expected = Expected { offset: bounded.next_offset, gaps: false, ..unknown.expected };
-        let whole = self.survey(segment, size, &Known { run: *bounded, expected, ..unknown })?.first;
+    ) -> Result<Option<LogDefect>, LogError> {
+        let initial = self.initial_context(segment.base_offset, None);
+        let expected = BatchConstraints { offset: bounded.next_offset, allow_gaps: false, ..initial.expected };
+        let unbounded = self.survey(segment, size, &SurveyContext { run: *bounded, expected, ..initial })?.first;
         // What is there in between is damaged: its leader epoch is not under its CRC.
-        if whole.end <= bounded.end || whole.next_offset <= next {
+        if unbounded.end <= bounded.end || unbounded.next_offset <= next {
             return Ok(None);
         }
-        let other = Segment::open(&self.disk, &self.directory, next, Open::Existing, self.now)?;
-        let own = self.survey(&other, other.size, &self.unknown(next, after.first().copied()))?.first;
+        let other = Segment::open(&self.disk, &self.directory, next, OpenMode::Existing, self.now)?;
+        let next_run = self.survey(&other, other.size, &self.initial_context(next, after.first().copied()))?.first;
         let mut reader = BatchReader::new(segment.file.clone(), size, HEADER_BYTES);
         let superseded =
             reader.header(bounded.end).map_err(|error| LogError::io("read", segment.path("log"), error))?;
-        let is_newer =
-            superseded.is_ok_and(|header| self.first_epoch(next).is_ok_and(|own| own > Some(header.leader_epoch)));
-        let continues = bounded.next_offset == next && own.end > 0 && own.base_offset == next;
-        Ok(Some(match continues && (is_newer || own.next_offset >= whole.next_offset) {
-            true => Damage::Superseded { base: segment.base_offset, position: bounded.end },
-            false => Damage::Foreign(next),
+        let is_newer = superseded
+            .is_ok_and(|header| self.first_epoch(next).is_ok_and(|next_run| next_run > Some(header.leader_epoch)));
+        let continues = bounded.next_offset == next && next_run.end > 0 && next_run.base_offset == next;
+        Ok(Some(match continues && (is_newer || next_run.next_offset >= unbounded.next_offset) {
+            true => LogDefect::Superseded { base: segment.base_offset, position: bounded.end },
+            false => LogDefect::Misplaced(next),
         }))
     }
 
@@ -185,11 +192,11 @@ impl Loading {
     }
 
     /// A segment of which only its name is known.
-    pub(super) fn unknown(&self, base: Offset, next: Option<Offset>) -> Known {
-        let expected = Expected { offset: base, first: base, next, last_epoch: None, gaps: self.gaps };
+    pub(super) fn initial_context(&self, base: Offset, next: Option<Offset>) -> SurveyContext {
+        let expected = BatchConstraints { offset: base, first: base, next, last_epoch: None, allow_gaps: self.gaps };
         let batch_bytes_max = TORN_BYTES_MIN.max(self.config.max_message_bytes as u64);
-        Known {
-            run: Run::none(base),
+        SurveyContext {
+            run: ValidRun::empty(base),
             expected,
             next_epoch: None,
             torn_bytes_max: 0,
@@ -200,24 +207,24 @@ impl Loading {
 
     /// The leader epoch in which a segment begins, if it begins with a sound batch.
     fn first_epoch(&self, base: Offset) -> Result<Option<LeaderEpoch>, LogError> {
-        let segment = Segment::open(&self.disk, &self.directory, base, Open::Existing, self.now)?;
+        let segment = Segment::open(&self.disk, &self.directory, base, OpenMode::Existing, self.now)?;
         let mut reader = BatchReader::new(segment.file.clone(), segment.size, HEADER_BYTES);
-        let expected = Expected { gaps: true, ..self.unknown(base, None).expected };
+        let expected = BatchConstraints { allow_gaps: true, ..self.initial_context(base, None).expected };
         let read = reader.batch(0).map_err(|error| LogError::io("read", segment.path("log"), error))?;
         Ok(read
             .ok()
-            .and_then(|(header, batch)| sound(&header, batch, &expected).ok())
+            .and_then(|(header, batch)| validate_batch(&header, batch, &expected).ok())
             .map(|header| header.leader_epoch))
     }
 
     /// Whether any of these segments holds something sound.
-    fn is_any_sound(&self, bases: &[Offset]) -> Result<bool, LogError> {
+    fn has_valid_batch(&self, bases: &[Offset]) -> Result<bool, LogError> {
         for (at, base) in bases.iter().enumerate() {
-            let segment = Segment::open(&self.disk, &self.directory, *base, Open::Existing, self.now)?;
-            let known = self.unknown(*base, bases.get(at + 1).copied());
-            let expected = Expected { gaps: true, ..known.expected };
-            let found = self.survey(&segment, segment.size, &Known { expected, ..known })?;
-            if found.first.end > 0 || !found.rest.is_empty() {
+            let segment = Segment::open(&self.disk, &self.directory, *base, OpenMode::Existing, self.now)?;
+            let context = self.initial_context(*base, bases.get(at + 1).copied());
+            let expected = BatchConstraints { allow_gaps: true, ..context.expected };
+            let survey = self.survey(&segment, segment.size, &SurveyContext { expected, ..context })?;
+            if survey.first.end > 0 || !survey.rest.is_empty() {
                 return Ok(true);
             }
         }
@@ -225,13 +232,13 @@ impl Loading {
     }
 
     /// Removes segments that hold nothing sound.
-    fn drop_segments(&mut self, bases: &[Offset]) -> Result<(), Failure> {
+    fn drop_segments(&mut self, bases: &[Offset]) -> Result<(), LoadError> {
         for base in bases {
             let path = format!("{}.log", stem(&self.directory, *base));
-            let file = self.disk.open(&path, Open::Existing).map_err(|error| LogError::io("open", &path, error))?;
+            let file = self.disk.open(&path, OpenMode::Existing).map_err(|error| LogError::io("open", &path, error))?;
             let size = file.len().map_err(|error| LogError::io("measure", &path, error))?;
             tracing::warn!(path, size, "a segment after the end of the log is removed");
-            self.cut_bytes += size;
+            self.truncated_bytes += size;
             self.remove_files(*base)?;
         }
         Ok(())
@@ -244,7 +251,7 @@ impl Loading {
             remove_if_present(&self.disk, &format!("{stem}.{suffix}"))?;
         }
         self.snapshots.remove(&base);
-        self.names_changed = true;
+        self.dir_changed = true;
         Ok(())
     }
 
@@ -258,31 +265,31 @@ impl Loading {
         segment: &mut Segment,
         after: &[Offset],
         stored: Option<&LeaderEpochs>,
-        before: &mut Offset,
-    ) -> Result<Known, LogError> {
+        previous_end: &mut Offset,
+    ) -> Result<SurveyContext, LogError> {
         let size = segment.size;
         let gap_entries = self.stored_gap_entries(segment, size)?;
         segment.reset();
         let mut reader = BatchReader::new(segment.file.clone(), size, SCAN_BYTES);
-        let mut known = self.unknown(segment.base_offset, after.first().copied());
+        let mut context = self.initial_context(segment.base_offset, after.first().copied());
         for next in after {
-            known.next_epoch = self.first_epoch(*next)?;
-            if known.next_epoch.is_some() {
+            context.next_epoch = self.first_epoch(*next)?;
+            if context.next_epoch.is_some() {
                 break;
             }
         }
         if after.is_empty() && !self.is_clean {
-            known.torn_bytes_max = known.batch_bytes_max;
+            context.torn_bytes_max = context.batch_bytes_max;
         }
-        known.expected.last_epoch = self.latest_epoch();
-        let mut expected = known.expected;
+        context.expected.last_epoch = self.latest_epoch();
+        let mut expected = context.expected;
         let written_at = segment.file.modified();
         let mut is_rewritten = false;
         while segment.size < size {
             let read = reader.batch(segment.size).map_err(|error| LogError::io("read", segment.path("log"), error))?;
             let checked = read.and_then(|(header, batch)| {
                 gap_entries.check(&header, segment.size)?;
-                Ok((sound(&header, batch, &expected)?, batch))
+                Ok((validate_batch(&header, batch, &expected)?, batch))
             });
             let header = match checked {
                 Ok((header, batch)) => {
@@ -295,21 +302,22 @@ impl Loading {
                     }
                     header
                 }
-                Err(what) => {
+                Err(reason) => {
                     let position = segment.size;
-                    tracing::warn!(path = segment.path("log"), position, what, "a batch is not sound");
-                    segment.forget_from(Boundary { position, offset: segment.end_offset })?;
-                    self.cut = Some((segment.file.clone(), position));
-                    return Ok(known);
+                    tracing::warn!(path = segment.path("log"), position, reason, "a batch is not sound");
+                    segment.discard_from(BatchBoundary { position, offset: segment.end_offset })?;
+                    self.truncation = Some((segment.file.clone(), position));
+                    return Ok(context);
                 }
             };
             let (base_offset, next_offset, end) = (segment.base_offset, segment.end_offset, segment.size);
-            known = Known { run: Run { base_offset, next_offset, position: 0, end }, expected, ..known };
-            let is_lost = self.missing.iter().any(|gap| gap.from <= *before && header.base_offset <= gap.to);
-            adopt_in_gap(&mut self.epochs, stored, *before, &header, is_lost);
-            *before = header.next_offset();
-            adopt(&mut self.epochs, &header);
-            segment.note(&header, self.config.index_interval_bytes);
+            context =
+                SurveyContext { run: ValidRun { base_offset, next_offset, position: 0, end }, expected, ..context };
+            let is_lost = self.missing.iter().any(|gap| gap.from <= *previous_end && header.base_offset <= gap.to);
+            assign_epochs_in_gap(&mut self.epochs, stored, *previous_end, &header, is_lost);
+            *previous_end = header.next_offset();
+            assign_epoch(&mut self.epochs, &header);
+            segment.index_batch(&header, self.config.index_interval_bytes);
             (expected.offset, expected.last_epoch) = (header.next_offset(), Some(header.leader_epoch));
             emit_recovered(self.partition, &header);
         }
@@ -319,7 +327,7 @@ impl Loading {
             // Records without a timestamp are as old as their file.
             let _ = segment.file.set_modified(written_at);
         }
-        Ok(known)
+        Ok(context)
     }
 }
 

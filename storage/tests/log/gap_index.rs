@@ -8,11 +8,11 @@ use protocol::{
 };
 use runtime::{
     disk::Disk,
-    simulation::{self, disk::Damage},
+    simulation::{self, disk::FileCorruption},
 };
-use storage::{CleanError, CleanerConfig, Log, LogConfig, ReadError, Recovery};
+use storage::{CleanError, CleanerConfig, Log, LogConfig, ReadError, RecoveryMode};
 
-const CHECK_ALL: Recovery = Recovery::Unclean { recovery_point: Offset(0) };
+const CHECK_ALL: RecoveryMode = RecoveryMode::Unclean { recovery_point: Offset(0) };
 /// The offsets of the closed segment's batches, which have one record each. Each stays in order when its lowest bit flips.
 const OFFSETS: [i64; 6] = [0, 3, 4, 8, 12, 15];
 
@@ -30,7 +30,7 @@ fn keyed(key: i64) -> Vec<u8> {
     builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE).to_vec()
 }
 
-fn follow(log: &mut Log, offset: i64) {
+fn append_as_follower(log: &mut Log, offset: i64) {
     let mut batch = keyed(offset);
     patch(&mut batch, Offset(offset), LeaderEpoch(0));
     log.append_as_follower(&batch).expect("a healthy disk");
@@ -39,9 +39,9 @@ fn follow(log: &mut Log, offset: i64) {
 /// A follower's log with a closed segment of [`OFFSETS`], and offset 16 in the active one.
 async fn replicated(disk: &Disk) -> Log {
     let mut log = create(disk, compacted()).await;
-    OFFSETS.into_iter().for_each(|offset| follow(&mut log, offset));
+    OFFSETS.into_iter().for_each(|offset| append_as_follower(&mut log, offset));
     assert!(log.roll(NOW).expect("a healthy disk"));
-    follow(&mut log, 16);
+    append_as_follower(&mut log, 16);
     log
 }
 
@@ -49,11 +49,11 @@ async fn replicated(disk: &Disk) -> Log {
 async fn cleaned(disk: &Disk) -> Log {
     let mut log = create(disk, compacted()).await;
     for offset in 0..16 {
-        lead(&mut log, keyed(if OFFSETS.contains(&offset) { offset } else { 15 }), 0).expect("a healthy disk");
+        leader_append(&mut log, keyed(if OFFSETS.contains(&offset) { offset } else { 15 }), 0).expect("a healthy disk");
     }
     assert!(log.roll(NOW).expect("a healthy disk"));
-    lead(&mut log, keyed(16), 0).expect("a healthy disk");
-    let mut cleaning = log.begin_cleaning(CleanerConfig::default(), Offset(17), NOW).expect("it is compacted");
+    leader_append(&mut log, keyed(16), 0).expect("a healthy disk");
+    let mut cleaning = log.begin_compaction(CleanerConfig::default(), Offset(17), NOW).expect("it is compacted");
     cleaning.prepare().expect("it is sound");
     while let Some(segment) = cleaning.clean_next().expect("it is sound") {
         segment.sync().await.expect("a healthy disk");
@@ -67,20 +67,20 @@ async fn close(mut log: Log) {
 }
 
 /// Flips the lowest bit of the base offset of a batch of the closed segment.
-fn flip(platter: &simulation::disk::Disk, batch: usize) {
+fn flip(device: &simulation::disk::SimDisk, batch: usize) {
     let position = (batch * keyed(0).len() + 7) as u64;
-    assert!(platter.damage(&path("log"), Damage::FlipBit { position, bit: 0 }));
+    assert!(device.corrupt(&path("log"), FileCorruption::FlipBit { position, bit: 0 }));
 }
 
 fn is_corrupt_at(log: &Log, offset: i64) -> bool {
     match log.read(Offset(offset), log.log_end_offset(), 1, true) {
-        Ok(slice) => slice.check().is_err_and(|error| error.is_damage()),
-        Err(error) => matches!(error, ReadError::Log(error) if error.is_damage()),
+        Ok(slice) => slice.check().is_err_and(|error| error.is_corruption()),
+        Err(error) => matches!(error, ReadError::Log(error) if error.is_corruption()),
     }
 }
 
 /// The base offsets of all batches, which must be sound.
-fn held(log: &Log) -> Vec<i64> {
+fn base_offsets(log: &Log) -> Vec<i64> {
     let (mut at, mut found) = (log.log_start_offset(), Vec::new());
     while at < log.log_end_offset() {
         let read = log.read(at, log.log_end_offset(), 1 << 20, true).expect("it is there");
@@ -101,10 +101,10 @@ fn read_reports_corruption_when_batch_moved_within_gap() {
     #[allow(clippy::needless_range_loop, reason = "the number of the batch is used too")]
     for batch in 0..OFFSETS.len() {
         for is_cleaned in [false, true] {
-            simulated(1, move |disk, platter| async move {
+            simulated(1, move |disk, device| async move {
                 let log = if is_cleaned { cleaned(&disk).await } else { replicated(&disk).await };
-                assert_eq!(held(&log), all_offsets());
-                flip(&platter, batch);
+                assert_eq!(base_offsets(&log), all_offsets());
+                flip(&device, batch);
                 assert!(is_corrupt_at(&log, OFFSETS[batch]), "batch {batch}, cleaned: {is_cleaned}");
                 assert!(is_corrupt_at(&log, OFFSETS[batch] ^ 1), "batch {batch}, cleaned: {is_cleaned}");
             });
@@ -114,10 +114,10 @@ fn read_reports_corruption_when_batch_moved_within_gap() {
 
 #[test]
 fn read_reports_moved_batch_after_clean_restart() {
-    simulated(1, |disk, platter| async move {
+    simulated(1, |disk, device| async move {
         close(cleaned(&disk).await).await;
-        flip(&platter, 3);
-        let log = open(&disk, compacted(), Recovery::Clean).await.expect("it opens");
+        flip(&device, 3);
+        let log = open(&disk, compacted(), RecoveryMode::Clean).await.expect("it opens");
         assert!(is_corrupt_at(&log, 8) && !is_corrupt_at(&log, 12));
     });
 }
@@ -125,21 +125,21 @@ fn read_reports_moved_batch_after_clean_restart() {
 #[test]
 fn read_reports_moved_batch_when_gap_followed_restart_or_truncation() {
     for truncates in [false, true] {
-        simulated(1, move |disk, platter| async move {
+        simulated(1, move |disk, device| async move {
             let mut log = create(&disk, compacted()).await;
-            follow(&mut log, 0);
+            append_as_follower(&mut log, 0);
             if truncates {
-                follow(&mut log, 1);
+                append_as_follower(&mut log, 1);
                 log.truncate_to(Offset(1)).expect("a healthy disk").await.expect("a healthy disk");
                 log.flush().await.expect("a healthy disk");
             } else {
                 close(log).await;
-                log = open(&disk, compacted(), Recovery::Clean).await.expect("it opens");
+                log = open(&disk, compacted(), RecoveryMode::Clean).await.expect("it opens");
             }
-            follow(&mut log, 3);
+            append_as_follower(&mut log, 3);
             close(log).await;
-            flip(&platter, 0);
-            let log = open(&disk, compacted(), Recovery::Clean).await.expect("it opens");
+            flip(&device, 0);
+            let log = open(&disk, compacted(), RecoveryMode::Clean).await.expect("it opens");
             assert!(is_corrupt_at(&log, 0), "truncates: {truncates}");
         });
     }
@@ -147,35 +147,35 @@ fn read_reports_moved_batch_when_gap_followed_restart_or_truncation() {
 
 #[test]
 fn timestamp_lookup_reports_corruption_when_batch_moved_within_gap() {
-    simulated(1, |disk, platter| async move {
+    simulated(1, |disk, device| async move {
         let log = replicated(&disk).await;
-        flip(&platter, 3);
+        flip(&device, 3);
         let found = log.timestamp_lookup(WallMillis(8), log.log_end_offset()).run();
-        assert!(found.is_err_and(|error| error.is_damage()));
+        assert!(found.is_err_and(|error| error.is_corruption()));
     });
 }
 
 #[test]
-fn timestamp_lookup_reports_corruption_when_batch_moved_past_a_neighbour() {
+fn timestamp_lookup_reports_corruption_when_batch_moved_past_neighbour() {
     // Offset 4, between 3 and 8, becomes 0, 12 and 36. The log ends at 17.
     for bit in [2, 3, 5] {
-        simulated(1, move |disk, platter| async move {
+        simulated(1, move |disk, device| async move {
             let log = replicated(&disk).await;
             let position = (2 * keyed(0).len() + 7) as u64;
-            assert!(platter.damage(&path("log"), Damage::FlipBit { position, bit }));
+            assert!(device.corrupt(&path("log"), FileCorruption::FlipBit { position, bit }));
             let found = log.timestamp_lookup(WallMillis(4), log.log_end_offset()).run();
-            assert!(found.is_err_and(|error| error.is_damage()), "bit {bit}");
+            assert!(found.is_err_and(|error| error.is_corruption()), "bit {bit}");
         });
     }
 }
 
 #[test]
 fn cleaner_reports_corruption_when_batch_moved_within_gap() {
-    simulated(1, |disk, platter| async move {
+    simulated(1, |disk, device| async move {
         let log = replicated(&disk).await;
-        flip(&platter, 3);
-        let mut cleaning = log.begin_cleaning(CleanerConfig::default(), Offset(17), NOW).expect("it is compacted");
-        assert!(matches!(cleaning.prepare(), Err(CleanError::Log(error)) if error.is_damage()));
+        flip(&device, 3);
+        let mut cleaning = log.begin_compaction(CleanerConfig::default(), Offset(17), NOW).expect("it is compacted");
+        assert!(matches!(cleaning.prepare(), Err(CleanError::Log(error)) if error.is_corruption()));
     });
 }
 
@@ -183,16 +183,16 @@ fn cleaner_reports_corruption_when_batch_moved_within_gap() {
 fn recovery_removes_only_moved_batch_when_it_scans_or_rebuilds_index() {
     #[allow(clippy::needless_range_loop, reason = "the number of the batch is used too")]
     for batch in 0..OFFSETS.len() {
-        for recovery in [CHECK_ALL, Recovery::Clean] {
-            simulated(1, move |disk, platter| async move {
+        for recovery in [CHECK_ALL, RecoveryMode::Clean] {
+            simulated(1, move |disk, device| async move {
                 close(replicated(&disk).await).await;
-                flip(&platter, batch);
-                assert!(platter.damage(&path("index"), Damage::Remove));
+                flip(&device, batch);
+                assert!(device.corrupt(&path("index"), FileCorruption::Remove));
                 let mut others = all_offsets();
                 others.remove(batch);
                 for recovery in [recovery, CHECK_ALL] {
                     let log = open(&disk, compacted(), recovery).await.expect("it opens");
-                    assert_eq!(held(&log), others, "batch {batch}, {recovery:?}");
+                    assert_eq!(base_offsets(&log), others, "batch {batch}, {recovery:?}");
                     let gap = log.first_gap().expect("a record is missing");
                     assert!((gap.from.0..gap.to.0).contains(&OFFSETS[batch]), "batch {batch}: {gap:?}");
                 }
@@ -202,38 +202,38 @@ fn recovery_removes_only_moved_batch_when_it_scans_or_rebuilds_index() {
 }
 
 #[test]
-fn log_stays_sound_when_gap_index_is_corrupt_or_lost() {
-    let flips = (0..24 * OFFSETS.len() as u64).map(|position| Damage::FlipBit { position, bit: 0 });
-    for damage in flips.chain([Damage::Remove, Damage::LoseTail { length: 21 }]) {
-        simulated(1, move |disk, platter| async move {
+fn log_stays_valid_when_gap_index_is_corrupt_or_lost() {
+    let flips = (0..24 * OFFSETS.len() as u64).map(|position| FileCorruption::FlipBit { position, bit: 0 });
+    for corruption in flips.chain([FileCorruption::Remove, FileCorruption::LoseTail { length: 21 }]) {
+        simulated(1, move |disk, device| async move {
             close(replicated(&disk).await).await;
-            assert!(platter.damage(&path("gapindex"), damage));
-            for recovery in [Recovery::Clean, CHECK_ALL] {
+            assert!(device.corrupt(&path("gapindex"), corruption));
+            for recovery in [RecoveryMode::Clean, CHECK_ALL] {
                 let log = open(&disk, compacted(), recovery).await.expect("it opens");
-                assert_eq!((held(&log), log.lacks_records()), (all_offsets(), false), "{damage:?}");
+                assert_eq!((base_offsets(&log), log.is_missing_records()), (all_offsets(), false), "{corruption:?}");
             }
         });
     }
 }
 
 #[test]
-fn log_stays_sound_when_another_program_compacted_segment() {
-    simulated(1, |disk, platter| async move {
+fn log_stays_valid_when_another_program_compacted_segment() {
+    simulated(1, |disk, device| async move {
         close(replicated(&disk).await).await;
         // The batch at offset 8 goes, and the one at 12, which differs in one bit, takes its position.
-        let (bytes, size) = (platter.written(&path("log")).expect("a file"), keyed(0).len());
+        let (bytes, size) = (device.written(&path("log")).expect("a file"), keyed(0).len());
         let rewritten = [&bytes[..3 * size], &bytes[4 * size..]].concat();
         disk.write_atomically(&path("log"), &rewritten).await.expect("a healthy disk");
-        for recovery in [Recovery::Clean, CHECK_ALL] {
+        for recovery in [RecoveryMode::Clean, CHECK_ALL] {
             let log = open(&disk, compacted(), recovery).await.expect("it opens");
-            assert_eq!((held(&log), log.lacks_records()), (vec![0, 3, 4, 12, 15, 16], false));
+            assert_eq!((base_offsets(&log), log.is_missing_records()), (vec![0, 3, 4, 12, 15, 16], false));
         }
     });
 }
 
 #[test]
-fn log_stays_sound_when_identical_batch_took_position_of_compacted_one() {
-    simulated(1, |disk, platter| async move {
+fn log_stays_valid_when_identical_batch_took_position_of_compacted_one() {
+    simulated(1, |disk, device| async move {
         let mut log = create(&disk, compacted()).await;
         for offset in [0, 8, 9, 10] {
             let mut batch = keyed(0);
@@ -241,14 +241,14 @@ fn log_stays_sound_when_identical_batch_took_position_of_compacted_one() {
             log.append_as_follower(&batch).expect("a healthy disk");
         }
         assert!(log.roll(NOW).expect("a healthy disk"));
-        follow(&mut log, 11);
+        append_as_follower(&mut log, 11);
         close(log).await;
-        let (bytes, size) = (platter.written(&path("log")).expect("a file"), keyed(0).len());
+        let (bytes, size) = (device.written(&path("log")).expect("a file"), keyed(0).len());
         let rewritten = [&bytes[..size], &bytes[2 * size..]].concat();
         disk.write_atomically(&path("log"), &rewritten).await.expect("a healthy disk");
-        for recovery in [Recovery::Clean, CHECK_ALL] {
+        for recovery in [RecoveryMode::Clean, CHECK_ALL] {
             let log = open(&disk, compacted(), recovery).await.expect("it opens");
-            assert_eq!((held(&log), log.lacks_records()), (vec![0, 9, 10, 11], false));
+            assert_eq!((base_offsets(&log), log.is_missing_records()), (vec![0, 9, 10, 11], false));
         }
     });
 }

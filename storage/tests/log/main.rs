@@ -3,9 +3,9 @@
 #[cfg(not(madsim))]
 compile_error!("these tests need the simulator: build without RUSTFLAGS in the environment");
 
-mod cleaning;
+mod compaction;
+mod corruption;
 mod crash;
-mod damage;
 mod failures;
 mod gap_index;
 mod kafka_files;

@@ -7,10 +7,10 @@ use protocol::{
 };
 use runtime::{
     disk::Disk,
-    simulation::{self, Options},
+    simulation::{self, SimOptions},
 };
 use std::future::Future;
-use storage::{Log, LogConfig, LogError, Recovery, leader_epochs::LeaderEpochs, producer_state::ProducerState};
+use storage::{Log, LogConfig, LogError, RecoveryMode, leader_epochs::LeaderEpochs, producer_state::ProducerState};
 
 pub const DIRECTORY: &str = "orders-3";
 pub const NOW: WallMillis = WallMillis(1_000_000);
@@ -20,7 +20,7 @@ pub fn topic_id() -> TopicId {
 }
 
 /// Small segments, and an index entry for nearly every batch.
-pub fn tiny() -> LogConfig {
+pub fn tiny_config() -> LogConfig {
     LogConfig {
         segment_bytes: 700,
         index_interval_bytes: 100,
@@ -31,26 +31,26 @@ pub fn tiny() -> LogConfig {
 }
 
 /// Runs a scenario as the harness of a simulated world, on a fresh disk.
-pub fn simulated<T, F>(seed: u64, scenario: impl FnOnce(Disk, simulation::disk::Disk) -> F + Send + 'static) -> T
+pub fn simulated<T, F>(seed: u64, scenario: impl FnOnce(Disk, simulation::disk::SimDisk) -> F + Send + 'static) -> T
 where
     T: Send + 'static,
     F: Future<Output = T> + 'static,
 {
-    run_with(seed, Options::default(), scenario).result.expect("the scenario holds")
+    run_with(seed, SimOptions::default(), scenario).result.expect("the scenario holds")
 }
 
 pub fn run_with<T, F>(
     seed: u64,
-    options: Options,
-    scenario: impl FnOnce(Disk, simulation::disk::Disk) -> F + Send + 'static,
-) -> simulation::Outcome<T>
+    options: SimOptions,
+    scenario: impl FnOnce(Disk, simulation::disk::SimDisk) -> F + Send + 'static,
+) -> simulation::SimOutcome<T>
 where
     T: Send + 'static,
     F: Future<Output = T> + 'static,
 {
     simulation::run(seed, options, || {
-        let platter = simulation::disk::Disk::new(1);
-        scenario(Disk::simulated(platter.clone()), platter)
+        let device = simulation::disk::SimDisk::new(1);
+        scenario(Disk::simulated(device.clone()), device)
     })
 }
 
@@ -58,12 +58,12 @@ pub async fn create(disk: &Disk, config: LogConfig) -> Log {
     Log::create(disk, DIRECTORY, topic_id(), PartitionIndex(3), config, NOW).await.expect("an empty disk takes a log")
 }
 
-pub async fn open(disk: &Disk, config: LogConfig, recovery: Recovery) -> Result<Log, LogError> {
+pub async fn open(disk: &Disk, config: LogConfig, recovery: RecoveryMode) -> Result<Log, LogError> {
     Log::open(disk, DIRECTORY, config, recovery, NOW).await
 }
 
 /// Opens a log as a follower does: what comes after missing records is truncated.
-pub async fn open_to_follow(disk: &Disk, config: LogConfig, recovery: Recovery) -> Result<Log, LogError> {
+pub async fn open_as_follower(disk: &Disk, config: LogConfig, recovery: RecoveryMode) -> Result<Log, LogError> {
     let mut log = open(disk, config, recovery).await?;
     while let Some(step) = log.truncate_to_missing()? {
         step.await?;
@@ -72,7 +72,7 @@ pub async fn open_to_follow(disk: &Disk, config: LogConfig, recovery: Recovery) 
 }
 
 /// A batch as a producer sends it: records of about 20 bytes, stamped from `timestamp` on.
-pub fn produced(producer: (i64, i16, i32), records: usize, timestamp: i64) -> Vec<u8> {
+pub fn producer_batch(producer: (i64, i16, i32), records: usize, timestamp: i64) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Compression::None);
     for at in 0..records {
         builder.push(WallMillis(timestamp + at as i64), None, Some(&[at as u8; 12]), &[]);
@@ -81,8 +81,8 @@ pub fn produced(producer: (i64, i16, i32), records: usize, timestamp: i64) -> Ve
 }
 
 /// A batch of nobody.
-pub fn anonymous(records: usize, timestamp: i64) -> Vec<u8> {
-    produced((-1, -1, -1), records, timestamp)
+pub fn plain_batch(records: usize, timestamp: i64) -> Vec<u8> {
+    producer_batch((-1, -1, -1), records, timestamp)
 }
 
 pub fn header(batch: &[u8]) -> BatchHeader {
@@ -90,7 +90,11 @@ pub fn header(batch: &[u8]) -> BatchHeader {
 }
 
 /// Appends one produced batch as the leader.
-pub fn lead(log: &mut Log, mut batch: Vec<u8>, leader_epoch: i32) -> Result<storage::Appended, storage::AppendError> {
+pub fn leader_append(
+    log: &mut Log,
+    mut batch: Vec<u8>,
+    leader_epoch: i32,
+) -> Result<storage::LogAppendInfo, storage::AppendError> {
     let header = header(&batch);
     log.append_as_leader(&mut batch, &[header], LeaderEpoch(leader_epoch), NOW)
 }
@@ -98,7 +102,7 @@ pub fn lead(log: &mut Log, mut batch: Vec<u8>, leader_epoch: i32) -> Result<stor
 /// What retention does, but for writing the log start offset down. Answers how many segments went.
 pub fn delete_old_segments(log: &mut Log, now: WallMillis, high_watermark: Offset) -> usize {
     let before = log.segment_count();
-    log.retire_old_segments(now, high_watermark).expect("a healthy disk");
+    log.apply_retention(now, high_watermark).expect("a healthy disk");
     let rolled = log.segment_count() - before;
     log.delete_segments_below(log.log_start_offset()).expect("a healthy disk");
     before + rolled - log.segment_count()
@@ -106,14 +110,14 @@ pub fn delete_old_segments(log: &mut Log, now: WallMillis, high_watermark: Offse
 
 /// A log as a list of batches, each with its final bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Model {
+pub struct LogModel {
     pub batches: Vec<(BatchHeader, Vec<u8>)>,
-    pub begins_at: Offset,
+    pub start_offset: Offset,
 }
 
-impl Model {
+impl LogModel {
     pub fn end(&self) -> Offset {
-        self.batches.last().map_or(self.begins_at, |(header, _)| header.next_offset())
+        self.batches.last().map_or(self.start_offset, |(header, _)| header.next_offset())
     }
 
     pub fn bytes(&self) -> Vec<u8> {
@@ -133,7 +137,7 @@ impl Model {
     }
 
     pub fn is_prefix_of(&self, other: &Self) -> bool {
-        self.begins_at == other.begins_at && other.batches.starts_with(&self.batches)
+        self.start_offset == other.start_offset && other.batches.starts_with(&self.batches)
     }
 
     /// The epochs that the batches themselves show.
@@ -147,14 +151,14 @@ impl Model {
 
     /// The producers that the batches themselves show.
     pub fn producers(&self) -> ProducerState {
-        let mut producers = ProducerState::new(self.begins_at);
+        let mut producers = ProducerState::new(self.start_offset);
         self.batches.iter().for_each(|(header, _)| producers.apply(header, None));
         producers
     }
 
     /// What the log holds: read from its start to its end, every CRC checked, without a gap.
-    pub fn of(log: &Log) -> Self {
-        let mut model = Self { batches: Vec::new(), begins_at: log.log_start_offset() };
+    pub fn from_log(log: &Log) -> Self {
+        let mut model = Self { batches: Vec::new(), start_offset: log.log_start_offset() };
         let mut at = log.log_start_offset();
         while at < log.log_end_offset() {
             let read = log.read(at, log.log_end_offset(), 300, true).expect("it is there");
@@ -169,16 +173,16 @@ impl Model {
             }
             at = read.next_offset;
         }
-        model.begins_at = model.batches.first().map_or(log.log_start_offset(), |(header, _)| header.base_offset);
+        model.start_offset = model.batches.first().map_or(log.log_start_offset(), |(header, _)| header.base_offset);
         model
     }
 }
 
 /// Asserts that the log is the model, in every way in which it can be looked at.
-pub fn assert_same(log: &Log, model: &Model) {
+pub fn assert_matches_model(log: &Log, model: &LogModel) {
     assert_eq!(log.log_end_offset(), model.end());
     assert_eq!(log.size(), model.bytes().len() as u64);
-    assert_eq!(Model::of(log).batches, model.batches);
+    assert_eq!(LogModel::from_log(log).batches, model.batches);
     assert_eq!(log.producers(), &model.producers());
     let mut epochs = LeaderEpochs::default();
     for entry in log.epochs().iter().filter(|entry| entry.start_offset < log.log_end_offset()) {

@@ -1,13 +1,13 @@
 use super::*;
-use crate::handlers::fixture::{Cluster, LISTENER};
+use crate::handlers::fixture::{LISTENER, MetadataFixture};
 use protocol::messages::{
     StrBytes, TopicName,
-    describe_topic_partitions_request::{Cursor as AskedCursor, TopicRequest},
+    describe_topic_partitions_request::{Cursor as RequestCursor, TopicRequest},
 };
 
 const LIMIT: i32 = 2_000;
 
-fn asked(names: &[&'static str], limit: i32) -> DescribeTopicPartitionsRequest {
+fn request_for(names: &[&'static str], limit: i32) -> DescribeTopicPartitionsRequest {
     let topic = |name: &&'static str| TopicRequest::default().with_name(TopicName(StrBytes::from_static_str(name)));
     DescribeTopicPartitionsRequest::default()
         .with_topics(names.iter().map(topic).collect())
@@ -15,14 +15,18 @@ fn asked(names: &[&'static str], limit: i32) -> DescribeTopicPartitionsRequest {
         .with_cursor(None)
 }
 
-fn from(mut request: DescribeTopicPartitionsRequest, topic: &str, partition: i32) -> DescribeTopicPartitionsRequest {
-    request.cursor = Some(AskedCursor::default().with_topic_name(topic_name(topic)).with_partition_index(partition));
+fn with_cursor(
+    mut request: DescribeTopicPartitionsRequest,
+    topic: &str,
+    partition: i32,
+) -> DescribeTopicPartitionsRequest {
+    request.cursor = Some(RequestCursor::default().with_topic_name(topic_name(topic)).with_partition_index(partition));
     request
 }
 
 /// A page as text: topics with their partitions, then the cursor.
-fn page(cluster: &Cluster, request: &DescribeTopicPartitionsRequest, page_max: i32) -> String {
-    let view = View { image: cluster.image(), listener: LISTENER, node_id: BrokerId(1) };
+fn page(cluster: &MetadataFixture, request: &DescribeTopicPartitionsRequest, page_max: i32) -> String {
+    let view = ClusterView { image: cluster.image(), listener: LISTENER, node_id: BrokerId(1) };
     let response = describe(view, request, page_max);
     let mut text: Vec<String> = response
         .topics
@@ -44,74 +48,74 @@ fn page(cluster: &Cluster, request: &DescribeTopicPartitionsRequest, page_max: i
     text.join(" ")
 }
 
-fn cluster() -> Cluster {
-    Cluster::of(1).topic(3, "a", 3).topic(2, "b", 2).topic(1, "c", 2)
+fn cluster() -> MetadataFixture {
+    MetadataFixture::with_brokers(1).topic(3, "a", 3).topic(2, "b", 2).topic(1, "c", 2)
 }
 
 #[test]
-fn everything_is_listed_in_the_order_of_names_where_nothing_is_named() {
-    assert_eq!(page(&cluster(), &asked(&[], LIMIT), LIMIT), "a[0, 1, 2] b[0, 1] c[0, 1]");
+fn describe_lists_all_topics_in_name_order_when_none_is_requested() {
+    assert_eq!(page(&cluster(), &request_for(&[], LIMIT), LIMIT), "a[0, 1, 2] b[0, 1] c[0, 1]");
 }
 
 #[test]
-fn topics_are_answered_in_the_order_of_names_whatever_the_request_says() {
-    assert_eq!(page(&cluster(), &asked(&["c", "a", "c"], LIMIT), LIMIT), "a[0, 1, 2] c[0, 1]");
+fn describe_sorts_and_deduplicates_requested_topics() {
+    assert_eq!(page(&cluster(), &request_for(&["c", "a", "c"], LIMIT), LIMIT), "a[0, 1, 2] c[0, 1]");
 }
 
 #[test]
-fn a_page_ends_inside_a_topic_and_the_next_begins_there() {
+fn cursor_resumes_within_topic_when_page_ends_there() {
     let cluster = cluster();
-    assert_eq!(page(&cluster, &asked(&[], 4), LIMIT), "a[0, 1, 2] b[0] -> b-1");
-    assert_eq!(page(&cluster, &from(asked(&[], 4), "b", 1), LIMIT), "b[1] c[0, 1]");
+    assert_eq!(page(&cluster, &request_for(&[], 4), LIMIT), "a[0, 1, 2] b[0] -> b-1");
+    assert_eq!(page(&cluster, &with_cursor(request_for(&[], 4), "b", 1), LIMIT), "b[1] c[0, 1]");
 }
 
 #[test]
-fn a_page_that_ends_with_a_topic_points_at_the_start_of_the_next() {
+fn cursor_points_at_next_topic_when_page_ends_on_topic_boundary() {
     let cluster = cluster();
-    assert_eq!(page(&cluster, &asked(&[], 3), LIMIT), "a[0, 1, 2] -> b-0");
-    assert_eq!(page(&cluster, &from(asked(&[], 3), "b", 0), LIMIT), "b[0, 1] c[0] -> c-1");
+    assert_eq!(page(&cluster, &request_for(&[], 3), LIMIT), "a[0, 1, 2] -> b-0");
+    assert_eq!(page(&cluster, &with_cursor(request_for(&[], 3), "b", 0), LIMIT), "b[0, 1] c[0] -> c-1");
 }
 
 #[test]
-fn the_brokers_limit_holds_where_the_client_asks_for_more_and_one_partition_always_comes() {
+fn page_size_is_clamped_between_one_and_broker_limit() {
     let cluster = cluster();
-    assert_eq!(page(&cluster, &asked(&[], LIMIT), 2), "a[0, 1] -> a-2");
-    assert_eq!(page(&cluster, &asked(&[], 0), LIMIT), "a[0] -> a-1");
-    assert_eq!(page(&cluster, &asked(&[], -5), LIMIT), "a[0] -> a-1");
+    assert_eq!(page(&cluster, &request_for(&[], LIMIT), 2), "a[0, 1] -> a-2");
+    assert_eq!(page(&cluster, &request_for(&[], 0), LIMIT), "a[0] -> a-1");
+    assert_eq!(page(&cluster, &request_for(&[], -5), LIMIT), "a[0] -> a-1");
 }
 
 #[test]
-fn a_cursor_at_a_topic_that_is_gone_goes_on_with_the_next() {
-    assert_eq!(page(&cluster(), &from(asked(&[], LIMIT), "aa", 7), LIMIT), "b[0, 1] c[0, 1]");
+fn cursor_resumes_at_next_topic_when_its_topic_is_deleted() {
+    assert_eq!(page(&cluster(), &with_cursor(request_for(&[], LIMIT), "aa", 7), LIMIT), "b[0, 1] c[0, 1]");
 }
 
 #[test]
-fn a_cursor_past_the_last_partition_of_its_topic_goes_on_with_the_next_topic() {
-    assert_eq!(page(&cluster(), &from(asked(&[], LIMIT), "b", 9), LIMIT), "b[] c[0, 1]");
+fn cursor_resumes_at_next_topic_when_past_last_partition() {
+    assert_eq!(page(&cluster(), &with_cursor(request_for(&[], LIMIT), "b", 9), LIMIT), "b[] c[0, 1]");
 }
 
 #[test]
-fn names_that_do_not_exist_are_said_so_without_costing_a_partition() {
-    let request = asked(&["b", "gone", "no/name"], 2);
+fn unknown_topics_get_errors_without_counting_toward_page_limit() {
+    let request = request_for(&["b", "gone", "no/name"], 2);
     assert_eq!(page(&cluster(), &request, LIMIT), "b[0, 1] -> gone-0", "the page is full, and the rest follows");
     assert_eq!(
-        page(&cluster(), &from(request, "gone", 0), LIMIT),
+        page(&cluster(), &with_cursor(request, "gone", 0), LIMIT),
         "gone UNKNOWN_TOPIC_OR_PARTITION no/name INVALID_TOPIC_EXCEPTION"
     );
 }
 
 #[test]
-fn a_negative_cursor_is_refused() {
-    assert_eq!(page(&cluster(), &from(asked(&["a"], LIMIT), "a", -1), LIMIT), "a INVALID_REQUEST");
+fn cursor_is_rejected_when_partition_is_negative() {
+    assert_eq!(page(&cluster(), &with_cursor(request_for(&["a"], LIMIT), "a", -1), LIMIT), "a INVALID_REQUEST");
 }
 
 #[test]
-fn following_the_cursor_lists_each_partition_once() {
+fn pagination_lists_each_partition_once() {
     let cluster = cluster();
-    let view = View { image: cluster.image(), listener: LISTENER, node_id: BrokerId(1) };
+    let view = ClusterView { image: cluster.image(), listener: LISTENER, node_id: BrokerId(1) };
     for limit in 1..8 {
         let mut seen = Vec::new();
-        let mut request = asked(&[], limit);
+        let mut request = request_for(&[], limit);
         loop {
             let response = describe(view, &request, LIMIT);
             for topic in &response.topics {
@@ -119,7 +123,7 @@ fn following_the_cursor_lists_each_partition_once() {
                 seen.extend(topic.partitions.iter().map(|partition| (name.clone(), partition.partition_index)));
             }
             let Some(next) = response.next_cursor else { break };
-            request = from(request, next.topic_name.as_str(), next.partition_index);
+            request = with_cursor(request, next.topic_name.as_str(), next.partition_index);
         }
         let all: Vec<_> = [("a", 3), ("b", 2), ("c", 2)]
             .into_iter()

@@ -3,7 +3,7 @@
 //! A batch of a few KiB can decompress to 64 MiB. Inline work is bounded by the bytes that the client sent, so that such a batch
 //! delays only its own connection.
 
-use super::Refusal;
+use super::Rejection;
 use bytes::{Bytes, BytesMut};
 use metadata::config::{CompressionType, TimestampType, TopicConfig};
 use protocol::{
@@ -26,14 +26,14 @@ const INLINE_BYTES_MAX: usize = 128 << 10;
 const INLINE_RATIO_MAX: usize = 32;
 
 /// Validates the batches of one request.
-pub(super) struct Validator<'a> {
+pub(super) struct BatchValidator<'a> {
     slots: &'a Arc<Semaphore>,
     api_version: i16,
     /// Since the task last yielded.
     inline_bytes: usize,
 }
 
-impl<'a> Validator<'a> {
+impl<'a> BatchValidator<'a> {
     pub fn new(slots: &'a Arc<Semaphore>, api_version: i16) -> Self {
         Self { slots, api_version, inline_bytes: 0 }
     }
@@ -43,7 +43,7 @@ impl<'a> Validator<'a> {
         &mut self,
         mut records: Bytes,
         config: Arc<TopicConfig>,
-    ) -> Result<(Bytes, BatchHeader), Refusal> {
+    ) -> Result<(Bytes, BatchHeader), Rejection> {
         let version = self.api_version;
         let compression = BatchHeader::parse(&records).ok().and_then(|header| header.compression());
         let codecs = [compression, codec(&config).map(|(codec, _)| codec)];
@@ -57,7 +57,7 @@ impl<'a> Validator<'a> {
             }
             match validate(&mut records, &config, version, cost * INLINE_RATIO_MAX) {
                 Err(BatchError::OverBudget { .. }) => {}
-                result => return result.map(|header| (records, header)).map_err(Refusal::Batch),
+                result => return result.map(|header| (records, header)).map_err(Rejection::Batch),
             }
         }
         let slot = self.slots.clone().acquire_owned().await.expect("the semaphore is never closed");
@@ -65,7 +65,7 @@ impl<'a> Validator<'a> {
             let _slot = slot;
             validate(&mut records, &config, version, usize::MAX).map(|header| (records, header))
         });
-        validation.await.map_err(|_| Refusal::Code(ErrorCode::UnknownServerError))?.map_err(Refusal::Batch)
+        validation.await.map_err(|_| Rejection::Code(ErrorCode::UnknownServerError))?.map_err(Rejection::Batch)
     }
 }
 

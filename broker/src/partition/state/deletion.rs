@@ -2,9 +2,9 @@
 //!
 //! It never deletes: [`super::super::deletion`] does.
 
-use super::super::isr::Brokers;
-use super::super::refusal::DeletionRefusal;
-use super::{PartitionState, Role};
+use super::super::isr::BrokerLookup;
+use super::super::rejection::DeleteRecordsError;
+use super::{PartitionState, ReplicaRole};
 use protocol::ids::Offset;
 
 impl PartitionState {
@@ -13,15 +13,15 @@ impl PartitionState {
     ///
     /// # Errors
     /// Not the leader, offline, or an offset out of range.
-    pub fn check_deletion(&self, before: Option<Offset>) -> Result<Offset, DeletionRefusal> {
+    pub fn check_deletion(&self, before: Option<Offset>) -> Result<Offset, DeleteRecordsError> {
         match &self.role {
-            Role::Leader(_) => {}
-            Role::Follower | Role::Becoming(_) => return Err(DeletionRefusal::NotLeader),
-            Role::Offline => return Err(DeletionRefusal::Offline),
+            ReplicaRole::Leader(_) => {}
+            ReplicaRole::Follower | ReplicaRole::BecomingLeader(_) => return Err(DeleteRecordsError::NotLeader),
+            ReplicaRole::Offline => return Err(DeleteRecordsError::Offline),
         }
         let (offset, high_watermark) = (before.unwrap_or(self.high_watermark), self.high_watermark);
         if offset < Offset::ZERO || offset > high_watermark {
-            return Err(DeletionRefusal::OffsetOutOfRange { offset, high_watermark });
+            return Err(DeleteRecordsError::OffsetOutOfRange { offset, high_watermark });
         }
         Ok(offset)
     }
@@ -30,11 +30,11 @@ impl PartitionState {
     ///
     /// # Errors
     /// Not the leader, or offline.
-    pub fn low_watermark(&self, brokers: &impl Brokers) -> Result<Offset, DeletionRefusal> {
+    pub fn low_watermark(&self, brokers: &impl BrokerLookup) -> Result<Offset, DeleteRecordsError> {
         match &self.role {
-            Role::Leader(in_sync) => Ok(in_sync.low_watermark(self.log_start_offset, brokers)),
-            Role::Follower | Role::Becoming(_) => Err(DeletionRefusal::NotLeader),
-            Role::Offline => Err(DeletionRefusal::Offline),
+            ReplicaRole::Leader(progress) => Ok(progress.low_watermark(self.log_start_offset, brokers)),
+            ReplicaRole::Follower | ReplicaRole::BecomingLeader(_) => Err(DeleteRecordsError::NotLeader),
+            ReplicaRole::Offline => Err(DeleteRecordsError::Offline),
         }
     }
 }

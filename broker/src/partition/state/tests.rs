@@ -1,5 +1,5 @@
 use super::*;
-use crate::partition::isr::{JoinFloor, refusal};
+use crate::partition::isr::{IsrJoinRule, error_action};
 use proptest::prelude::*;
 use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerEpoch;
@@ -13,12 +13,12 @@ const LAG_MAX: Duration = Duration::from_secs(30);
 struct Cluster(BTreeMap<BrokerId, (BrokerEpoch, bool)>);
 
 impl Cluster {
-    fn of(brokers: impl IntoIterator<Item = i32>) -> Self {
+    fn with_brokers(brokers: impl IntoIterator<Item = i32>) -> Self {
         Self(brokers.into_iter().map(|id| (BrokerId(id), (BrokerEpoch(i64::from(id) * 100), true))).collect())
     }
 }
 
-impl Brokers for Cluster {
+impl BrokerLookup for Cluster {
     fn broker_epoch(&self, broker_id: BrokerId) -> Option<BrokerEpoch> {
         self.0.get(&broker_id).map(|(broker_epoch, _)| *broker_epoch)
     }
@@ -30,45 +30,45 @@ impl Brokers for Cluster {
 
 /// A replica with a story: each step changes it, and adds what it led to.
 #[derive(Clone)]
-struct Story {
+struct Fixture {
     state: PartitionState,
     cluster: Cluster,
     replicas: Vec<BrokerId>,
     now: MonotonicMillis,
     proposal: Option<IsrProposal>,
-    told: String,
+    trace: String,
 }
 
-fn ids(of: &[i32]) -> Vec<BrokerId> {
-    of.iter().copied().map(BrokerId).collect()
+fn ids(brokers: &[i32]) -> Vec<BrokerId> {
+    brokers.iter().copied().map(BrokerId).collect()
 }
 
-fn list(of: impl IntoIterator<Item = BrokerId>) -> String {
-    of.into_iter().map(|id| id.to_string()).collect::<Vec<_>>().join(",")
+fn list(brokers: impl IntoIterator<Item = BrokerId>) -> String {
+    brokers.into_iter().map(|id| id.to_string()).collect::<Vec<_>>().join(",")
 }
 
 /// Broker 1, with a log of `log_end` records, knowing that `high_watermark` of them are committed.
-fn replica(replicas: &[i32], log_end: i64, high_watermark: i64) -> Story {
+fn replica(replicas: &[i32], log_end: i64, high_watermark: i64) -> Fixture {
     let state = PartitionState::new(
         BrokerId(1),
         LAG_MAX,
-        JoinFloor::EpochStart,
+        IsrJoinRule::EpochStart,
         (Offset(0), Offset(log_end)),
         Offset(high_watermark),
     );
-    let cluster = Cluster::of(replicas.iter().copied());
+    let cluster = Cluster::with_brokers(replicas.iter().copied());
     let now = MonotonicMillis(1_000_000);
-    Story { state, cluster, replicas: ids(replicas), now, proposal: None, told: String::new() }
+    Fixture { state, cluster, replicas: ids(replicas), now, proposal: None, trace: String::new() }
 }
 
 /// Broker 1 leading in leader epoch 0, everybody in sync, the log empty.
-fn leader_of(replicas: &[i32]) -> Story {
-    let mut story = replica(replicas, 0, 0).metadata(1, 0, 0, replicas).durable(0);
-    story.told.clear();
-    story
+fn leader_of(replicas: &[i32]) -> Fixture {
+    let mut fixture = replica(replicas, 0, 0).metadata(1, 0, 0, replicas).durable(0);
+    fixture.trace.clear();
+    fixture
 }
 
-impl Story {
+impl Fixture {
     fn min_isr(mut self, min_insync_replicas: usize) -> Self {
         self.state.set_min_insync_replicas(min_insync_replicas);
         self
@@ -94,11 +94,11 @@ impl Story {
             isr: &isr,
         };
         match self.state.on_metadata(&update, self.now) {
-            Transition::StillLeads => {
-                let effects = self.state.reconsider(self.now, &self.cluster);
+            RoleTransition::StillLeader => {
+                let effects = self.state.reevaluate(self.now, &self.cluster);
                 self.effects(effects);
             }
-            other => writeln!(self.told, "-> {other:?}").unwrap(),
+            other => writeln!(self.trace, "-> {other:?}").unwrap(),
         }
         self
     }
@@ -106,14 +106,14 @@ impl Story {
     fn durable(mut self, leader_epoch: i32) -> Self {
         match self.state.on_epoch_durable(LeaderEpoch(leader_epoch), self.now, &self.cluster) {
             Some(effects) => self.effects(effects),
-            None => writeln!(self.told, "-> too late").unwrap(),
+            None => writeln!(self.trace, "-> too late").unwrap(),
         }
         self
     }
 
     fn appended(mut self, log_end: i64) -> Self {
         let high_watermark = self.state.on_leader_append(Offset(log_end), self.now, &self.cluster);
-        self.effects(Effects { high_watermark, propose: None });
+        self.effects(ReplicaEffects { high_watermark, propose: None });
         self
     }
 
@@ -131,17 +131,17 @@ impl Story {
 
     fn tick(mut self) -> Self {
         let propose = self.state.on_tick(self.now);
-        self.effects(Effects { high_watermark: None, propose });
-        let effects = self.state.reconsider(self.now, &self.cluster);
+        self.effects(ReplicaEffects { high_watermark: None, propose });
+        let effects = self.state.reevaluate(self.now, &self.cluster);
         self.effects(effects);
         self
     }
 
-    fn answered(mut self, answer: IsrAnswer) -> Self {
+    fn responded(mut self, response: IsrResponse) -> Self {
         let proposal = self.proposal.clone().expect("something was proposed");
-        let answered = self.state.on_isr_answer(proposal.id, proposal.leader_epoch, &answer, self.now);
-        writeln!(self.told, "-> {}", format!("{answered:?}").split('(').next().unwrap()).unwrap();
-        let effects = self.state.reconsider(self.now, &self.cluster);
+        let responded = self.state.on_isr_response(proposal.id, proposal.leader_epoch, &response, self.now);
+        writeln!(self.trace, "-> {}", format!("{responded:?}").split('(').next().unwrap()).unwrap();
+        let effects = self.state.reevaluate(self.now, &self.cluster);
         self.effects(effects);
         self
     }
@@ -149,19 +149,19 @@ impl Story {
     fn committed(self, partition_epoch: i32) -> Self {
         let proposal = self.proposal.clone().expect("something was proposed");
         let (leader_epoch, partition_epoch) = (proposal.leader_epoch, PartitionEpoch(partition_epoch));
-        self.answered(IsrAnswer::Committed { leader_epoch, partition_epoch, isr: proposal.isr() })
+        self.responded(IsrResponse::Committed { leader_epoch, partition_epoch, isr: proposal.isr() })
     }
 
-    fn refused(self, error: ErrorCode) -> Self {
-        self.answered(IsrAnswer::Refused(error))
+    fn rejected(self, error: ErrorCode) -> Self {
+        self.responded(IsrResponse::Rejected(error))
     }
 
-    fn effects(&mut self, effects: Effects) {
+    fn effects(&mut self, effects: ReplicaEffects) {
         if let Some(high_watermark) = effects.high_watermark {
-            writeln!(self.told, "-> high_watermark {high_watermark}").unwrap();
+            writeln!(self.trace, "-> high_watermark {high_watermark}").unwrap();
         }
         if let Some(proposal) = effects.propose {
-            writeln!(self.told, "-> propose {}", list(proposal.isr())).unwrap();
+            writeln!(self.trace, "-> propose {}", list(proposal.isr())).unwrap();
             self.proposal = Some(proposal);
         }
     }
@@ -169,10 +169,10 @@ impl Story {
     fn print(&self) -> String {
         let state = &self.state;
         let role = match state.role() {
-            Role::Follower => "follows",
-            Role::Becoming(_) => "becomes leader",
-            Role::Leader(_) => "leads",
-            Role::Offline => "offline",
+            ReplicaRole::Follower => "follows",
+            ReplicaRole::BecomingLeader(_) => "becomes leader",
+            ReplicaRole::Leader(_) => "leads",
+            ReplicaRole::Offline => "offline",
         };
         let mut text = format!(
             "{role}  leader_epoch {}  partition_epoch {}  high_watermark {}  log_end_offset {}",
@@ -181,10 +181,10 @@ impl Story {
             state.high_watermark(),
             state.log_end_offset()
         );
-        if let Some(in_sync) = state.in_sync() {
-            write!(text, "\nisr {}  maximal {}", list(in_sync.isr().clone()), list(in_sync.maximal_isr())).unwrap();
+        if let Some(progress) = state.follower_progress() {
+            write!(text, "\nisr {}  maximal {}", list(progress.isr().clone()), list(progress.maximal_isr())).unwrap();
         }
-        text + "\n" + &self.told
+        text + "\n" + &self.trace
     }
 }
 
@@ -199,13 +199,13 @@ fn fetch_of(follower: i32, offset: i64, broker_epoch: BrokerEpoch) -> FollowerFe
 }
 
 macro_rules! check {
-    ($story:expr, @$expected:literal) => {
-        insta::assert_snapshot!($story.print(), @$expected)
+    ($fixture:expr, @$expected:literal) => {
+        insta::assert_snapshot!($fixture.print(), @$expected)
     };
 }
 
 #[test]
-fn the_high_watermark_is_what_everybody_in_sync_has() {
+fn high_watermark_advances_to_lowest_log_end_offset_in_isr() {
     check!(leader_of(&[1, 2, 3]).appended(10).fetched(2, 10).fetched(3, 4).fetched(3, 10), @"
     leads  leader_epoch 0  partition_epoch 0  high_watermark 10  log_end_offset 10
     isr 1,2,3  maximal 1,2,3
@@ -215,7 +215,7 @@ fn the_high_watermark_is_what_everybody_in_sync_has() {
 }
 
 #[test]
-fn a_leader_alone_in_sync_commits_as_it_appends() {
+fn leader_commits_on_append_when_alone_in_isr() {
     check!(leader_of(&[1]).appended(3), @"
     leads  leader_epoch 0  partition_epoch 0  high_watermark 3  log_end_offset 3
     isr 1  maximal 1
@@ -224,10 +224,10 @@ fn a_leader_alone_in_sync_commits_as_it_appends() {
 }
 
 #[test]
-fn nothing_is_committed_below_the_minimum_in_sync() {
+fn high_watermark_does_not_advance_when_under_min_isr() {
     // One replica of two that are needed: acks=1 still appends, and the high watermark stands (KAFKA-15583).
-    let story = replica(&[1, 2, 3], 0, 0).min_isr(2).metadata(1, 0, 0, &[1]).durable(0).appended(5);
-    check!(story, @"
+    let fixture = replica(&[1, 2, 3], 0, 0).min_isr(2).metadata(1, 0, 0, &[1]).durable(0).appended(5);
+    check!(fixture, @"
     leads  leader_epoch 0  partition_epoch 0  high_watermark 0  log_end_offset 5
     isr 1  maximal 1
     -> Elected { leader_epoch: LeaderEpoch(0), start: Offset(0) }
@@ -235,7 +235,7 @@ fn nothing_is_committed_below_the_minimum_in_sync() {
 }
 
 #[test]
-fn more_in_sync_than_replicas_is_never_asked_for() {
+fn effective_min_isr_is_capped_at_replica_count() {
     check!(leader_of(&[1]).min_isr(2).appended(5), @"
     leads  leader_epoch 0  partition_epoch 0  high_watermark 5  log_end_offset 5
     isr 1  maximal 1
@@ -244,15 +244,15 @@ fn more_in_sync_than_replicas_is_never_asked_for() {
 }
 
 #[test]
-fn slow_follower_leaves_the_isr() {
-    let story = leader_of(&[1, 2, 3]).appended(10).fetched(2, 10).fetched(3, 4).at(31).fetched(2, 10).tick();
-    check!(story.clone(), @"
+fn leader_shrinks_isr_when_follower_lags() {
+    let fixture = leader_of(&[1, 2, 3]).appended(10).fetched(2, 10).fetched(3, 4).at(31).fetched(2, 10).tick();
+    check!(fixture.clone(), @"
     leads  leader_epoch 0  partition_epoch 0  high_watermark 4  log_end_offset 10
     isr 1,2,3  maximal 1,2,3
     -> high_watermark 4
     -> propose 1,2
     ");
-    check!(story.committed(1).metadata(1, 0, 1, &[1, 2]), @"
+    check!(fixture.committed(1).metadata(1, 0, 1, &[1, 2]), @"
     leads  leader_epoch 0  partition_epoch 1  high_watermark 10  log_end_offset 10
     isr 1,2  maximal 1,2
     -> high_watermark 4
@@ -263,21 +263,21 @@ fn slow_follower_leaves_the_isr() {
 }
 
 #[test]
-fn fewer_in_sync_are_taken_from_the_metadata_which_says_first_how_many_must_be() {
-    let story = || leader_of(&[1, 2]).min_isr(1).appended(5).at(31).tick().committed(1);
-    check!(story(), @"
+fn isr_shrink_takes_effect_only_when_metadata_arrives() {
+    let fixture = || leader_of(&[1, 2]).min_isr(1).appended(5).at(31).tick().committed(1);
+    check!(fixture(), @"
     leads  leader_epoch 0  partition_epoch 0  high_watermark 0  log_end_offset 5
     isr 1,2  maximal 1,2
     -> propose 1
     -> AwaitsMetadata
     ");
     // The controller keeps 2 eligible, for two must be in sync since before the proposal was decided.
-    let story = story().min_isr(2).metadata(1, 0, 1, &[1]);
-    assert_eq!(story.state.high_watermark(), Offset(0));
+    let fixture = fixture().min_isr(2).metadata(1, 0, 1, &[1]);
+    assert_eq!(fixture.state.high_watermark(), Offset(0));
 }
 
 #[test]
-fn a_silent_follower_that_has_everything_stays() {
+fn idle_follower_stays_in_isr_when_at_log_end() {
     check!(leader_of(&[1, 2]).appended(10).fetched(2, 10).at(3600).tick(), @"
     leads  leader_epoch 0  partition_epoch 0  high_watermark 10  log_end_offset 10
     isr 1,2  maximal 1,2
@@ -286,29 +286,29 @@ fn a_silent_follower_that_has_everything_stays() {
 }
 
 #[test]
-fn a_follower_that_keeps_up_with_constant_appends_stays() {
+fn follower_stays_in_isr_when_keeping_up_with_continuous_appends() {
     // Never at the log end, but each fetch is where the log ended at the fetch before.
-    let mut story = leader_of(&[1, 2]).appended(10).fetched(2, 0);
+    let mut fixture = leader_of(&[1, 2]).appended(10).fetched(2, 0);
     for round in 1..40 {
-        story = story.at(round).appended(10 + round as i64 * 10).fetched(2, round as i64 * 10);
+        fixture = fixture.at(round).appended(10 + round as i64 * 10).fetched(2, round as i64 * 10);
     }
-    story.told.clear();
-    check!(story.tick(), @"
+    fixture.trace.clear();
+    check!(fixture.tick(), @"
     leads  leader_epoch 0  partition_epoch 0  high_watermark 390  log_end_offset 400
     isr 1,2  maximal 1,2
     ");
 }
 
 #[test]
-fn follower_rejoins_only_past_the_epoch_start() {
+fn follower_rejoins_isr_only_after_reaching_epoch_start_offset() {
     // The new leader has 10 records and knows of 4 committed ones; all may be (KAFKA-7128).
-    let story = replica(&[1, 2], 10, 4).metadata(1, 1, 1, &[1]).min_isr(2).durable(1);
-    check!(story.clone().fetched(2, 4).fetched(2, 9), @"
+    let fixture = replica(&[1, 2], 10, 4).metadata(1, 1, 1, &[1]).min_isr(2).durable(1);
+    check!(fixture.clone().fetched(2, 4).fetched(2, 9), @"
     leads  leader_epoch 1  partition_epoch 1  high_watermark 4  log_end_offset 10
     isr 1  maximal 1
     -> Elected { leader_epoch: LeaderEpoch(1), start: Offset(10) }
     ");
-    check!(story.fetched(2, 10), @"
+    check!(fixture.fetched(2, 10), @"
     leads  leader_epoch 1  partition_epoch 1  high_watermark 4  log_end_offset 10
     isr 1  maximal 1,2
     -> Elected { leader_epoch: LeaderEpoch(1), start: Offset(10) }
@@ -317,16 +317,16 @@ fn follower_rejoins_only_past_the_epoch_start() {
 }
 
 #[test]
-fn who_has_fallen_silent_does_not_come_back_by_what_it_fetched_before() {
+fn removed_follower_rejoins_isr_only_after_fetching_again() {
     // Fewer are in sync than are needed: the high watermark stays where the follower was.
-    let silent = leader_of(&[1, 2]).min_isr(2).fetched(2, 0).appended(5).at(31).tick();
-    let silent = silent.metadata(1, 0, 1, &[1]);
-    check!(silent.clone(), @"
+    let stalled = leader_of(&[1, 2]).min_isr(2).fetched(2, 0).appended(5).at(31).tick();
+    let stalled = stalled.metadata(1, 0, 1, &[1]);
+    check!(stalled.clone(), @"
     leads  leader_epoch 0  partition_epoch 1  high_watermark 0  log_end_offset 5
     isr 1  maximal 1
     -> propose 1
     ");
-    check!(silent.at(40).fetched(2, 0), @"
+    check!(stalled.at(40).fetched(2, 0), @"
     leads  leader_epoch 0  partition_epoch 1  high_watermark 0  log_end_offset 5
     isr 1  maximal 1,2
     -> propose 1
@@ -335,7 +335,7 @@ fn who_has_fallen_silent_does_not_come_back_by_what_it_fetched_before() {
 }
 
 #[test]
-fn a_proposed_member_counts_before_the_answer_and_a_dropped_one_until_it() {
+fn maximal_isr_includes_joining_and_leaving_replicas_while_in_flight() {
     let joining = replica(&[1, 2], 0, 0).metadata(1, 0, 0, &[1]).durable(0).fetched(2, 0).appended(5);
     check!(joining, @"
     leads  leader_epoch 0  partition_epoch 0  high_watermark 0  log_end_offset 5
@@ -352,10 +352,10 @@ fn a_proposed_member_counts_before_the_answer_and_a_dropped_one_until_it() {
 }
 
 #[test]
-fn an_ineligible_replica_is_rolled_back_and_proposed_again_later() {
-    let story = replica(&[1, 2], 0, 0).metadata(1, 0, 0, &[1]).durable(0).appended(5).fetched(2, 5);
-    let story = story.refused(ErrorCode::IneligibleReplica).fetched(2, 5);
-    check!(story.clone(), @"
+fn isr_expansion_rolls_back_and_retries_after_ineligible_replica() {
+    let fixture = replica(&[1, 2], 0, 0).metadata(1, 0, 0, &[1]).durable(0).appended(5).fetched(2, 5);
+    let fixture = fixture.rejected(ErrorCode::IneligibleReplica).fetched(2, 5);
+    check!(fixture.clone(), @"
     leads  leader_epoch 0  partition_epoch 0  high_watermark 5  log_end_offset 5
     isr 1  maximal 1
     -> Elected { leader_epoch: LeaderEpoch(0), start: Offset(0) }
@@ -363,7 +363,7 @@ fn an_ineligible_replica_is_rolled_back_and_proposed_again_later() {
     -> propose 1,2
     -> RolledBack
     ");
-    check!(story.at(1).fetched(2, 5), @"
+    check!(fixture.at(1).fetched(2, 5), @"
     leads  leader_epoch 0  partition_epoch 0  high_watermark 5  log_end_offset 5
     isr 1  maximal 1,2
     -> Elected { leader_epoch: LeaderEpoch(0), start: Offset(0) }
@@ -375,18 +375,18 @@ fn an_ineligible_replica_is_rolled_back_and_proposed_again_later() {
 }
 
 #[test]
-fn after_an_answer_that_leaves_doubt_the_proposal_stays_in_flight() {
-    let doubtful = [ErrorCode::FencedLeaderEpoch, ErrorCode::InvalidUpdateVersion, ErrorCode::UnknownTopicId];
-    for error in doubtful.into_iter().chain([ErrorCode::NewLeaderElected, ErrorCode::InvalidRequest]) {
-        assert_eq!(refusal(error), Refusal::MetadataBehind);
-        let story = leader_of(&[1, 2]).appended(5).at(31).tick().refused(error);
-        assert!(story.state.in_sync().unwrap().is_in_flight(), "{error}");
-        let story = story.metadata(1, 0, 1, &[1]);
-        assert!(!story.state.in_sync().unwrap().is_in_flight(), "{error}");
-        assert_eq!(story.state.high_watermark(), Offset(5));
+fn proposal_stays_in_flight_after_ambiguous_error() {
+    let ambiguous = [ErrorCode::FencedLeaderEpoch, ErrorCode::InvalidUpdateVersion, ErrorCode::UnknownTopicId];
+    for error in ambiguous.into_iter().chain([ErrorCode::NewLeaderElected, ErrorCode::InvalidRequest]) {
+        assert_eq!(error_action(error), IsrErrorAction::AwaitMetadata);
+        let fixture = leader_of(&[1, 2]).appended(5).at(31).tick().rejected(error);
+        assert!(fixture.state.follower_progress().unwrap().is_in_flight(), "{error}");
+        let fixture = fixture.metadata(1, 0, 1, &[1]);
+        assert!(!fixture.state.follower_progress().unwrap().is_in_flight(), "{error}");
+        assert_eq!(fixture.state.high_watermark(), Offset(5));
     }
-    let story = leader_of(&[1, 2]).appended(5).at(31).tick().refused(ErrorCode::NotController);
-    check!(story, @"
+    let fixture = leader_of(&[1, 2]).appended(5).at(31).tick().rejected(ErrorCode::NotController);
+    check!(fixture, @"
     leads  leader_epoch 0  partition_epoch 0  high_watermark 0  log_end_offset 5
     isr 1,2  maximal 1,2
     -> propose 1
@@ -395,11 +395,11 @@ fn after_an_answer_that_leaves_doubt_the_proposal_stays_in_flight() {
 }
 
 #[test]
-fn metadata_that_an_answer_has_overtaken_does_not_forget_the_next_proposal() {
-    let story = leader_of(&[1, 2, 3]).metadata(1, 0, 1, &[1, 2]).appended(5).fetched(2, 5).fetched(3, 5).committed(2);
-    let story = story.appended(8).at(31).fetched(2, 8).tick();
+fn next_proposal_survives_when_metadata_arrives_after_response() {
+    let fixture = leader_of(&[1, 2, 3]).metadata(1, 0, 1, &[1, 2]).appended(5).fetched(2, 5).fetched(3, 5).committed(2);
+    let fixture = fixture.appended(8).at(31).fetched(2, 8).tick();
     // Partition epoch 2 arrives by metadata while 3 is being dropped on top of it.
-    check!(story.metadata(1, 0, 2, &[1, 2, 3]), @"
+    check!(fixture.metadata(1, 0, 2, &[1, 2, 3]), @"
     leads  leader_epoch 0  partition_epoch 2  high_watermark 5  log_end_offset 8
     isr 1,2,3  maximal 1,2,3
     -> high_watermark 5
@@ -410,9 +410,9 @@ fn metadata_that_an_answer_has_overtaken_does_not_forget_the_next_proposal() {
 }
 
 #[test]
-fn an_answer_to_what_is_no_longer_in_flight_changes_nothing() {
-    let story = leader_of(&[1, 2]).appended(5).at(31).tick().metadata(1, 0, 1, &[1, 2]).committed(1);
-    check!(story, @"
+fn isr_response_is_ignored_when_proposal_is_no_longer_in_flight() {
+    let fixture = leader_of(&[1, 2]).appended(5).at(31).tick().metadata(1, 0, 1, &[1, 2]).committed(1);
+    check!(fixture, @"
     leads  leader_epoch 0  partition_epoch 1  high_watermark 0  log_end_offset 5
     isr 1,2  maximal 1,2
     -> propose 1
@@ -421,9 +421,9 @@ fn an_answer_to_what_is_no_longer_in_flight_changes_nothing() {
 }
 
 #[test]
-fn a_broker_joins_only_under_the_registration_that_the_metadata_holds() {
+fn follower_joins_isr_only_when_unfenced_with_current_broker_epoch() {
     let leads = || replica(&[1, 2], 0, 0).metadata(1, 0, 0, &[1]).durable(0);
-    let proposes = |story: Story| story.proposal.is_some();
+    let proposes = |fixture: Fixture| fixture.proposal.is_some();
     assert!(proposes(leads().fetched(2, 0)));
     assert!(!proposes(leads().broker(2, 200, false).fetched(2, 0)), "fenced");
     assert!(!proposes(leads().fetched_as(2, 0, BrokerEpoch(201))), "the metadata is behind");
@@ -431,15 +431,15 @@ fn a_broker_joins_only_under_the_registration_that_the_metadata_holds() {
 }
 
 #[test]
-fn a_follower_about_to_join_is_waited_for_only_while_it_catches_up() {
-    let story = replica(&[1, 2], 0, 0).metadata(1, 0, 0, &[1]).durable(0).broker(2, 200, false);
-    let story = story.fetched(2, 0).broker(2, 200, true).appended(5);
-    check!(story.clone(), @"
+fn high_watermark_waits_for_joining_follower_only_while_caught_up() {
+    let fixture = replica(&[1, 2], 0, 0).metadata(1, 0, 0, &[1]).durable(0).broker(2, 200, false);
+    let fixture = fixture.fetched(2, 0).broker(2, 200, true).appended(5);
+    check!(fixture.clone(), @"
     leads  leader_epoch 0  partition_epoch 0  high_watermark 0  log_end_offset 5
     isr 1  maximal 1
     -> Elected { leader_epoch: LeaderEpoch(0), start: Offset(0) }
     ");
-    check!(story.at(31).tick(), @"
+    check!(fixture.at(31).tick(), @"
     leads  leader_epoch 0  partition_epoch 0  high_watermark 5  log_end_offset 5
     isr 1  maximal 1
     -> Elected { leader_epoch: LeaderEpoch(0), start: Offset(0) }
@@ -448,9 +448,9 @@ fn a_follower_about_to_join_is_waited_for_only_while_it_catches_up() {
 }
 
 #[test]
-fn a_new_leader_epoch_forgets_what_followers_had_even_under_the_same_leader() {
-    let story = leader_of(&[1, 2]).appended(5).fetched(2, 5).metadata(1, 1, 1, &[1, 2]).durable(1).appended(6);
-    check!(story, @"
+fn follower_progress_resets_when_same_leader_gets_new_epoch() {
+    let fixture = leader_of(&[1, 2]).appended(5).fetched(2, 5).metadata(1, 1, 1, &[1, 2]).durable(1).appended(6);
+    check!(fixture, @"
     leads  leader_epoch 1  partition_epoch 1  high_watermark 5  log_end_offset 6
     isr 1,2  maximal 1,2
     -> high_watermark 5
@@ -459,9 +459,9 @@ fn a_new_leader_epoch_forgets_what_followers_had_even_under_the_same_leader() {
 }
 
 #[test]
-fn older_metadata_is_ignored_and_a_late_fsync_elects_nobody() {
-    let story = replica(&[1, 2], 5, 5).metadata(1, 3, 7, &[1, 2]).metadata(2, 4, 8, &[2]).durable(3);
-    check!(story.metadata(1, 3, 7, &[1, 2]), @"
+fn replica_ignores_stale_metadata_and_late_epoch_fsync() {
+    let fixture = replica(&[1, 2], 5, 5).metadata(1, 3, 7, &[1, 2]).metadata(2, 4, 8, &[2]).durable(3);
+    check!(fixture.metadata(1, 3, 7, &[1, 2]), @"
     follows  leader_epoch 4  partition_epoch 8  high_watermark 5  log_end_offset 5
     -> Elected { leader_epoch: LeaderEpoch(3), start: Offset(5) }
     -> Follows { new_epoch: true, leader: Some(BrokerId(2)) }
@@ -471,11 +471,11 @@ fn older_metadata_is_ignored_and_a_late_fsync_elects_nobody() {
 }
 
 #[test]
-fn a_produce_is_refused_in_kafkas_order() {
+fn produce_checks_run_in_kafka_order() {
     let follower = replica(&[1, 2], 0, 0).min_isr(2).metadata(2, 0, 0, &[2]);
     let becoming = replica(&[1, 2], 0, 0).min_isr(2).metadata(1, 0, 0, &[1]);
     let alone = becoming.clone().durable(0);
-    let code = |story: &Story, acks_all| story.state.check_append(acks_all).map_err(AppendRefusal::error_code);
+    let code = |fixture: &Fixture, acks_all| fixture.state.check_append(acks_all).map_err(AppendRejection::error_code);
     assert_eq!(code(&follower, true), Err(ErrorCode::NotLeaderOrFollower));
     assert_eq!(code(&becoming, false), Err(ErrorCode::NotLeaderOrFollower));
     assert_eq!(code(&alone, true), Err(ErrorCode::NotEnoughReplicas));
@@ -486,25 +486,25 @@ fn a_produce_is_refused_in_kafkas_order() {
 }
 
 #[test]
-fn a_fetch_is_refused_in_kafkas_order() {
+fn fetch_checks_run_in_kafka_order() {
     // Leader epoch 3 of a log with records 2 to 10, of which 8 are committed.
-    let mut story = replica(&[1, 2, 3], 10, 8).metadata(1, 3, 7, &[1, 2, 3]).durable(3);
-    story.state.on_log_start(Offset(2));
+    let mut fixture = replica(&[1, 2, 3], 10, 8).metadata(1, 3, 7, &[1, 2, 3]).durable(3);
+    fixture.state.on_log_start(Offset(2));
     let plan = |epoch: Option<i32>, follower: i32, broker_epoch: i64, offset: i64, last: Option<i32>| {
         let position = FetchPosition {
             current_leader_epoch: epoch.map(LeaderEpoch),
             fetch_offset: Offset(offset),
             last_fetched_epoch: last.map(LeaderEpoch),
         };
-        let reader = Reader::Follower(fetch_of(follower, offset, BrokerEpoch(broker_epoch)));
+        let reader = FetchOrigin::Follower(fetch_of(follower, offset, BrokerEpoch(broker_epoch)));
         // Epoch 2 ended at 6, and 1 was the one before; nothing is known of 0.
-        let end_of = |asked: LeaderEpoch| match asked.0 {
+        let epoch_end = |requested: LeaderEpoch| match requested.0 {
             0 => None,
             1 => Some(EpochEnd { leader_epoch: LeaderEpoch(1), end_offset: Offset(4) }),
             _ => Some(EpochEnd { leader_epoch: LeaderEpoch(2), end_offset: Offset(10) }),
         };
-        let plan = story.state.plan_fetch(&position, &reader, Offset(8), end_of, &story.cluster);
-        plan.map_err(FetchRefusal::error_code)
+        let plan = fixture.state.plan_fetch(&position, &reader, Offset(8), epoch_end, &fixture.cluster);
+        plan.map_err(FetchRejection::error_code)
     };
     use ErrorCode as Code;
     assert_eq!(plan(Some(2), 9, 0, 0, None), Err(Code::FencedLeaderEpoch), "before all else");
@@ -524,17 +524,17 @@ fn a_fetch_is_refused_in_kafkas_order() {
 }
 
 #[test]
-fn consumers_read_what_is_committed_and_a_follower_never_says_out_of_range_above_it() {
+fn consumer_fetch_stops_at_high_watermark_on_leader_and_follower() {
     let leader = replica(&[1, 2], 10, 8).metadata(1, 3, 7, &[1, 2]).durable(3);
     let follower = replica(&[1, 2], 10, 8).metadata(2, 3, 7, &[1, 2]);
-    let plan = |story: &Story, isolation, leader_only, offset| {
+    let plan = |fixture: &Fixture, isolation, leader_only, offset| {
         let position =
             FetchPosition { current_leader_epoch: None, fetch_offset: Offset(offset), last_fetched_epoch: None };
-        let reader = Reader::Consumer { isolation, leader_only };
-        let plan = story.state.plan_fetch(&position, &reader, Offset(6), |_| None, &story.cluster);
-        plan.map_err(FetchRefusal::error_code)
+        let reader = FetchOrigin::Consumer { isolation, leader_only };
+        let plan = fixture.state.plan_fetch(&position, &reader, Offset(6), |_| None, &fixture.cluster);
+        plan.map_err(FetchRejection::error_code)
     };
-    use Isolation::{ReadCommitted, ReadUncommitted};
+    use IsolationLevel::{ReadCommitted, ReadUncommitted};
     let upto = |offset| Ok(FetchPlan::Read { upto: Offset(offset) });
     assert_eq!(plan(&leader, ReadUncommitted, true, 3), upto(8));
     assert_eq!(plan(&leader, ReadCommitted, true, 3), upto(6));
@@ -547,19 +547,19 @@ fn consumers_read_what_is_committed_and_a_follower_never_says_out_of_range_above
 }
 
 #[test]
-fn a_follower_counts_as_committed_no_more_than_it_has() {
-    let mut story = replica(&[1, 2], 5, 3).metadata(2, 0, 0, &[1, 2]);
-    assert_eq!(story.state.on_follower_append(Offset(8), Offset(20)), Some(Offset(8)));
-    assert_eq!(story.state.on_follower_append(Offset(9), Offset(4)), None, "a new leader knows less");
-    assert_eq!(story.state.high_watermark(), Offset(8));
-    story.state.on_truncated(Offset(0), Offset(6));
-    assert_eq!((story.state.high_watermark(), story.state.log_end_offset()), (Offset(6), Offset(6)));
-    story.state.on_restarted_at(Offset(100));
-    assert_eq!((story.state.high_watermark(), story.state.log_start_offset()), (Offset(100), Offset(100)));
+fn follower_caps_high_watermark_at_log_end_offset() {
+    let mut fixture = replica(&[1, 2], 5, 3).metadata(2, 0, 0, &[1, 2]);
+    assert_eq!(fixture.state.on_follower_append(Offset(8), Offset(20)), Some(Offset(8)));
+    assert_eq!(fixture.state.on_follower_append(Offset(9), Offset(4)), None, "a new leader knows less");
+    assert_eq!(fixture.state.high_watermark(), Offset(8));
+    fixture.state.on_truncated(Offset(0), Offset(6));
+    assert_eq!((fixture.state.high_watermark(), fixture.state.log_end_offset()), (Offset(6), Offset(6)));
+    fixture.state.on_restarted_at(Offset(100));
+    assert_eq!((fixture.state.high_watermark(), fixture.state.log_start_offset()), (Offset(100), Offset(100)));
 }
 
 #[test]
-fn a_checkpoint_is_a_hint() {
+fn initial_high_watermark_clamps_checkpoint_to_log_range() {
     assert_eq!(initial_high_watermark(Offset(50), Offset(10), Offset(40)), Offset(40));
     assert_eq!(initial_high_watermark(Offset(5), Offset(10), Offset(40)), Offset(10));
     assert_eq!(initial_high_watermark(Offset(20), Offset(10), Offset(40)), Offset(20));
@@ -576,7 +576,7 @@ enum Step {
     /// The controller decides on the oldest proposal that it has not decided on.
     Decide(bool),
     /// The leader learns of the answer to that proposal, or that it is lost.
-    Answer(bool),
+    Respond(bool),
     /// The leader learns of the controller's newest state by metadata.
     Metadata,
     Fence(usize),
@@ -590,7 +590,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => Just(Step::Tick),
         2 => (1u64..40).prop_map(Step::Wait),
         3 => prop::bool::weighted(0.8).prop_map(Step::Decide),
-        3 => prop::bool::weighted(0.7).prop_map(Step::Answer),
+        3 => prop::bool::weighted(0.7).prop_map(Step::Respond),
         2 => Just(Step::Metadata),
         1 => (0usize..2).prop_map(Step::Fence),
         1 => (0usize..2).prop_map(Step::Register),
@@ -598,13 +598,13 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 /// The controller, as far as this partition goes, and the followers' logs as they really are.
-struct World {
-    story: Story,
+struct Model {
+    fixture: Fixture,
     isr: BTreeSet<BrokerId>,
     partition_epoch: PartitionEpoch,
     /// Proposals that the controller has not seen yet, and the answers that the leader has not seen yet.
     sent: Vec<IsrProposal>,
-    answers: Vec<(IsrProposal, IsrAnswer)>,
+    responses: Vec<(IsrProposal, IsrResponse)>,
     log_ends: [i64; 2],
     registrations: BTreeMap<BrokerId, (BrokerEpoch, bool)>,
     highest: Offset,
@@ -612,71 +612,71 @@ struct World {
 
 const FOLLOWERS: [BrokerId; 2] = [BrokerId(2), BrokerId(3)];
 
-impl World {
+impl Model {
     fn new(min_isr: usize) -> Self {
-        let story = leader_of(&[1, 2, 3]).min_isr(min_isr);
-        let registrations = story.cluster.0.clone();
+        let fixture = leader_of(&[1, 2, 3]).min_isr(min_isr);
+        let registrations = fixture.cluster.0.clone();
         let isr = ids(&[1, 2, 3]).into_iter().collect();
         Self {
-            story,
+            fixture,
             isr,
             partition_epoch: PartitionEpoch(0),
             sent: vec![],
-            answers: vec![],
+            responses: vec![],
             log_ends: [0; 2],
             registrations,
             highest: Offset(0),
         }
     }
 
-    fn take(&mut self, step: &Step) {
-        let story = &mut self.story;
-        story.proposal = None;
+    fn apply(&mut self, step: &Step) {
+        let fixture = &mut self.fixture;
+        fixture.proposal = None;
         match step {
             Step::Append(records) => {
-                let end = story.state.log_end_offset().plus(*records);
-                *story = story.clone().appended(end.0);
+                let end = fixture.state.log_end_offset().plus(*records);
+                *fixture = fixture.clone().appended(end.0);
             }
             Step::Fetch(follower, records) => {
                 let id = FOLLOWERS[*follower];
                 let end = &mut self.log_ends[*follower];
-                *end = (*end + records).min(story.state.log_end_offset().0);
-                *story = story.clone().fetched_as(id.0, *end, self.registrations[&id].0);
+                *end = (*end + records).min(fixture.state.log_end_offset().0);
+                *fixture = fixture.clone().fetched_as(id.0, *end, self.registrations[&id].0);
             }
-            Step::Tick => *story = story.clone().tick(),
-            Step::Wait(seconds) => story.now = story.now.plus(seconds * 1000),
-            Step::Decide(_) | Step::Answer(_) | Step::Metadata | Step::Fence(_) | Step::Register(_) => {
-                self.take_control(step);
+            Step::Tick => *fixture = fixture.clone().tick(),
+            Step::Wait(seconds) => fixture.now = fixture.now.plus(seconds * 1000),
+            Step::Decide(_) | Step::Respond(_) | Step::Metadata | Step::Fence(_) | Step::Register(_) => {
+                self.apply_controller_step(step);
             }
         }
-        self.sent.extend(self.story.proposal.take());
+        self.sent.extend(self.fixture.proposal.take());
     }
 
-    fn take_control(&mut self, step: &Step) {
+    fn apply_controller_step(&mut self, step: &Step) {
         match step {
             Step::Decide(arrives) if !self.sent.is_empty() => {
                 let proposal = self.sent.remove(0);
-                let answer =
-                    if *arrives { self.decide(&proposal) } else { IsrAnswer::Refused(ErrorCode::NetworkException) };
-                self.answers.push((proposal, answer));
+                let response =
+                    if *arrives { self.decide(&proposal) } else { IsrResponse::Rejected(ErrorCode::NetworkException) };
+                self.responses.push((proposal, response));
             }
-            Step::Answer(arrives) if !self.answers.is_empty() => {
-                let (proposal, answer) = self.answers.remove(0);
-                let answer = if *arrives { answer } else { IsrAnswer::Refused(ErrorCode::RequestTimedOut) };
-                let now = self.story.now;
-                match self.story.state.on_isr_answer(proposal.id, proposal.leader_epoch, &answer, now) {
-                    Answered::Repeat(again) => self.sent.push(again),
-                    Answered::Late | Answered::AwaitsMetadata => {}
-                    Answered::Committed | Answered::RolledBack => {
-                        let effects = self.story.state.reconsider(now, &self.story.cluster);
-                        self.story.effects(effects);
+            Step::Respond(arrives) if !self.responses.is_empty() => {
+                let (proposal, response) = self.responses.remove(0);
+                let response = if *arrives { response } else { IsrResponse::Rejected(ErrorCode::RequestTimedOut) };
+                let now = self.fixture.now;
+                match self.fixture.state.on_isr_response(proposal.id, proposal.leader_epoch, &response, now) {
+                    AlterPartitionResult::Retry(again) => self.sent.push(again),
+                    AlterPartitionResult::Stale | AlterPartitionResult::AwaitsMetadata => {}
+                    AlterPartitionResult::Committed | AlterPartitionResult::RolledBack => {
+                        let effects = self.fixture.state.reevaluate(now, &self.fixture.cluster);
+                        self.fixture.effects(effects);
                     }
                 }
             }
             Step::Metadata => {
-                self.story.cluster.0 = self.registrations.clone();
+                self.fixture.cluster.0 = self.registrations.clone();
                 let isr: Vec<i32> = self.isr.iter().map(|id| id.0).collect();
-                self.story = self.story.clone().metadata(1, 0, self.partition_epoch.0, &isr);
+                self.fixture = self.fixture.clone().metadata(1, 0, self.partition_epoch.0, &isr);
             }
             Step::Fence(follower) | Step::Register(follower) => {
                 let id = FOLLOWERS[*follower];
@@ -696,20 +696,20 @@ impl World {
     }
 
     /// What the controller does with a proposal (`ReplicationControlManager.validateAlterPartitionData`).
-    fn decide(&mut self, proposal: &IsrProposal) -> IsrAnswer {
+    fn decide(&mut self, proposal: &IsrProposal) -> IsrResponse {
         if proposal.partition_epoch < self.partition_epoch {
-            return IsrAnswer::Refused(ErrorCode::InvalidUpdateVersion);
+            return IsrResponse::Rejected(ErrorCode::InvalidUpdateVersion);
         }
         let eligible = |(id, broker_epoch): &(BrokerId, BrokerEpoch)| {
             let (registered, active) = self.registrations[id];
             active && (*broker_epoch == BrokerEpoch::UNKNOWN || *broker_epoch == registered)
         };
         if !proposal.members.iter().all(eligible) {
-            return IsrAnswer::Refused(ErrorCode::IneligibleReplica);
+            return IsrResponse::Rejected(ErrorCode::IneligibleReplica);
         }
         self.isr = proposal.isr();
         self.partition_epoch = self.partition_epoch.next();
-        IsrAnswer::Committed {
+        IsrResponse::Committed {
             leader_epoch: LeaderEpoch(0),
             partition_epoch: self.partition_epoch,
             isr: self.isr.clone(),
@@ -717,17 +717,18 @@ impl World {
     }
 
     fn check(&mut self) -> Result<(), TestCaseError> {
-        let state = &self.story.state;
-        let (high_watermark, in_sync) = (state.high_watermark(), state.in_sync().expect("it leads throughout"));
+        let state = &self.fixture.state;
+        let (high_watermark, progress) =
+            (state.high_watermark(), state.follower_progress().expect("it leads throughout"));
         prop_assert!(high_watermark >= self.highest, "it went back to {high_watermark}");
         prop_assert!(high_watermark <= state.log_end_offset());
-        let not_stale = in_sync.isr().len() >= state.effective_min_isr();
-        let maximal = in_sync.maximal_isr();
-        if not_stale && !self.isr.is_subset(&maximal) {
+        let has_min_isr = progress.isr().len() >= state.effective_min_isr();
+        let maximal = progress.maximal_isr();
+        if has_min_isr && !self.isr.is_subset(&maximal) {
             prop_assert!(false, "the controller's ISR {:?} is not within {maximal:?}", self.isr);
         }
         if high_watermark > self.highest {
-            prop_assert!(not_stale, "it rose to {high_watermark} with {:?} in sync", in_sync.isr());
+            prop_assert!(has_min_isr, "it rose to {high_watermark} with {:?} in sync", progress.isr());
         }
         self.highest = high_watermark;
         for (id, log_end) in FOLLOWERS.iter().zip(self.log_ends) {
@@ -747,14 +748,14 @@ proptest! {
     /// Whatever order things happen in: the high watermark never goes back, never rises below the minimum in sync, never
     /// passes the log of anybody in the controller's ISR, and the maximal ISR holds the controller's.
     #[test]
-    fn committed_records_are_on_every_replica_that_could_be_elected(
+    fn isr_members_have_all_committed_records_in_any_event_order(
         min_isr in 1usize..3,
         steps in prop::collection::vec(step(), 1..60),
     ) {
-        let mut world = World::new(min_isr);
+        let mut model = Model::new(min_isr);
         for step in &steps {
-            world.take(step);
-            world.check()?;
+            model.apply(step);
+            model.check()?;
         }
     }
 }

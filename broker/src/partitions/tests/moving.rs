@@ -1,37 +1,37 @@
 //! Replicas that move from one log directory to another, while they are written.
 
 use super::*;
-use crate::partition::context::Assignment;
+use crate::partition::context::DirAssignment;
 use storage::LogConfig;
 
 /// A broker with two directories, and a replica that it leads in the first.
-async fn two_directories() -> (Story, Arc<Partition>) {
-    let mut story = Story::new();
-    story.others = vec![simulated::Disk::new(2)];
-    story.start().await;
-    story.register();
-    story.create_topic(1, 1);
-    let partition = story.leading(1).await;
+async fn two_directories() -> (Fixture, Arc<Partition>) {
+    let mut fixture = Fixture::new();
+    fixture.other_disks = vec![simulated::SimDisk::new(2)];
+    fixture.start().await;
+    fixture.register();
+    fixture.create_topic(1, 1);
+    let partition = fixture.await_leader(1).await;
     assert_eq!(partition.directory(), 0);
-    (story, partition)
+    (fixture, partition)
 }
 
 /// What the broker asks the controller to note is noted.
-pub(super) fn note_assignments(story: &mut Story) {
-    while let Ok(assigned) = story.outgoing.as_mut().expect("it was started").assignments.try_recv() {
-        let Assignment { partition: TopicPartition { topic_id, partition }, directory } = assigned;
-        story.publish(&[Record::ReplicaDirectory { topic_id, partition, broker_id: LOCAL, directory }]);
+pub(super) fn publish_assignments(fixture: &mut Fixture) {
+    while let Ok(assigned) = fixture.channels.as_mut().expect("it was started").assignments.try_recv() {
+        let DirAssignment { partition: TopicPartition { topic_id, partition }, directory } = assigned;
+        fixture.publish(&[Record::ReplicaDirectory { topic_id, partition, broker_id: LOCAL, directory }]);
     }
 }
 
 /// Writes, and notes, until the move is over.
-async fn let_it_move(story: &mut Story, partition: &Arc<Partition>) -> i64 {
+async fn write_until_moved(fixture: &mut Fixture, partition: &Arc<Partition>) -> i64 {
     let mut written = 0;
     for _ in 0..400 {
         if partition.directory() == 1 {
             return written;
         }
-        note_assignments(story);
+        publish_assignments(fixture);
         if try_append(partition).is_ok() {
             written += 1;
         }
@@ -40,107 +40,107 @@ async fn let_it_move(story: &mut Story, partition: &Arc<Partition>) -> i64 {
     panic!("the replica did not move");
 }
 
-fn values(partition: &Arc<Partition>) -> i64 {
-    let standing = partition.standing();
-    standing.log_end_offset.0 - standing.log_start_offset.0
+fn record_count(partition: &Arc<Partition>) -> i64 {
+    let status = partition.status();
+    status.log_end_offset.0 - status.log_start_offset.0
 }
 
-async fn at_rest() {
+async fn settle() {
     time::sleep(Duration::from_secs(1)).await;
 }
 
 #[test]
-fn a_replica_moves_with_everything_while_it_is_written() {
+fn move_keeps_all_records_under_concurrent_writes() {
     run(|| async {
-        let (mut story, partition) = two_directories().await;
+        let (mut fixture, partition) = two_directories().await;
         for _ in 0..50 {
             append(&partition);
         }
-        story.partitions().begin_move(partition.clone(), 1);
-        assert_eq!(story.partitions().future_replicas(1).len(), 1);
-        let written = let_it_move(&mut story, &partition).await;
+        fixture.partitions().start_move(partition.clone(), 1);
+        assert_eq!(fixture.partitions().future_replicas(1).len(), 1);
+        let written = write_until_moved(&mut fixture, &partition).await;
         assert!(written > 0, "producers are served meanwhile");
-        assert_eq!(values(&partition), 50 + written);
+        assert_eq!(record_count(&partition), 50 + written);
         append(&partition);
-        at_rest().await;
-        assert!(story.partitions().future_replicas(1).is_empty());
-        note_assignments(&mut story);
-        let assigned = story.partitions().directories[1].id;
-        assert_eq!(story.image.partition(of(1)).expect("it exists").directories[0], assigned);
+        settle().await;
+        assert!(fixture.partitions().future_replicas(1).is_empty());
+        publish_assignments(&mut fixture);
+        let assigned = fixture.partitions().directories[1].id;
+        assert_eq!(fixture.image.partition(tp(1)).expect("it exists").directories[0], assigned);
         // Nothing of it is left where it was, and the next start finds it where it is.
-        story.partitions().shutdown(Some(BrokerEpoch(7))).await;
-        assert_eq!(story.start().await, Some(BrokerEpoch(7)));
-        let replicas = story.partitions().replicas.lock();
-        assert_eq!(replicas.found[&of(1)].directory(), 1);
-        assert_eq!(values(&replicas.found[&of(1)]), 51 + written);
+        fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
+        assert_eq!(fixture.start().await, Some(BrokerEpoch(7)));
+        let replicas = fixture.partitions().replicas.lock();
+        assert_eq!(replicas.unclaimed[&tp(1)].directory(), 1);
+        assert_eq!(record_count(&replicas.unclaimed[&tp(1)]), 51 + written);
     });
 }
 
 #[test]
-fn a_power_loss_at_any_moment_of_a_move_leaves_one_whole_log() {
+fn move_leaves_one_complete_log_after_power_loss_at_any_point() {
     for millis in 0..40 {
         run(move || async move {
-            let (mut story, partition) = two_directories().await;
+            let (mut fixture, partition) = two_directories().await;
             let log = LogConfig { flush_messages: 1, ..LogConfig::default() };
-            partition.set_config(Settings { log, min_insync_replicas: 1, throttled: Throttled::default() });
+            partition.set_config(ReplicaConfig { log, min_insync_replicas: 1, throttled: ThrottledRoles::default() });
             for _ in 0..20 {
                 let flushing = try_append(&partition).unwrap().flush.expect("each record is flushed");
                 flushing.finish().await.unwrap();
             }
-            story.partitions().begin_move(partition.clone(), 1);
+            fixture.partitions().start_move(partition.clone(), 1);
             for _ in 0..millis {
-                note_assignments(&mut story);
+                publish_assignments(&mut fixture);
                 time::sleep(Duration::from_millis(1)).await;
             }
-            story.platter.power_loss();
-            story.others[0].power_loss();
-            story.start().await;
+            fixture.disk.power_loss();
+            fixture.other_disks[0].power_loss();
+            fixture.start().await;
             let found = {
-                let replicas = story.partitions().replicas.lock();
-                assert_eq!(values(&replicas.found[&of(1)]), 20, "after {millis} ms");
-                replicas.found[&of(1)].clone()
+                let replicas = fixture.partitions().replicas.lock();
+                assert_eq!(record_count(&replicas.unclaimed[&tp(1)]), 20, "after {millis} ms");
+                replicas.unclaimed[&tp(1)].clone()
             };
             // What was interrupted goes on.
-            story.register();
-            let resumed = story.leading(1).await;
+            fixture.register();
+            let resumed = fixture.await_leader(1).await;
             assert!(Arc::ptr_eq(&found, &resumed));
         });
     }
 }
 
 #[test]
-fn a_move_that_is_called_off_leaves_nothing() {
+fn cancelled_move_removes_future_log() {
     run(|| async {
-        let (mut story, partition) = two_directories().await;
+        let (mut fixture, partition) = two_directories().await;
         append(&partition);
-        story.partitions().begin_move(partition.clone(), 1);
+        fixture.partitions().start_move(partition.clone(), 1);
         time::sleep(Duration::from_millis(30)).await;
-        story.partitions().begin_move(partition.clone(), 0);
-        at_rest().await;
-        note_assignments(&mut story);
-        at_rest().await;
+        fixture.partitions().start_move(partition.clone(), 0);
+        settle().await;
+        publish_assignments(&mut fixture);
+        settle().await;
         assert_eq!(partition.directory(), 0);
-        assert!(story.partitions().future_replicas(1).is_empty());
-        let listed = story.partitions().directories[1].disk.list("").expect("the disk works");
+        assert!(fixture.partitions().future_replicas(1).is_empty());
+        let listed = fixture.partitions().directories[1].disk.list("").expect("the disk works");
         assert!(listed.iter().all(|entry| !entry.name.contains("orders")), "{listed:?}");
         append(&partition);
         assert_eq!(
-            story.image.partition(of(1)).expect("it exists").directories[0],
-            story.partitions().directories[0].id
+            fixture.image.partition(tp(1)).expect("it exists").directories[0],
+            fixture.partitions().directories[0].id
         );
     });
 }
 
 #[test]
-fn a_deleted_topic_is_gone_from_both_directories() {
+fn topic_deletion_during_move_removes_both_logs() {
     run(|| async {
-        let (mut story, partition) = two_directories().await;
+        let (mut fixture, partition) = two_directories().await;
         append(&partition);
-        story.partitions().begin_move(partition.clone(), 1);
+        fixture.partitions().start_move(partition.clone(), 1);
         time::sleep(Duration::from_millis(5)).await;
-        story.publish(&[Record::RemoveTopic { topic_id: topic_id(1) }]);
+        fixture.publish(&[Record::RemoveTopic { topic_id: topic_id(1) }]);
         time::sleep(Duration::from_secs(90)).await;
-        for directory in &story.partitions().directories {
+        for directory in &fixture.partitions().directories {
             let listed = directory.disk.list("").expect("the disk works");
             assert!(listed.iter().all(|entry| !entry.name.contains("orders")), "{listed:?}");
         }
@@ -148,15 +148,15 @@ fn a_deleted_topic_is_gone_from_both_directories() {
 }
 
 #[test]
-fn only_directories_that_are_there_are_moved_to() {
+fn move_fails_for_unknown_directory_unknown_replica_or_offline_directory() {
     run(|| async {
-        let (story, _) = two_directories().await;
-        let partitions = story.partitions();
-        assert_eq!(partitions.move_replica(of(1), "nowhere"), Err(ErrorCode::LogDirNotFound));
-        let there = partitions.directories[1].disk.root();
-        assert_eq!(partitions.move_replica(of(9), &there), Err(ErrorCode::ReplicaNotAvailable));
+        let (fixture, _) = two_directories().await;
+        let partitions = fixture.partitions();
+        assert_eq!(partitions.move_replica(tp(1), "nowhere"), Err(ErrorCode::LogDirNotFound));
+        let target = partitions.directories[1].disk.root();
+        assert_eq!(partitions.move_replica(tp(9), &target), Err(ErrorCode::ReplicaNotAvailable));
         partitions.fail_directory(1);
-        assert_eq!(partitions.move_replica(of(1), &there), Err(ErrorCode::KafkaStorageError));
+        assert_eq!(partitions.move_replica(tp(1), &target), Err(ErrorCode::KafkaStorageError));
     });
 }
 
@@ -168,14 +168,14 @@ fn move_stops_and_reports_corruption_when_batch_fails_check() {
         for _ in 0..200 {
             append(&partition);
         }
-        let flip = simulated::Damage::FlipBit { position: 15, bit: 6 };
-        assert!(fixture.platter.damage("orders-0/00000000000000000000.log", flip));
-        note_assignments(&mut fixture);
-        fixture.partitions().begin_move(partition.clone(), 1);
-        at_rest().await;
+        let flip = simulated::FileCorruption::FlipBit { position: 15, bit: 6 };
+        assert!(fixture.disk.corrupt("orders-0/00000000000000000000.log", flip));
+        publish_assignments(&mut fixture);
+        fixture.partitions().start_move(partition.clone(), 1);
+        settle().await;
         assert!(fixture.partitions().future_replicas(1).is_empty());
         assert_eq!(partition.directory(), 0);
-        let assigned = fixture.outgoing.as_mut().expect("it was started").assignments.try_recv();
+        let assigned = fixture.channels.as_mut().expect("it was started").assignments.try_recv();
         assert!(assigned.is_ok_and(|assigned| assigned.directory == protocol::ids::DirectoryId::LOST));
     });
 }

@@ -17,17 +17,17 @@ const INTERVAL_NANOS_MAX: u64 = 1 << 28;
 
 /// Detects a series of new partitions.
 #[derive(Default)]
-pub(super) struct Additions {
+pub(super) struct AdditionBatcher {
     /// Until this instant, in nanoseconds, another new partition continues the series.
-    series_end: AtomicU64,
+    burst_end: AtomicU64,
 }
 
-impl Additions {
+impl AdditionBatcher {
     /// When to fetch a partition that joins `partitions` others. `None` is at once, as for the first of a series.
     pub(super) fn first_fetch(&self, now: Instant, is_new: bool, partitions: usize) -> Option<Instant> {
         let interval = interval_nanos(is_new, partitions)?;
-        let series_end = self.series_end.swap(now.as_nanos() + interval, Ordering::Relaxed);
-        (now.as_nanos() < series_end).then(|| retry(now, is_new, partitions))
+        let burst_end = self.burst_end.swap(now.as_nanos() + interval, Ordering::Relaxed);
+        (now.as_nanos() < burst_end).then(|| retry(now, is_new, partitions))
     }
 }
 
@@ -50,7 +50,7 @@ mod tests {
 
     /// At how many instants 1,000 partitions are first fetched that arrive 1 ms apart.
     fn fetches(is_new: bool, partitions: usize) -> usize {
-        let additions = Additions::default();
+        let additions = AdditionBatcher::default();
         let arrivals = (0..1_000).map(|index| Instant::from_nanos(1 + index * 1_000_000));
         let fetches = arrivals.map(|now| {
             let at = additions.first_fetch(now, is_new, partitions).unwrap_or(now);
@@ -61,15 +61,15 @@ mod tests {
     }
 
     #[test]
-    fn new_partitions_share_fetches_only_when_a_fetcher_has_many() {
+    fn new_partitions_share_fetches_only_when_fetcher_has_many() {
         assert_eq!((fetches(true, 200), fetches(true, 2_000), fetches(true, usize::MAX)), (1_000, 5, 5));
     }
 
     #[test]
-    fn fetcher_delays_neither_a_failover_nor_a_single_new_partition() {
+    fn fetcher_delays_neither_failover_nor_single_new_partition() {
         let now = Instant::from_nanos(1);
         assert_eq!(fetches(false, 2_000), 1_000);
         assert_eq!(retry(now, false, 2_000), now);
-        assert_eq!(Additions::default().first_fetch(now, true, 2_000), None);
+        assert_eq!(AdditionBatcher::default().first_fetch(now, true, 2_000), None);
     }
 }

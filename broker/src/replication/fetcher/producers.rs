@@ -16,7 +16,7 @@ const IN_FLIGHT_MAX: usize = 64;
 
 impl Fetcher {
     /// Some of the replicas that must get their producers before they fetch.
-    pub(super) fn lacking_producers(
+    pub(super) fn unseeded_replicas(
         &self,
         positions: &BTreeMap<TopicPartition, FollowerPosition>,
     ) -> Vec<(Arc<Partition>, FollowerPosition)> {
@@ -24,7 +24,7 @@ impl Fetcher {
             .iter()
             .filter(|(_, at)| at.fetch_offset > Offset::ZERO && at.fetch_offset == at.log_start_offset)
             .filter_map(|(tp, at)| Some((self.followed.current(tp, at.leader_epoch)?, *at)))
-            .filter(|(partition, _)| partition.lacks_producers())
+            .filter(|(partition, _)| partition.needs_producer_state())
             .take(IN_FLIGHT_MAX)
             .collect()
     }
@@ -32,12 +32,12 @@ impl Fetcher {
     /// Gives each replica the leader's producers, or pauses it. An older leader has none to give.
     pub(super) async fn seed_producers(
         &mut self,
-        lacking: Vec<(Arc<Partition>, FollowerPosition)>,
+        unseeded: Vec<(Arc<Partition>, FollowerPosition)>,
     ) -> Result<(), FetchFailure> {
         let connection = self.connection().await?;
         let is_supported = connection.version_of::<ProducerSnapshotRequest>().is_ok();
         let (connection, local) = (&connection, self.context.local);
-        let responses = join_all(lacking.iter().map(|(partition, at)| async move {
+        let responses = join_all(unseeded.iter().map(|(partition, at)| async move {
             if !is_supported {
                 return Ok(Ok(ProducerState::new(at.fetch_offset)));
             }
@@ -51,11 +51,11 @@ impl Fetcher {
         }));
         let responses = responses.await.into_iter().collect::<Result<Vec<_>, _>>()?;
         let mut syncs = Vec::new();
-        for ((partition, at), producers) in lacking.iter().zip(responses) {
+        for ((partition, at), producers) in unseeded.iter().zip(responses) {
             let seed = |producers| partition.seed_producers(at, producers).map_err(|error| error.error_code());
             match producers.and_then(seed) {
                 Ok(sync) => syncs.extend(sync),
-                Err(error) => self.pause(&partition.id(), at.leader_epoch, error),
+                Err(error) => self.backoff(&partition.id(), at.leader_epoch, error),
             }
         }
         join_all(syncs).await;

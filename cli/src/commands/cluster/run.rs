@@ -4,13 +4,13 @@
 //! It is not deterministic: real time passes, and nobody chooses the order of things.
 
 use super::{
-    not_in_sync,
-    proxy::{CLIENTS, Proxy},
+    find_unhealthy_partition,
+    proxy::{CLIENTS, FaultProxy},
     start_quietly,
 };
 use crate::{
-    local_cluster::{LocalCluster, Size},
-    output::{Failure, Format, print_json},
+    local_cluster::{ClusterSize, LocalCluster},
+    output::{CliError, OutputFormat, print_json},
 };
 use client::{
     PartitionName,
@@ -23,13 +23,13 @@ use runtime::{observe, sync::Lock, task, time};
 use sim::{
     driver,
     event::ClientEvent,
-    history::History,
-    invariants::{End, Judge, Violation},
-    observed::{Fact, Observed},
-    operations::Operation,
-    scenario::Removal,
-    scenario::{GROUP_PROPERTIES, Scenario, Span, Step},
-    workloads::{self, Client, Machines},
+    history::HistoryStats,
+    invariants::{InvariantChecker, RunEnd, Violation},
+    observed::{AnyEvent, ObservedEvent},
+    operations::AdminOperation,
+    scenario::RecordRemoval,
+    scenario::{GROUP_PROPERTIES, Scenario, TimeSpan, TimelineStep},
+    workloads::{self, ClientHosts, WorkloadClient},
 };
 use std::{
     any::Any,
@@ -41,14 +41,14 @@ use std::{
 
 const TICK: Duration = Duration::from_millis(20);
 /// How long the cluster may take to be whole, and the clients to read everything: real machines are slow, too.
-const PATIENCE: Duration = Duration::from_secs(120);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long what is left of the nodes may take to be gone.
-const REMOVED_WITHIN: Duration = Duration::from_secs(2);
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The rank of the history's lock: nothing is taken under it.
 const RANK: u8 = 220;
 
 /// What can be done to real processes, in the words of scenarios.
-const FAULTS: [&str; 12] = [
+const SUPPORTED_FAULTS: [&str; 12] = [
     "kill",
     "power-loss",
     "crash-loop",
@@ -68,7 +68,7 @@ const FAULTS: [&str; 12] = [
 #[command(
     after_help = "Examples:\n  gregor cluster run isr/leader-power-loss\n  gregor cluster run my.toml\n\nIts nodes live in a folder of their own, whatever --dir says, which goes with them unless the command fails.\nWhat it cannot do to real processes (failing disks, wrong clocks) is the simulator's: gregor sim run"
 )]
-pub struct Run {
+pub struct ClusterRunArgs {
     /// A kept scenario, or a file
     scenario: String,
     /// The clients' port of the first node; each further node is 1000 higher, and listens 100 above behind a proxy
@@ -76,54 +76,54 @@ pub struct Run {
     base_port: u16,
     /// How to print the result
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Format,
+    output: OutputFormat,
 }
 
 /// Clients that run in this process.
-struct Here {
+struct LocalClients {
     bootstrap: Vec<String>,
 }
 
-impl Machines for Here {
+impl ClientHosts for LocalClients {
     fn bootstrap(&self) -> Vec<String> {
         self.bootstrap.clone()
     }
 
-    fn run(&mut self, client: Client) {
+    fn run(&mut self, client: WorkloadClient) {
         drop(task::spawn(client.start()));
     }
 }
 
 /// A fault that lasts.
-struct Lasting {
-    step: Step,
+struct ActiveFault {
+    step: TimelineStep,
     nodes: Vec<i32>,
     ends_at: Option<Duration>,
 }
 
-struct Play {
+struct ScenarioRunner {
     scenario: Scenario,
     cluster: LocalCluster,
-    proxy: Proxy,
+    proxy: FaultProxy,
     admin: Admin,
     consumer: Consumer,
-    began: time::Instant,
-    lasting: Vec<Lasting>,
-    tells: bool,
+    started_at: time::Instant,
+    active: Vec<ActiveFault>,
+    prints_events: bool,
 }
 
-impl Run {
+impl ClusterRunArgs {
     /// Runs the command, in a folder that is there for it alone.
-    pub async fn run(self) -> Result<ExitCode, Failure> {
-        let scenario = driver::kept(&self.scenario).map_err(Failure::usage)?;
-        can_be_done(&scenario)?;
+    pub async fn run(self) -> Result<ExitCode, CliError> {
+        let scenario = driver::load_scenario(&self.scenario).map_err(CliError::usage)?;
+        check_faults_supported(&scenario)?;
         let folder = std::env::temp_dir().join(format!("gregor-run-{}", std::process::id()));
         let controllers = (!scenario.cluster.combined).then_some(scenario.cluster.controllers);
-        let size = Size { brokers: scenario.cluster.brokers, controllers };
-        let of_groups = GROUP_PROPERTIES.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let properties = of_groups.into_iter().chain(scenario.cluster.properties.clone()).collect();
+        let size = ClusterSize { brokers: scenario.cluster.brokers, controllers };
+        let group_properties = GROUP_PROPERTIES.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let properties = group_properties.into_iter().chain(scenario.cluster.properties.clone()).collect();
         let cluster = LocalCluster::create_behind_proxy(&folder, size, self.base_port, &properties).await?;
-        let told = self.with(&cluster, scenario).await;
+        let result = self.run_on(&cluster, scenario).await;
         for node in &cluster.nodes {
             cluster.resume(node.id);
             cluster.kill(node.id);
@@ -131,48 +131,50 @@ impl Run {
                 time::sleep(TICK).await;
             }
         }
-        if told.is_ok() {
+        if result.is_ok() {
             remove(&folder).await?;
         }
-        told
+        result
     }
 
-    async fn with(&self, cluster: &LocalCluster, scenario: Scenario) -> Result<ExitCode, Failure> {
-        let proxy = Proxy::start(cluster).await?;
+    async fn run_on(&self, cluster: &LocalCluster, scenario: Scenario) -> Result<ExitCode, CliError> {
+        let proxy = FaultProxy::start(cluster).await?;
         start_quietly(cluster).await?;
-        let events = listen();
+        let events = record_client_events();
         let client = Cluster::new(ClusterOptions::new(cluster.bootstrap()));
         workloads::create_topics(client.clone(), &scenario).await;
-        let mut play = Play {
+        let mut runner = ScenarioRunner {
             scenario,
             cluster: cluster.clone(),
             proxy,
             admin: Admin::new(client.clone(), super::super::ADMIN_TIMEOUT),
             consumer: Consumer::new(client.clone(), ConsumerOptions::default()),
-            began: time::now(),
-            lasting: Vec::new(),
-            tells: self.output == Format::Table,
+            started_at: time::now(),
+            active: Vec::new(),
+            prints_events: self.output == OutputFormat::Table,
         };
-        play.wait_whole().await.map_err(Failure::new)?;
-        play.began = time::now();
-        let unsettled = play.story(client).await.err();
-        let (violation, history) = judged(&events, play.scenario.removal(), unsettled);
+        runner.wait_healthy().await.map_err(CliError::new)?;
+        runner.started_at = time::now();
+        let unsettled = runner.run_phases(client).await.err();
+        let (violation, history) = check_history(&events, runner.scenario.removal(), unsettled);
         let failed = violation.as_ref().map(ToString::to_string);
         match self.output {
-            Format::Table => {
+            OutputFormat::Table => {
                 println!("      {history}");
                 println!(
                     "{}",
                     failed
                         .as_deref()
-                        .map_or("every claim about what clients were told holds".into(), |what| format!("FAIL {what}"))
+                        .map_or("every claim about what clients were told holds".into(), |message| format!(
+                            "FAIL {message}"
+                        ))
                 );
             }
-            Format::Json => print_json(&serde_json::json!({
+            OutputFormat::Json => print_json(&serde_json::json!({
                 "scenario": self.scenario,
                 "sent": history.sent,
                 "acknowledged": history.acknowledged,
-                "refused": history.refused,
+                "refused": history.rejected,
                 "unknown": history.unknown,
                 "drained": history.drained,
                 "failure": failed,
@@ -183,22 +185,22 @@ impl Run {
 }
 
 /// Says which faults of a scenario only a simulated world has.
-fn can_be_done(scenario: &Scenario) -> Result<(), Failure> {
+fn check_faults_supported(scenario: &Scenario) -> Result<(), CliError> {
     let faults = scenario.timeline.iter().filter_map(|step| step.fault.as_deref());
-    let others: Vec<&str> = faults.filter(|fault| !FAULTS.contains(fault)).collect();
-    match others.first() {
-        Some(fault) => Err(Failure::usage(format!(
+    let unsupported: Vec<&str> = faults.filter(|fault| !SUPPORTED_FAULTS.contains(fault)).collect();
+    match unsupported.first() {
+        Some(fault) => Err(CliError::usage(format!(
             "'{fault}' cannot be done to real processes, which know {}: run this with `gregor sim run`",
-            FAULTS.join(", ")
+            SUPPORTED_FAULTS.join(", ")
         ))),
         None => Ok(()),
     }
 }
 
 /// A process that was killed may still bring a last file into its folder: it is tried again for a while.
-async fn remove(folder: &Path) -> Result<(), Failure> {
+async fn remove(folder: &Path) -> Result<(), CliError> {
     let (Some(parent), Some(name)) = (folder.parent().map(PathBuf::from), folder.file_name()) else { return Ok(()) };
-    let (disk, until) = (runtime::disk::Disk::real(parent)?, time::now() + REMOVED_WITHIN);
+    let (disk, until) = (runtime::disk::Disk::real(parent)?, time::now() + REMOVE_TIMEOUT);
     loop {
         match disk.remove_directory(&name.to_string_lossy()) {
             Err(_) if time::now() < until => time::sleep(TICK).await,
@@ -210,77 +212,86 @@ async fn remove(folder: &Path) -> Result<(), Failure> {
 type Events = Arc<Lock<Vec<(u64, ClientEvent)>>>;
 
 /// What the clients in this process ask and are told from now on.
-fn listen() -> Events {
+fn record_client_events() -> Events {
     let events = Events::new(Lock::new(RANK, Vec::new()));
-    let heard = events.clone();
+    let recorded = events.clone();
     observe::subscribe_process(Box::new(move |envelope, event| {
         let event: &dyn Any = event;
         if let Some(event) = event.downcast_ref::<ClientEvent>() {
-            heard.lock().push((envelope.at, event.clone()));
+            recorded.lock().push((envelope.at, event.clone()));
         }
     }));
     events
 }
 
 /// The first claim that what clients were told breaks, and how much it was.
-fn judged(events: &Events, removal: Removal, unsettled: Option<String>) -> (Option<Violation>, History) {
-    let (mut judge, mut history) = (Judge::of_history(removal), History::default());
+fn check_history(
+    events: &Events,
+    removal: RecordRemoval,
+    unsettled: Option<String>,
+) -> (Option<Violation>, HistoryStats) {
+    let (mut checker, mut history) = (InvariantChecker::for_history(removal), HistoryStats::default());
     for (ordinal, (at, event)) in events.lock().iter().enumerate() {
         history.count(event);
-        judge.observe(&Observed { at: *at, ordinal: ordinal as u64, broker: BrokerId(-1), fact: Fact::Client(event) });
+        checker.observe(&ObservedEvent {
+            at: *at,
+            ordinal: ordinal as u64,
+            broker: BrokerId(-1),
+            event: AnyEvent::Client(event),
+        });
     }
-    judge.end(&End { drained: unsettled.is_none(), unsettled });
-    (judge.violation, history)
+    checker.end(&RunEnd { drained: unsettled.is_none(), unsettled });
+    (checker.violation, history)
 }
 
-impl Play {
+impl ScenarioRunner {
     /// The whole story: faults, healing, and everything read again.
-    async fn story(&mut self, client: Cluster) -> Result<(), String> {
-        let mut here = Here { bootstrap: self.cluster.bootstrap() };
-        let running = workloads::start(&mut here, &self.scenario);
-        self.timeline().await?;
-        running.dismiss_operators();
-        self.say("HEAL", "everything");
-        for lasting in std::mem::take(&mut self.lasting) {
-            self.end(&lasting).await?;
+    async fn run_phases(&mut self, client: Cluster) -> Result<(), String> {
+        let mut clients = LocalClients { bootstrap: self.cluster.bootstrap() };
+        let running = workloads::start(&mut clients, &self.scenario);
+        self.run_timeline().await?;
+        running.stop_operators();
+        self.print_event("HEAL", "everything");
+        for active in std::mem::take(&mut self.active) {
+            self.end_fault(&active).await?;
         }
         for node in self.cluster.nodes.clone() {
             self.start(node.id).await?;
         }
-        self.wait_whole().await?;
+        self.wait_healthy().await?;
         let end = async {
             running.stop().await?;
             workloads::drain_with(client, &self.scenario).await
         };
-        let drained = time::timeout(PATIENCE, end).await;
+        let drained = time::timeout(SETTLE_TIMEOUT, end).await;
         drained.map_err(|_| "the final drain did not come to its end".to_owned())??;
-        self.say("SETTLED", "");
+        self.print_event("SETTLED", "");
         Ok(())
     }
 
-    async fn timeline(&mut self) -> Result<(), String> {
+    async fn run_timeline(&mut self) -> Result<(), String> {
         let ends_at = self.scenario.lasts.0;
-        let mut steps: Vec<(Step, Option<Duration>)> =
+        let mut steps: Vec<(TimelineStep, Option<Duration>)> =
             self.scenario.timeline.iter().map(|step| (step.clone(), step.at.map(|at| at.0))).collect();
-        while self.began.elapsed() < ends_at {
-            let (over, lasting) = std::mem::take(&mut self.lasting)
+        while self.started_at.elapsed() < ends_at {
+            let (ended, active) = std::mem::take(&mut self.active)
                 .into_iter()
-                .partition::<Vec<_>, _>(|one| one.ends_at.is_some_and(|at| at <= self.began.elapsed()));
-            self.lasting = lasting;
-            for one in over {
-                self.end(&one).await?;
+                .partition::<Vec<_>, _>(|one| one.ends_at.is_some_and(|at| at <= self.started_at.elapsed()));
+            self.active = active;
+            for one in ended {
+                self.end_fault(&one).await?;
             }
             for (step, next) in &mut steps {
-                if next.is_none() && self.is_true(step).await {
-                    *next = Some(self.began.elapsed() + step.after.unwrap_or_default().0);
+                if next.is_none() && self.condition_holds(step).await {
+                    *next = Some(self.started_at.elapsed() + step.after.unwrap_or_default().0);
                     step.when = None;
                 }
-                if next.is_some_and(|at| at <= self.began.elapsed()) {
+                if next.is_some_and(|at| at <= self.started_at.elapsed()) {
                     *next = match step.every {
-                        Some(every) => Some(self.began.elapsed() + every.0),
+                        Some(every) => Some(self.started_at.elapsed() + every.0),
                         None => Some(Duration::MAX),
                     };
-                    self.carry_out(step).await?;
+                    self.execute_step(step).await?;
                 }
             }
             time::sleep(TICK).await;
@@ -289,11 +300,11 @@ impl Play {
     }
 
     /// Whether what a step waits for is true, as far as any broker can tell.
-    async fn is_true(&self, step: &Step) -> bool {
-        let Some(condition) = step.when.as_deref().and_then(|words| sim::when::Condition::parse(words).ok()) else {
+    async fn condition_holds(&self, step: &TimelineStep) -> bool {
+        let Some(condition) = step.when.as_deref().and_then(|text| sim::when::StepCondition::parse(text).ok()) else {
             return false;
         };
-        let (topic, partition) = condition.place();
+        let (topic, partition) = condition.partition();
         let Some(described) = self.partition(topic, partition).await else { return false };
         let end = match condition.wants_high_watermark() {
             true => self.high_watermark(topic, partition).await,
@@ -304,8 +315,8 @@ impl Play {
 
     async fn high_watermark(&self, topic: &str, partition: PartitionIndex) -> i64 {
         let name = PartitionName::new(topic, partition);
-        let asked = self.consumer.end_offsets(std::slice::from_ref(&name), PATIENCE).await;
-        asked.ok().and_then(|ends| ends.get(&name).copied()).map_or(0, |end| end.0)
+        let result = self.consumer.end_offsets(std::slice::from_ref(&name), SETTLE_TIMEOUT).await;
+        result.ok().and_then(|ends| ends.get(&name).copied()).map_or(0, |end| end.0)
     }
 
     async fn partition(&self, topic: &str, partition: PartitionIndex) -> Option<PartitionDescription> {
@@ -313,74 +324,74 @@ impl Play {
         described.partitions.into_iter().find(|one| one.partition == partition)
     }
 
-    async fn carry_out(&mut self, step: &Step) -> Result<(), String> {
-        if let Some(words) = &step.operation {
-            self.say("OPERATOR", words);
-            let (operation, bootstrap) = (Operation::parse(words)?, self.cluster.bootstrap());
-            task::spawn(async move { operation.carry_out(&Cluster::new(ClusterOptions::new(bootstrap))).await });
+    async fn execute_step(&mut self, step: &TimelineStep) -> Result<(), String> {
+        if let Some(text) = &step.operation {
+            self.print_event("OPERATOR", text);
+            let (operation, bootstrap) = (AdminOperation::parse(text)?, self.cluster.bootstrap());
+            task::spawn(async move { operation.execute(&Cluster::new(ClusterOptions::new(bootstrap))).await });
             return Ok(());
         }
-        if let Some(who) = &step.restart {
-            for id in self.resolve(who).await {
+        if let Some(selector) = &step.restart {
+            for id in self.resolve(selector).await {
                 self.start(id).await?;
             }
             return Ok(());
         }
         let nodes = self.resolve(step.node.as_deref().unwrap_or("1")).await;
-        let ends_at = step.lasts.map(|lasts| self.began.elapsed() + lasts.0);
+        let ends_at = step.lasts.map(|lasts| self.started_at.elapsed() + lasts.0);
         let mut step = step.clone();
         let other = self.resolve(step.other.as_deref().unwrap_or("")).await.first().copied();
         step.other = other.map(|id| id.to_string());
-        let lasting = Lasting { step, nodes, ends_at };
-        self.begin(&lasting).await?;
-        self.lasting.push(lasting);
+        let active = ActiveFault { step, nodes, ends_at };
+        self.begin_fault(&active).await?;
+        self.active.push(active);
         Ok(())
     }
 
-    async fn begin(&self, lasting: &Lasting) -> Result<(), String> {
-        let kind = lasting.step.fault.as_deref().unwrap_or_default();
-        for id in &lasting.nodes {
+    async fn begin_fault(&self, active: &ActiveFault) -> Result<(), String> {
+        let kind = active.step.fault.as_deref().unwrap_or_default();
+        for id in &active.nodes {
             // Real machines keep their power.
-            let stands_for = if matches!(kind, "power-loss" | "crash-loop") { ", as a kill" } else { "" };
-            self.say("FAULT", &format!("{kind} {id}{stands_for}"));
+            let note = if matches!(kind, "power-loss" | "crash-loop") { ", as a kill" } else { "" };
+            self.print_event("FAULT", &format!("{kind} {id}{note}"));
             match kind {
                 "kill" | "power-loss" | "crash-loop" => drop(self.cluster.kill(*id)),
                 "restart" => drop(self.cluster.stop(*id).await.map_err(|failure| failure.to_string())?),
                 "pause" => drop(self.cluster.pause(*id)),
                 "slow-link" => {
-                    let delay = Duration::from_millis(lasting.step.strength.unwrap_or(200));
-                    self.ways(lasting, *id).into_iter().for_each(|(from, to)| self.proxy.slow(from, to, Some(delay)));
+                    let delay = Duration::from_millis(active.step.strength.unwrap_or(200));
+                    self.links(active, *id).into_iter().for_each(|(from, to)| self.proxy.slow(from, to, Some(delay)));
                 }
-                _ => self.ways(lasting, *id).into_iter().for_each(|(from, to)| self.proxy.cut(from, to)),
+                _ => self.links(active, *id).into_iter().for_each(|(from, to)| self.proxy.block(from, to)),
             }
         }
         Ok(())
     }
 
-    async fn end(&self, lasting: &Lasting) -> Result<(), String> {
-        let kind = lasting.step.fault.as_deref().unwrap_or_default();
-        self.say("END", kind);
-        for id in &lasting.nodes {
+    async fn end_fault(&self, active: &ActiveFault) -> Result<(), String> {
+        let kind = active.step.fault.as_deref().unwrap_or_default();
+        self.print_event("END", kind);
+        for id in &active.nodes {
             match kind {
                 "kill" | "power-loss" | "crash-loop" | "restart" => self.start(*id).await?,
                 "pause" => drop(self.cluster.resume(*id)),
                 "slow-link" => {
-                    self.ways(lasting, *id).into_iter().for_each(|(from, to)| self.proxy.slow(from, to, None));
+                    self.links(active, *id).into_iter().for_each(|(from, to)| self.proxy.slow(from, to, None));
                 }
-                _ => self.ways(lasting, *id).into_iter().for_each(|(from, to)| self.proxy.heal(from, to)),
+                _ => self.links(active, *id).into_iter().for_each(|(from, to)| self.proxy.unblock(from, to)),
             }
         }
         Ok(())
     }
 
     /// The ways that a fault of the network is about.
-    fn ways(&self, lasting: &Lasting, id: i32) -> Vec<(i32, i32)> {
+    fn links(&self, active: &ActiveFault, id: i32) -> Vec<(i32, i32)> {
         let both = |a, b| [(a, b), (b, a)];
         let nodes = self.cluster.nodes.iter().map(|node| node.id);
         let next = || self.cluster.nodes.iter().map(|node| node.id).find(|other| *other > id).unwrap_or(1);
-        let other = lasting.step.other.as_deref().and_then(|id| id.parse().ok()).filter(|other| *other != id);
+        let other = active.step.other.as_deref().and_then(|id| id.parse().ok()).filter(|other| *other != id);
         let other = other.unwrap_or_else(next);
-        match lasting.step.fault.as_deref() {
+        match active.step.fault.as_deref() {
             Some("isolate") => {
                 nodes.filter(|other| *other != id).chain([CLIENTS]).flat_map(|other| both(id, other)).collect()
             }
@@ -397,52 +408,52 @@ impl Play {
     }
 
     /// The nodes that a scenario's words name now; none if they name nobody.
-    async fn resolve(&self, words: &str) -> Vec<i32> {
+    async fn resolve(&self, selector: &str) -> Vec<i32> {
         let all = || self.cluster.nodes.iter().map(|node| node.id);
-        if let Ok(id) = words.parse::<i32>() {
+        if let Ok(id) = selector.parse::<i32>() {
             return all().filter(|one| *one == id).collect();
         }
-        match words {
+        match selector {
             "all" => all().collect(),
             "active controller" => self.cluster.active_controller().await.into_iter().collect(),
             "majority of controllers" => {
                 let controllers: Vec<i32> = self.cluster.controllers().map(|node| node.id).collect();
                 controllers[..controllers.len() / 2 + 1].to_vec()
             }
-            _ => self.resolve_replica(words).await.into_iter().collect(),
+            _ => self.resolve_replica(selector).await.into_iter().collect(),
         }
     }
 
     /// `leader of TOPIC-PARTITION` and `replica N of TOPIC-PARTITION`.
-    async fn resolve_replica(&self, words: &str) -> Option<i32> {
-        let (which, place) = words.split_once(" of ")?;
-        let (topic, partition) = place.rsplit_once('-')?;
+    async fn resolve_replica(&self, selector: &str) -> Option<i32> {
+        let (role, tp) = selector.split_once(" of ")?;
+        let (topic, partition) = tp.rsplit_once('-')?;
         let described = self.partition(topic, PartitionIndex(partition.parse().ok()?)).await?;
-        match which.strip_prefix("replica ") {
+        match role.strip_prefix("replica ") {
             Some(number) => described.replicas.get(number.parse::<usize>().ok()?.checked_sub(1)?).map(|id| id.0),
             None => described.leader.map(|id| id.0),
         }
     }
 
-    async fn wait_whole(&self) -> Result<(), String> {
-        let deadline = time::now() + PATIENCE;
+    async fn wait_healthy(&self) -> Result<(), String> {
+        let deadline = time::now() + SETTLE_TIMEOUT;
         loop {
-            let why = match not_in_sync(&self.admin).await {
+            let reason = match find_unhealthy_partition(&self.admin).await {
                 Ok(None) => return Ok(()),
                 Ok(Some(partition)) => format!("{partition} has not all of its replicas in sync"),
                 Err(failure) => failure.to_string(),
             };
             if time::now() > deadline {
-                return Err(why);
+                return Err(reason);
             }
             time::sleep(Duration::from_millis(100)).await;
         }
     }
 
-    fn say(&self, what: &str, how: &str) {
-        if self.tells {
-            let seconds = Span(self.began.elapsed()).0.as_secs();
-            println!("{}", format!("{seconds:>4}s  {what:<11} {how}").trim_end());
+    fn print_event(&self, kind: &str, detail: &str) {
+        if self.prints_events {
+            let seconds = TimeSpan(self.started_at.elapsed()).0.as_secs();
+            println!("{}", format!("{seconds:>4}s  {kind:<11} {detail}").trim_end());
         }
     }
 }
@@ -451,15 +462,16 @@ impl Play {
 mod tests {
     use super::*;
     use protocol::ids::TopicId;
-    use sim::event::{Keyed, NamedPartition, Tag};
+    use sim::event::{NamedPartition, RecordKey, RecordTag};
 
-    fn told(drained: &[u64], removal: Removal) -> Option<&'static str> {
+    fn violated_invariant(drained: &[u64], removal: RecordRemoval) -> Option<&'static str> {
         let orders = || NamedPartition::new(PartitionName::new("orders", PartitionIndex(0)), TopicId::ZERO);
-        let tag = |operation| Tag { writer: 1, operation };
+        let tag = |operation| RecordTag { writer: 1, operation };
         let mut events = Vec::new();
         for operation in 0..3 {
             let offset = Some(protocol::ids::Offset(operation as i64));
-            let keyed = (removal != Removal::None).then_some(Keyed { key: operation as u32 / 2, deletes: false });
+            let keyed = (removal != RecordRemoval::None)
+                .then_some(RecordKey { key: operation as u32 / 2, is_tombstone: false });
             events.push(ClientEvent::SendInvoked { to: orders(), tag: tag(operation), safe: true, keyed });
             events.push(ClientEvent::SendAcknowledged { to: orders(), tag: tag(operation), offset, safe: true });
         }
@@ -469,28 +481,28 @@ mod tests {
             events.push(ClientEvent::Polled { from: orders(), offset, tag: tag(*operation), reader });
         }
         let events = events.into_iter().zip(0..).map(|(event, at)| (at, event)).collect();
-        judged(&Arc::new(Lock::new(RANK, events)), removal, None).0.map(|violation| violation.invariant)
+        check_history(&Arc::new(Lock::new(RANK, events)), removal, None).0.map(|violation| violation.invariant)
     }
 
     #[test]
-    fn what_clients_are_told_by_real_processes_is_judged() {
-        assert_eq!(told(&[0, 1, 2], Removal::None), None);
-        assert_eq!(told(&[0, 1], Removal::None), Some("acked_is_kept"));
-        assert_eq!(told(&[0, 2, 1], Removal::None), Some("polls_in_order"));
+    fn history_check_detects_lost_and_reordered_records() {
+        assert_eq!(violated_invariant(&[0, 1, 2], RecordRemoval::None), None);
+        assert_eq!(violated_invariant(&[0, 1], RecordRemoval::None), Some("acked_is_kept"));
+        assert_eq!(violated_invariant(&[0, 2, 1], RecordRemoval::None), Some("polls_in_order"));
     }
 
     #[test]
-    fn of_compacted_topics_a_last_value_must_be_there_and_no_other() {
-        assert_eq!(told(&[1, 2], Removal::Compaction), None);
-        assert_eq!(told(&[0, 2], Removal::Compaction), Some("last_values_stay"));
-        assert_eq!(told(&[0, 2], Removal::Deletion), None);
+    fn history_check_requires_only_last_value_per_key_when_topic_is_compacted() {
+        assert_eq!(violated_invariant(&[1, 2], RecordRemoval::Compaction), None);
+        assert_eq!(violated_invariant(&[0, 2], RecordRemoval::Compaction), Some("last_values_stay"));
+        assert_eq!(violated_invariant(&[0, 2], RecordRemoval::Deletion), None);
     }
 
     #[test]
-    fn what_cannot_be_done_to_processes_is_refused_with_what_can() {
+    fn scenario_is_rejected_when_fault_needs_simulator() {
         let text = "title = \"t\"\nlasts = \"1s\"\ntimeline = [{ at = \"0s\", fault = \"bit-flip\" }]\n[[topic]]\nname = \"a\"\n";
-        let refused =
-            can_be_done(&Scenario::parse(text).expect("a valid file")).expect_err("bits of real disks are ours");
-        assert!(refused.to_string().contains("'bit-flip' cannot be done"), "{refused}");
+        let error = check_faults_supported(&Scenario::parse(text).expect("a valid file"))
+            .expect_err("bits of real disks are ours");
+        assert!(error.to_string().contains("'bit-flip' cannot be done"), "{error}");
     }
 }

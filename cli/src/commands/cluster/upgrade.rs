@@ -1,9 +1,9 @@
 //! `gregor cluster upgrade`: the last step of a rolling upgrade (KIP-778).
 
 use crate::{
-    commands::{ADMIN_TIMEOUT, Bootstrap},
+    commands::{ADMIN_TIMEOUT, BootstrapArgs},
     local_cluster::LocalCluster,
-    output::{self, Failure, Format},
+    output::{self, CliError, OutputFormat},
 };
 use client::{
     admin::Admin,
@@ -17,9 +17,9 @@ use std::path::Path;
 #[command(
     after_help = "No older build can join the cluster afterwards. With --dir, it upgrades that local cluster and ignores GREGOR_BOOTSTRAP.\n\nExamples:\n  gregor cluster upgrade --dry-run\n  gregor cluster upgrade --bootstrap broker-1:9092"
 )]
-pub struct Upgrade {
+pub struct UpgradeArgs {
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    bootstrap: BootstrapArgs,
     /// The level; the highest of this build by default
     #[arg(long, value_name = "LEVEL", default_value_t = metadata::image::METADATA_VERSION_RANGE.max)]
     to: i16,
@@ -28,14 +28,14 @@ pub struct Upgrade {
     dry_run: bool,
     /// How to print the result
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Format,
+    output: OutputFormat,
 }
 
-impl Upgrade {
+impl UpgradeArgs {
     /// Runs the command, on the local cluster in `dir` if the command line names one.
-    pub async fn run(self, dir: Option<&Path>) -> Result<(), Failure> {
+    pub async fn run(self, dir: Option<&Path>) -> Result<(), CliError> {
         if dir.is_some() && has_bootstrap_argument() {
-            return Err(Failure::usage("--dir and --bootstrap both name a cluster: write only one of them"));
+            return Err(CliError::usage("--dir and --bootstrap both name a cluster: write only one of them"));
         }
         let options = match dir {
             Some(dir) => ClusterOptions::new(LocalCluster::open(dir)?.bootstrap()),

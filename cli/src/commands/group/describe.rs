@@ -1,9 +1,9 @@
 //! `gregor group describe`: how far groups have come, who is in them, what they are doing.
 
-use super::refused;
+use super::group_failure;
 use crate::{
-    consumer_groups::{ConsumerGroups, PartitionLag, by_topic},
-    output::{self, Failure, Format},
+    consumer_groups::{ConsumerGroupService, PartitionLag, by_topic},
+    output::{self, CliError, OutputFormat},
 };
 use client::{
     PartitionName,
@@ -27,7 +27,7 @@ use std::{
 #[command(
     after_help = "Examples:\n  gregor group describe billing\n  gregor group describe --all --state\n  gregor group describe billing --members -o json\n\n  A copy of what is committed, for reset-offsets --from-file:\n  gregor group describe billing -o json | jq -r '.[] | select(.current_offset) | [.topic, .partition, .current_offset] | @csv'"
 )]
-pub struct Describe {
+pub struct DescribeGroupsArgs {
     /// Names
     #[arg(required_unless_present = "all")]
     names: Vec<String>,
@@ -42,27 +42,27 @@ pub struct Describe {
     state: bool,
 }
 
-type Described = BTreeMap<String, GroupDescription>;
+type GroupDescriptions = BTreeMap<String, GroupDescription>;
 
-impl Describe {
+impl DescribeGroupsArgs {
     /// Runs the command.
-    pub async fn run(self, groups: &ConsumerGroups, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, groups: &ConsumerGroupService, format: OutputFormat) -> Result<(), CliError> {
         let names: BTreeSet<String> = match self.all {
             true => {
                 let listed = groups.admin.list_groups(&BTreeSet::new(), &BTreeSet::new()).await?;
-                listed.into_iter().filter(|group| group.is_of_consumers()).map(|group| group.group_id).collect()
+                listed.into_iter().filter(|group| group.is_consumer_group()).map(|group| group.group_id).collect()
             }
             false => self.names.into_iter().collect(),
         };
-        let (mut described, mut missing) = (Described::new(), Vec::new());
+        let (mut described, mut failures) = (GroupDescriptions::new(), Vec::new());
         for (group, outcome) in groups.admin.describe_groups(&names).await {
             match outcome {
                 Ok(description) => drop(described.insert(group, description)),
-                Err(error) => missing.push(refused(&group, &error)),
+                Err(error) => failures.push(group_failure(&group, &error)),
             }
         }
-        let last = missing.pop();
-        missing.iter().for_each(|failure| eprintln!("gregor: {failure}"));
+        let last = failures.pop();
+        failures.iter().for_each(|failure| eprintln!("gregor: {failure}"));
         // Where nothing is found at all, a heading over nothing says nothing.
         if !described.is_empty() || last.is_none() {
             match (self.members, self.state) {
@@ -75,11 +75,15 @@ impl Describe {
     }
 }
 
-async fn print_lags(groups: &ConsumerGroups, described: &Described, format: Format) -> Result<(), Failure> {
+async fn print_lags(
+    groups: &ConsumerGroupService,
+    described: &GroupDescriptions,
+    format: OutputFormat,
+) -> Result<(), CliError> {
     let mut rows = Vec::new();
     for (group, mut lags) in groups.lags(described).await? {
         lags.sort_by(|one, other| one.partition.cmp(&other.partition));
-        let ages = groups.ages(&lags).await;
+        let ages = groups.unread_ages(&lags).await;
         rows.extend(lags.iter().map(|lag| row(&group, lag, ages.get(&lag.partition))));
         match described[&group].state {
             GroupState::Empty => eprintln!("group {group} has no members"),
@@ -127,7 +131,7 @@ fn seconds(age: Duration) -> Value {
     if tenths >= 100 || tenths == 0 && age.is_zero() { json!(age.as_secs()) } else { json!(tenths as f64 / 10.0) }
 }
 
-fn print_members(described: &Described, format: Format) -> Result<(), Failure> {
+fn print_members(described: &GroupDescriptions, format: OutputFormat) -> Result<(), CliError> {
     let assignment = |partitions: &BTreeSet<PartitionName>| json!(by_topic(partitions));
     let mut rows: Vec<Vec<Value>> = Vec::new();
     for (group, description) in described {
@@ -141,7 +145,7 @@ fn print_members(described: &Described, format: Format) -> Result<(), Failure> {
                 member.member_epoch.map(|epoch| epoch.0).into(),
                 member.assignment.len().into(),
                 assignment(&member.assignment),
-                member.target.as_ref().map(assignment).into(),
+                member.target_assignment.as_ref().map(assignment).into(),
             ]
         }));
         if description.members.is_empty() {
@@ -162,7 +166,11 @@ fn print_members(described: &Described, format: Format) -> Result<(), Failure> {
     output::print_values(format, &headings, &rows)
 }
 
-async fn print_states(groups: &ConsumerGroups, described: &Described, format: Format) -> Result<(), Failure> {
+async fn print_states(
+    groups: &ConsumerGroupService,
+    described: &GroupDescriptions,
+    format: OutputFormat,
+) -> Result<(), CliError> {
     let cluster = groups.admin.describe_cluster().await?;
     let address = |group: &GroupDescription| {
         let broker = cluster.brokers.iter().find(|broker| broker.broker_id == group.coordinator);
@@ -178,7 +186,7 @@ async fn print_states(groups: &ConsumerGroups, described: &Described, format: Fo
                 description.members.len().into(),
                 Some(description.assignor.clone()).filter(|name| !name.is_empty()).into(),
                 description.group_epoch.map(|epoch| epoch.0).into(),
-                description.target_epoch.map(|epoch| epoch.0).into(),
+                description.target_assignment_epoch.map(|epoch| epoch.0).into(),
                 description.coordinator.0.into(),
                 address(description).into(),
             ]
@@ -203,8 +211,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_young_is_told_in_tenths() {
-        let told = |ms| seconds(Duration::from_millis(ms)).to_string();
-        assert_eq!([told(0), told(40), told(1_250), told(9_999), told(61_900)], ["0", "0.0", "1.2", "9.9", "61"]);
+    fn lag_seconds_has_one_decimal_when_below_ten_seconds() {
+        let formatted = |ms| seconds(Duration::from_millis(ms)).to_string();
+        assert_eq!(
+            [formatted(0), formatted(40), formatted(1_250), formatted(9_999), formatted(61_900)],
+            ["0", "0.0", "1.2", "9.9", "61"]
+        );
     }
 }

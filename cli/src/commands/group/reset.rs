@@ -1,8 +1,11 @@
 //! `gregor group reset-offsets`: puts a group where it is to go on.
 
 use crate::{
-    consumer_groups::{ConsumerGroups, Correction, Goal, Reset, Scope, TopicScope, moment, parse_plan},
-    output::{self, Failure, Format},
+    consumer_groups::{
+        ConsumerGroupService, OffsetAdjustment, PartitionReset, ResetScope, ResetTarget, TopicScope, iso8601,
+        parse_plan,
+    },
+    output::{self, CliError, OutputFormat},
 };
 use protocol::ids::{Offset, WallMillis};
 use runtime::time;
@@ -18,13 +21,13 @@ use std::path::PathBuf;
 #[command(
     after_help = "Examples:\n  gregor group reset-offsets billing --all-topics --to-earliest\n  gregor group reset-offsets billing --topic orders:0,1 --shift-by -100 --execute\n  gregor group reset-offsets billing --topic orders --to-datetime 2026-11-29T08:30:00.000 --execute\n  gregor group reset-offsets billing --from-file offsets.csv --execute"
 )]
-pub struct ResetOffsets {
+pub struct ResetOffsetsArgs {
     /// The group
     group: String,
     #[command(flatten)]
-    whose: Whose,
+    whose: ResetScopeArgs,
     #[command(flatten)]
-    where_to: WhereTo,
+    where_to: ResetTargetArgs,
     /// Shows what would be done, and does nothing: so it is without --execute, too
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
@@ -35,7 +38,7 @@ pub struct ResetOffsets {
 
 #[derive(clap::Args)]
 #[group(multiple = false)]
-struct Whose {
+struct ResetScopeArgs {
     /// A topic, or some of its partitions; may stand more than once
     #[arg(long = "topic", value_name = "TOPIC[:PARTITION,..]", value_parser = TopicScope::parse)]
     topics: Vec<TopicScope>,
@@ -46,7 +49,7 @@ struct Whose {
 
 #[derive(clap::Args)]
 #[group(required = true, multiple = false)]
-struct WhereTo {
+struct ResetTargetArgs {
     /// At the first record that is left
     #[arg(long)]
     to_earliest: bool,
@@ -60,10 +63,10 @@ struct WhereTo {
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     shift_by: Option<i64>,
     /// At the first record of this time or later: 2026-11-29T08:30:00.000, UTC unless it ends in an offset as +01:00
-    #[arg(long, value_name = "TIME", value_parser = moment::time)]
+    #[arg(long, value_name = "TIME", value_parser = iso8601::time)]
     to_datetime: Option<WallMillis>,
     /// At the first record that is not older than this: P1D, PT2H30M, PT45S
-    #[arg(long, value_name = "DURATION", value_parser = moment::duration_ms)]
+    #[arg(long, value_name = "DURATION", value_parser = iso8601::duration_ms)]
     by_duration: Option<i64>,
     /// Where it is: the offsets are kept for longer, and partitions without one get the end of their log
     #[arg(long)]
@@ -73,45 +76,46 @@ struct WhereTo {
     from_file: Option<PathBuf>,
 }
 
-impl WhereTo {
-    fn goal(self, group: &str) -> Result<Goal, Failure> {
-        let WhereTo { to_latest, to_offset, shift_by, to_datetime, by_duration, to_current, from_file, .. } = self;
+impl ResetTargetArgs {
+    fn target(self, group: &str) -> Result<ResetTarget, CliError> {
+        let ResetTargetArgs { to_latest, to_offset, shift_by, to_datetime, by_duration, to_current, from_file, .. } =
+            self;
         if let Some(file) = from_file {
             let text = crate::properties::read_text(&file)?;
             let plan =
-                parse_plan(&text, group).map_err(|wrong| Failure::usage(format!("{}: {wrong}", file.display())))?;
+                parse_plan(&text, group).map_err(|error| CliError::usage(format!("{}: {error}", file.display())))?;
             if plan.is_empty() {
-                return Err(Failure::usage(format!("{}: it says nothing of group {group}", file.display())));
+                return Err(CliError::usage(format!("{}: it says nothing of group {group}", file.display())));
             }
-            return Ok(Goal::Plan(plan));
+            return Ok(ResetTarget::Plan(plan));
         }
         let ago = |ms: i64| WallMillis(time::wall_now().saturating_sub(ms).max(0));
         Ok(match (to_offset, shift_by, to_datetime.or(by_duration.map(ago))) {
-            (Some(offset), ..) => Goal::Offset(Offset(offset)),
-            (_, Some(by), _) => Goal::Shift(by),
-            (.., Some(at)) => Goal::Time(at),
-            _ if to_latest => Goal::Latest,
-            _ if to_current => Goal::Current,
+            (Some(offset), ..) => ResetTarget::Offset(Offset(offset)),
+            (_, Some(by), _) => ResetTarget::Shift(by),
+            (.., Some(at)) => ResetTarget::Time(at),
+            _ if to_latest => ResetTarget::Latest,
+            _ if to_current => ResetTarget::Current,
             // One of them is there.
-            _ => Goal::Earliest,
+            _ => ResetTarget::Earliest,
         })
     }
 }
 
-impl ResetOffsets {
+impl ResetOffsetsArgs {
     /// Runs the command.
-    pub async fn run(self, groups: &ConsumerGroups, format: Format) -> Result<(), Failure> {
-        let goal = self.where_to.goal(&self.group)?;
-        let scope = match (&goal, self.whose.all_topics, self.whose.topics) {
-            (Goal::Plan(_), ..) => Scope::Plan,
-            (_, true, _) => Scope::Committed,
-            (_, false, topics) if !topics.is_empty() => Scope::Topics(topics),
-            _ => return Err(Failure::usage("which topics? write --topic TOPIC[:PARTITION,..] or --all-topics")),
+    pub async fn run(self, groups: &ConsumerGroupService, format: OutputFormat) -> Result<(), CliError> {
+        let target = self.where_to.target(&self.group)?;
+        let scope = match (&target, self.whose.all_topics, self.whose.topics) {
+            (ResetTarget::Plan(_), ..) => ResetScope::Plan,
+            (_, true, _) => ResetScope::Committed,
+            (_, false, topics) if !topics.is_empty() => ResetScope::Topics(topics),
+            _ => return Err(CliError::usage("which topics? write --topic TOPIC[:PARTITION,..] or --all-topics")),
         };
         groups.check_empty(&self.group).await?;
-        let plan = groups.plan(&self.group, &scope, &goal).await?;
+        let plan = groups.plan(&self.group, &scope, &target).await?;
         if self.execute {
-            groups.carry_out(&self.group, &plan).await?;
+            groups.commit_plan(&self.group, &plan).await?;
         }
         let rows: Vec<Vec<Value>> = plan.iter().map(|reset| row(&self.group, reset)).collect();
         output::print_values(
@@ -126,19 +130,19 @@ impl ResetOffsets {
     }
 }
 
-fn row(group: &str, reset: &Reset) -> Vec<Value> {
-    let remark = reset.correction.map(|correction| match correction {
-        Correction::AboveEnd { asked } => format!("{asked} is beyond the end of the log"),
-        Correction::BelowStart { asked } => format!("{asked} is before the first record"),
-        Correction::NothingSoLate => "no record is that late: the end of the log".to_owned(),
-        Correction::NothingCommitted => "nothing was committed: the end of the log".to_owned(),
+fn row(group: &str, reset: &PartitionReset) -> Vec<Value> {
+    let remark = reset.adjustment.map(|correction| match correction {
+        OffsetAdjustment::AboveEnd { requested } => format!("{requested} is beyond the end of the log"),
+        OffsetAdjustment::BelowStart { requested } => format!("{requested} is before the first record"),
+        OffsetAdjustment::NoRecordAfterTime => "no record is that late: the end of the log".to_owned(),
+        OffsetAdjustment::NoCommittedOffset => "nothing was committed: the end of the log".to_owned(),
     });
     vec![
         group.into(),
         (&*reset.partition.topic).into(),
         reset.partition.partition.0.into(),
         reset.current.map(|offset| offset.0).into(),
-        reset.to.0.into(),
+        reset.new_offset.0.into(),
         remark.into(),
     ]
 }

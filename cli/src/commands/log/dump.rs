@@ -1,14 +1,14 @@
 //! `gregor log dump`: what `kafka-dump-log` prints, line for line (`DumpLogSegments`). Control records of Kafka's own
 //! metadata log are named and not decoded.
 
-use super::{Dump, indexes};
-use crate::output::Failure;
+use super::{DumpArgs, indexes};
+use crate::output::CliError;
 use protocol::{
     compression::Compression,
     ids::{Offset, Sequence},
     record_batch::{BatchHeader, HEADER_BYTES, Record, TimestampType, check_crc, records},
 };
-use runtime::disk::{Disk, File, Open};
+use runtime::disk::{Disk, File, OpenMode};
 use std::{
     io::{self, Write},
     path::Path,
@@ -18,12 +18,12 @@ use std::{
 /// What the records of one batch may grow to in memory.
 const BATCH_BYTES_MAX: usize = 100 << 20;
 /// Bytes before a batch's length counts: the base offset and the length itself.
-const LENGTH_AFTER: usize = 12;
+const LOG_OVERHEAD: usize = 12;
 /// The attribute that says that the base timestamp is a delete horizon (KAFKA-8522).
 const DELETE_HORIZON: i16 = 0x40;
 
 /// Files that belong to one segment: their folder, and the offset in their names.
-pub struct Segment {
+pub struct SegmentFiles {
     /// Where they are.
     pub disk: Disk,
     /// The first part of their names.
@@ -32,27 +32,27 @@ pub struct Segment {
     pub base_offset: Offset,
 }
 
-impl Segment {
+impl SegmentFiles {
     /// Opens the file of this kind.
     pub fn open(&self, suffix: &str) -> io::Result<File> {
-        self.disk.open(&format!("{}.{suffix}", self.stem), Open::Existing)
+        self.disk.open(&format!("{}.{suffix}", self.stem), OpenMode::Existing)
     }
 }
 
 /// What is wrong with files, to be told at the end.
-pub type Findings = Vec<String>;
+pub type DumpProblems = Vec<String>;
 
-impl Dump {
+impl DumpArgs {
     /// Runs the command: exit code 1 when something is wrong with a file.
-    pub fn run(self) -> Result<ExitCode, Failure> {
+    pub fn run(self) -> Result<ExitCode, CliError> {
         let mut out = io::BufWriter::new(io::stdout().lock());
-        let mut findings = Findings::new();
+        let mut problems = DumpProblems::new();
         for path in &self.files {
-            match self.dump(path, &mut out, &mut findings) {
+            match self.dump(path, &mut out, &mut problems) {
                 Ok(()) => {}
                 // Whoever reads has seen enough.
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(ExitCode::SUCCESS),
-                Err(error) => return Err(Failure::new(format!("{}: {error}", path.display()))),
+                Err(error) => return Err(CliError::new(format!("{}: {error}", path.display()))),
             }
         }
         if let Err(error) = out.flush()
@@ -60,13 +60,13 @@ impl Dump {
         {
             return Err(error.into());
         }
-        findings.iter().for_each(|finding| eprintln!("{finding}"));
-        Ok(ExitCode::from(u8::from(!findings.is_empty())))
+        problems.iter().for_each(|problem| eprintln!("{problem}"));
+        Ok(ExitCode::from(u8::from(!problems.is_empty())))
     }
 
-    fn dump(&self, path: &Path, out: &mut impl Write, findings: &mut Findings) -> io::Result<()> {
-        let place = path.display().to_string();
-        writeln!(out, "Dumping {place}")?;
+    fn dump(&self, path: &Path, out: &mut impl Write, problems: &mut DumpProblems) -> io::Result<()> {
+        let display_path = path.display().to_string();
+        writeln!(out, "Dumping {display_path}")?;
         let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
         let (stem, suffix) = name.rsplit_once('.').unwrap_or((&name, ""));
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -75,51 +75,52 @@ impl Dump {
         }
         let base_offset = stem.parse().map(Offset);
         if !["log", "index", "timeindex", "txnindex", "snapshot"].contains(&suffix) {
-            findings.push(format!("Ignoring unknown file {place}"));
+            problems.push(format!("Ignoring unknown file {display_path}"));
             return Ok(());
         }
-        let not_named = || io::Error::new(io::ErrorKind::InvalidInput, "its name is not that of a file of a segment");
-        let segment = Segment {
+        let invalid_name =
+            || io::Error::new(io::ErrorKind::InvalidInput, "its name is not that of a file of a segment");
+        let segment = SegmentFiles {
             disk: Disk::real(folder)?,
             stem: stem.into(),
-            base_offset: base_offset.map_err(|_| not_named())?,
+            base_offset: base_offset.map_err(|_| invalid_name())?,
         };
         match suffix {
-            "log" => self.segment(&segment, &name, &place, out, findings),
-            "index" => indexes::offsets(&segment, &place, self.shows_entries(), out, findings),
-            "timeindex" => indexes::times(&segment, &place, self.shows_entries(), out, findings),
-            "txnindex" => indexes::aborted(&segment, out),
-            _ => indexes::producers(&segment, out, findings),
+            "log" => self.segment(&segment, &name, &display_path, out, problems),
+            "index" => indexes::dump_offset_index(&segment, &display_path, self.index_mode(), out, problems),
+            "timeindex" => indexes::dump_time_index(&segment, &display_path, self.index_mode(), out, problems),
+            "txnindex" => indexes::dump_txn_index(&segment, out),
+            _ => indexes::dump_producer_snapshot(&segment, out, problems),
         }
     }
 
-    fn shows_entries(&self) -> indexes::Shows {
+    fn index_mode(&self) -> indexes::IndexDumpMode {
         match (self.index_sanity_check, self.verify_index_only) {
-            (true, _) => indexes::Shows::Sanity,
-            (false, true) => indexes::Shows::Findings,
-            (false, false) => indexes::Shows::Entries,
+            (true, _) => indexes::IndexDumpMode::SanityCheck,
+            (false, true) => indexes::IndexDumpMode::VerifyOnly,
+            (false, false) => indexes::IndexDumpMode::Entries,
         }
     }
 
     fn segment(
         &self,
-        segment: &Segment,
+        segment: &SegmentFiles,
         name: &str,
-        place: &str,
+        display_path: &str,
         out: &mut impl Write,
-        findings: &mut Findings,
+        problems: &mut DumpProblems,
     ) -> io::Result<()> {
         writeln!(out, "Log starting offset: {}", segment.base_offset)?;
         let file = segment.open("log")?;
         let length = file.len()?.min(self.max_bytes.unwrap_or(u64::MAX));
         let (mut position, mut last) = (0, None);
-        let (mut gaps, mut is_ascending) = (Findings::new(), true);
+        let (mut gaps, mut is_ascending) = (DumpProblems::new(), true);
         while let Some(batch) = batch_at(&file, position, length)? {
             let header = BatchHeader::parse(&batch).map_err(io::Error::other)?;
             let is_valid = check_crc(&header, &batch).is_ok();
             writeln!(out, "{}", batch_line(&header, position, is_valid))?;
             if !is_valid {
-                findings.push(format!("Checksum mismatch in {place} at position {position}"));
+                problems.push(format!("Checksum mismatch in {display_path} at position {position}"));
             }
             if self.deep_iteration || self.print_data_log {
                 // What cannot be decoded cannot be printed: the batch's line has said that it is not valid.
@@ -136,16 +137,16 @@ impl Dump {
         }
         if position < length && self.max_bytes.is_none() {
             writeln!(out, "Found {} invalid bytes at the end of {name}", length - position)?;
-            findings.push(format!("No complete batch in {place} at position {position}"));
+            problems.push(format!("No complete batch in {display_path} at position {position}"));
         }
         if !gaps.is_empty() {
-            gaps.insert(0, format!("Non-consecutive offsets in {place}"));
+            gaps.insert(0, format!("Non-consecutive offsets in {display_path}"));
             if is_ascending {
                 // Log compaction leaves gaps: Kafka prints them, and they are no error.
                 out.flush()?;
                 eprintln!("{}", gaps.join("\n"));
             } else {
-                findings.extend(gaps);
+                problems.extend(gaps);
             }
         }
         Ok(())
@@ -167,13 +168,13 @@ impl Dump {
                 keys.join(","),
             );
             if header.is_control() {
-                line += &control(record);
+                line += &control_record_text(record);
             }
         }
         if self.print_data_log && !header.is_control() {
-            for (word, bytes) in [("key", &record.key), ("payload", &record.value)] {
+            for (label, bytes) in [("key", &record.key), ("payload", &record.value)] {
                 if let Some(bytes) = bytes {
-                    line += &format!(" {word}: {}", String::from_utf8_lossy(bytes));
+                    line += &format!(" {label}: {}", String::from_utf8_lossy(bytes));
                 }
             }
         }
@@ -186,10 +187,10 @@ pub fn batch_at(file: &File, position: u64, length: u64) -> io::Result<Option<Ve
     if position + HEADER_BYTES as u64 > length {
         return Ok(None);
     }
-    let mut head = [0; LENGTH_AFTER];
+    let mut head = [0; LOG_OVERHEAD];
     file.read_exact_at(&mut head, position)?;
-    let announced = i32::from_be_bytes([head[8], head[9], head[10], head[11]]);
-    let size = u64::try_from(announced).unwrap_or(0) + LENGTH_AFTER as u64;
+    let declared = i32::from_be_bytes([head[8], head[9], head[10], head[11]]);
+    let size = u64::try_from(declared).unwrap_or(0) + LOG_OVERHEAD as u64;
     if size < HEADER_BYTES as u64 || position + size > length {
         return Ok(None);
     }
@@ -254,7 +255,7 @@ fn codec_name(codec: Option<Compression>) -> &'static str {
 }
 
 /// What a control record says: its key is a version and a type (`ControlRecordType`), its value depends on the type.
-fn control(record: &Record) -> String {
+fn control_record_text(record: &Record) -> String {
     let int = |bytes: &Option<bytes::Bytes>, at: usize, size: usize| {
         let bytes = bytes.as_ref()?.get(at..at + size)?;
         Some(bytes.iter().fold(0i32, |number, byte| number << 8 | i32::from(*byte)))

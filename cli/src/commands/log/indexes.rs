@@ -1,6 +1,6 @@
 //! Indexes and producer snapshots of a segment, as `kafka-dump-log` prints and checks them.
 
-use super::dump::{Findings, Segment, batch_at};
+use super::dump::{DumpProblems, SegmentFiles, batch_at};
 use protocol::{
     ids::{Offset, WallMillis},
     record_batch::{BatchHeader, records},
@@ -17,33 +17,33 @@ const BATCH_BYTES_MAX: usize = 100 << 20;
 
 /// What is printed of an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shows {
+pub enum IndexDumpMode {
     /// Every entry, and what is wrong.
     Entries,
     /// Only what is wrong with it when it is compared with the segment.
-    Findings,
+    VerifyOnly,
     /// Whether a server would take it at its start.
-    Sanity,
+    SanityCheck,
 }
 
 /// An offset index: each entry must name the last offset of the batch at its position.
-pub fn offsets(
-    segment: &Segment,
-    place: &str,
-    shows: Shows,
+pub fn dump_offset_index(
+    segment: &SegmentFiles,
+    display_path: &str,
+    mode: IndexDumpMode,
     out: &mut impl Write,
-    findings: &mut Findings,
+    problems: &mut DumpProblems,
 ) -> io::Result<()> {
     let entries = entries(segment, "index", OFFSET_ENTRY_BYTES)?;
     if entries.is_empty() {
-        return writeln!(out, "{place} is empty.");
+        return writeln!(out, "{display_path} is empty.");
     }
-    if shows == Shows::Sanity {
-        return writeln!(out, "{place} passed sanity check.");
+    if mode == IndexDumpMode::SanityCheck {
+        return writeln!(out, "{display_path} passed sanity check.");
     }
     let log = segment.open("log")?;
     let length = log.len()?;
-    let mut wrong = Findings::new();
+    let mut mismatches = DumpProblems::new();
     for (number, entry) in entries.iter().enumerate() {
         let offset = Offset(segment.base_offset.0 + i64::from(int(&entry[..4])));
         let position = int(&entry[4..]);
@@ -54,32 +54,32 @@ pub fn offsets(
         let found = last_offset_at(&log, position as u64, length)?;
         if found != Some(offset) {
             let found = found.map_or_else(|| "none".to_owned(), |found| found.to_string());
-            wrong.push(format!("  Index offset: {offset}, log offset: {found}"));
+            mismatches.push(format!("  Index offset: {offset}, log offset: {found}"));
         }
-        if shows == Shows::Entries {
+        if mode == IndexDumpMode::Entries {
             writeln!(out, "offset: {offset} position: {position}")?;
         }
     }
-    tell(findings, format!("Mismatches in :{place}"), wrong);
+    add_problems(problems, format!("Mismatches in :{display_path}"), mismatches);
     Ok(())
 }
 
 /// A time index: each entry must name the largest timestamp up to the last offset of a batch, and they must rise.
-pub fn times(
-    segment: &Segment,
-    place: &str,
-    shows: Shows,
+pub fn dump_time_index(
+    segment: &SegmentFiles,
+    display_path: &str,
+    mode: IndexDumpMode,
     out: &mut impl Write,
-    findings: &mut Findings,
+    problems: &mut DumpProblems,
 ) -> io::Result<()> {
     let entries = entries(segment, "timeindex", TIME_ENTRY_BYTES)?;
-    if shows == Shows::Sanity {
-        return writeln!(out, "{place} passed sanity check.");
+    if mode == IndexDumpMode::SanityCheck {
+        return writeln!(out, "{display_path} passed sanity check.");
     }
     let log = segment.open("log")?;
-    let mut cursor = Cursor::new(&log)?;
-    let (mut missing, mut mismatched, mut unordered) = (Findings::new(), Findings::new(), Findings::new());
-    let mut before = -1;
+    let mut cursor = BatchCursor::new(&log)?;
+    let (mut missing, mut mismatched, mut unordered) = (DumpProblems::new(), DumpProblems::new(), DumpProblems::new());
+    let mut previous = -1;
     for (number, entry) in entries.iter().enumerate() {
         let timestamp = i64::from_be_bytes(entry[..8].try_into().expect("eight bytes"));
         let offset = Offset(segment.base_offset.0 + i64::from(int(&entry[8..])));
@@ -96,22 +96,22 @@ pub fn times(
             }
             (_, Some(_)) => {}
         }
-        if before >= timestamp {
-            unordered.push(format!("  Index timestamp: {timestamp}, Previously indexed timestamp: {before}"));
+        if previous >= timestamp {
+            unordered.push(format!("  Index timestamp: {timestamp}, Previously indexed timestamp: {previous}"));
         }
-        if shows == Shows::Entries {
+        if mode == IndexDumpMode::Entries {
             writeln!(out, "timestamp: {timestamp} offset: {offset}")?;
         }
-        before = timestamp;
+        previous = timestamp;
     }
-    tell(findings, format!("Found timestamp mismatch in :{place}"), mismatched);
-    tell(findings, format!("Found out of order timestamp in :{place}"), unordered);
-    tell(findings, "The following indexed offsets are not found in the log.".to_owned(), missing);
+    add_problems(problems, format!("Found timestamp mismatch in :{display_path}"), mismatched);
+    add_problems(problems, format!("Found out of order timestamp in :{display_path}"), unordered);
+    add_problems(problems, "The following indexed offsets are not found in the log.".to_owned(), missing);
     Ok(())
 }
 
 /// The aborted transactions of a segment (`AbortedTxn`).
-pub fn aborted(segment: &Segment, out: &mut impl Write) -> io::Result<()> {
+pub fn dump_txn_index(segment: &SegmentFiles, out: &mut impl Write) -> io::Result<()> {
     for entry in entries(segment, "txnindex", ABORTED_ENTRY_BYTES)? {
         let long = |at: usize| i64::from_be_bytes(entry[at..at + 8].try_into().expect("eight bytes"));
         writeln!(
@@ -128,13 +128,17 @@ pub fn aborted(segment: &Segment, out: &mut impl Write) -> io::Result<()> {
 }
 
 /// The producers of a snapshot.
-pub fn producers(segment: &Segment, out: &mut impl Write, findings: &mut Findings) -> io::Result<()> {
+pub fn dump_producer_snapshot(
+    segment: &SegmentFiles,
+    out: &mut impl Write,
+    problems: &mut DumpProblems,
+) -> io::Result<()> {
     let bytes = segment.disk.read(&format!("{}.snapshot", segment.stem))?;
     // None of them is too old to be printed.
     let state = match ProducerState::decode_snapshot(&bytes, segment.base_offset, WallMillis(0), i64::MAX) {
         Ok(state) => state,
         Err(error) => {
-            findings.push(error.to_string());
+            problems.push(error.to_string());
             return Ok(());
         }
     };
@@ -162,19 +166,19 @@ pub fn producers(segment: &Segment, out: &mut impl Write, findings: &mut Finding
     Ok(())
 }
 
-fn tell(findings: &mut Findings, heading: String, wrong: Findings) {
-    if !wrong.is_empty() {
-        findings.push(heading);
-        findings.extend(wrong);
+fn add_problems(problems: &mut DumpProblems, heading: String, mismatches: DumpProblems) {
+    if !mismatches.is_empty() {
+        problems.push(heading);
+        problems.extend(mismatches);
     }
 }
 
 /// The entries of an index file. A length that is no multiple of an entry's is what a server refuses at its start.
-fn entries(segment: &Segment, suffix: &str, entry_bytes: usize) -> io::Result<Vec<Vec<u8>>> {
+fn entries(segment: &SegmentFiles, suffix: &str, entry_bytes: usize) -> io::Result<Vec<Vec<u8>>> {
     let bytes = segment.disk.read(&format!("{}.{suffix}", segment.stem))?;
     if bytes.len() % entry_bytes != 0 {
-        let what = format!("an index of {} bytes is corrupt: an entry has {entry_bytes}", bytes.len());
-        return Err(io::Error::new(io::ErrorKind::InvalidData, what));
+        let message = format!("an index of {} bytes is corrupt: an entry has {entry_bytes}", bytes.len());
+        return Err(io::Error::new(io::ErrorKind::InvalidData, message));
     }
     Ok(bytes.chunks_exact(entry_bytes).map(<[u8]>::to_vec).collect())
 }
@@ -189,14 +193,14 @@ fn last_offset_at(log: &File, position: u64, length: u64) -> io::Result<Option<O
 }
 
 /// Goes through a segment once, for offsets that rise.
-struct Cursor<'a> {
+struct BatchCursor<'a> {
     log: &'a File,
     length: u64,
     next: u64,
     batch: Option<(BatchHeader, Vec<u8>)>,
 }
 
-impl<'a> Cursor<'a> {
+impl<'a> BatchCursor<'a> {
     fn new(log: &'a File) -> io::Result<Self> {
         Ok(Self { log, length: log.len()?, next: 0, batch: None })
     }

@@ -2,11 +2,11 @@
 
 use super::cpu_seconds;
 use crate::{
-    output::{self, Failure, Format},
+    output::{self, CliError, OutputFormat},
     procfs,
 };
 use sim::{
-    run::{self, Options, Outcome},
+    run::{self, RunOptions, RunOutcome},
     scenario::Scenario,
     swarm,
 };
@@ -21,70 +21,70 @@ const ROUNDS: u32 = 4;
 
 /// What several runs took together.
 #[derive(Default)]
-struct Taken {
+struct BenchTotals {
     virtual_seconds: f64,
     cpu_seconds: f64,
-    unjudged_cpu_seconds: f64,
+    unchecked_cpu_seconds: f64,
     events: u64,
 }
 
 /// Runs an idle cluster, swarm seeds and the load in this process, and divides virtual seconds by CPU seconds.
-pub(super) fn run(format: Format) -> Result<ExitCode, Failure> {
-    let idle = Scenario::parse(IDLE).map_err(Failure::new)?;
+pub(super) fn run(format: OutputFormat) -> Result<ExitCode, CliError> {
+    let idle = Scenario::parse(IDLE).map_err(CliError::new)?;
     let loads: [(&str, Vec<Scenario>); 3] = [
         ("idle: 3 nodes", vec![idle]),
         ("swarm: as in a sweep", (1..=SEEDS).map(swarm::scenario).collect()),
-        ("load: 500 records/s, 5 brokers, 3 controllers, faults", (1..=SEEDS).map(swarm::load).collect()),
+        ("load: 500 records/s, 5 brokers, 3 controllers, faults", (1..=SEEDS).map(swarm::benchmark).collect()),
     ];
     let mut rows = Vec::new();
     for (name, scenarios) in loads {
         eprintln!("measuring: {name}");
-        let taken = measure(name, &scenarios)?;
-        let checks = (1.0 - taken.unjudged_cpu_seconds / taken.cpu_seconds) * 100.0;
+        let totals = measure(name, &scenarios)?;
+        let checks = (1.0 - totals.unchecked_cpu_seconds / totals.cpu_seconds) * 100.0;
         rows.push(vec![
             name.into(),
-            format!("{:.0}", taken.virtual_seconds),
-            format!("{:.2}", taken.cpu_seconds),
-            format!("{:.0}", taken.virtual_seconds / taken.cpu_seconds),
-            format!("{:.0}", scenarios.len() as f64 / taken.cpu_seconds * 60.0),
+            format!("{:.0}", totals.virtual_seconds),
+            format!("{:.2}", totals.cpu_seconds),
+            format!("{:.0}", totals.virtual_seconds / totals.cpu_seconds),
+            format!("{:.0}", scenarios.len() as f64 / totals.cpu_seconds * 60.0),
             format!("{checks:.0} %"),
-            taken.events.to_string(),
+            totals.events.to_string(),
         ]);
     }
     let headings = ["LOAD", "VIRTUAL S", "CPU S", "VIRTUAL S A CPU S", "RUNS A CPU MINUTE", "CHECKS", "EVENTS"];
     output::print_rows(format, &headings, &rows)?;
-    if format == Format::Table {
-        let most = procfs::own_status("VmHWM:").unwrap_or(0);
-        println!("most memory at a time: {} MiB", most / 1024);
+    if format == OutputFormat::Table {
+        let peak_kib = procfs::own_status("VmHWM:").unwrap_or(0);
+        println!("most memory at a time: {} MiB", peak_kib / 1024);
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn measure(name: &str, scenarios: &[Scenario]) -> Result<Taken, Failure> {
-    let mut taken = Taken::default();
+fn measure(name: &str, scenarios: &[Scenario]) -> Result<BenchTotals, CliError> {
+    let mut totals = BenchTotals::default();
     for scenario in scenarios {
-        let (mut judged, mut unjudged) = (f64::INFINITY, f64::INFINITY);
-        let mut outcome = Outcome::default();
+        let (mut checked, mut unchecked) = (f64::INFINITY, f64::INFINITY);
+        let mut outcome = RunOutcome::default();
         for _ in 0..ROUNDS {
             let seconds;
             (outcome, seconds) = timed(scenario, false);
             if let Some(failure) = outcome.failure {
-                return Err(Failure::new(format!("{name}: {}: {}", failure.claim, failure.what)));
+                return Err(CliError::new(format!("{name}: {}: {}", failure.invariant, failure.what)));
             }
-            judged = judged.min(seconds);
-            unjudged = unjudged.min(timed(scenario, true).1);
+            checked = checked.min(seconds);
+            unchecked = unchecked.min(timed(scenario, true).1);
         }
-        taken.cpu_seconds += judged;
-        taken.unjudged_cpu_seconds += unjudged;
-        taken.virtual_seconds += outcome.virtual_seconds;
-        taken.events += outcome.events;
+        totals.cpu_seconds += checked;
+        totals.unchecked_cpu_seconds += unchecked;
+        totals.virtual_seconds += outcome.virtual_seconds;
+        totals.events += outcome.events;
     }
-    Ok(taken)
+    Ok(totals)
 }
 
-fn timed(scenario: &Scenario, unjudged: bool) -> (Outcome, f64) {
+fn timed(scenario: &Scenario, unchecked: bool) -> (RunOutcome, f64) {
     let before = cpu_seconds();
     let seed = scenario.seeds.first().copied().unwrap_or(1);
-    let outcome = run::run(scenario, seed, Options { unjudged, ..Options::default() });
+    let outcome = run::run(scenario, seed, RunOptions { unchecked, ..RunOptions::default() });
     (outcome, cpu_seconds() - before)
 }

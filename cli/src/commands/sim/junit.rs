@@ -1,17 +1,17 @@
 //! Pure. The result of many runs as JUnit XML, which CI systems read.
 
-use sim::{driver::Done, token::Token};
+use sim::{driver::JobResult, token::ReplayToken};
 use std::fmt::Write;
 
 /// A suite with a case for each run.
-pub fn xml(suite: &str, all: &[Done], seconds: f64) -> String {
-    let bad = |done: &&Done| done.outcome.failure.is_some() || done.other_hash.is_some();
-    let (tests, failures) = (all.len(), all.iter().filter(bad).count());
+pub fn xml(suite: &str, results: &[JobResult], seconds: f64) -> String {
+    let has_failed = |done: &&JobResult| done.outcome.failure.is_some() || done.other_hash.is_some();
+    let (tests, failures) = (results.len(), results.iter().filter(has_failed).count());
     let mut text = format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites>\n<testsuite name=\"gregor sim {}\" tests=\"{tests}\" failures=\"{failures}\" errors=\"0\" time=\"{seconds:.3}\">\n",
         escaped(suite)
     );
-    for done in all {
+    for done in results {
         let (job, outcome) = (&done.job, &done.outcome);
         let mutant = job.mutant.as_ref().map_or(String::new(), |mutant| format!(" with {mutant}"));
         let _ = write!(
@@ -22,12 +22,15 @@ pub fn xml(suite: &str, all: &[Done], seconds: f64) -> String {
             escaped(&mutant),
             outcome.cpu_seconds
         );
-        let replay = format!("replay: gregor sim replay {}", Token::of(job));
+        let replay = format!("replay: gregor sim replay {}", ReplayToken::of(job));
         if let Some(failure) = &outcome.failure {
-            let (claim, what) = (escaped(&failure.claim), escaped(&failure.what));
-            let story = escaped(&outcome.story.join("\n"));
-            let _ =
-                write!(text, "<failure type=\"{claim}\" message=\"{what}\">{}\n{story}</failure>", escaped(&replay));
+            let (invariant, message) = (escaped(&failure.invariant), escaped(&failure.what));
+            let event_log = escaped(&outcome.event_log.join("\n"));
+            let _ = write!(
+                text,
+                "<failure type=\"{invariant}\" message=\"{message}\">{}\n{event_log}</failure>",
+                escaped(&replay)
+            );
         } else if let Some(other) = &done.other_hash {
             let message = format!("not the same twice: {} and {other}", outcome.hash);
             let _ = write!(
@@ -45,40 +48,41 @@ pub fn xml(suite: &str, all: &[Done], seconds: f64) -> String {
 
 /// Text as it may stand in XML, inside of quotes too. XML has no way to write most control characters: they are left out.
 fn escaped(text: &str) -> String {
-    let mut into = String::with_capacity(text.len());
+    let mut output = String::with_capacity(text.len());
     for symbol in text.chars() {
         match symbol {
-            '&' => into.push_str("&amp;"),
-            '<' => into.push_str("&lt;"),
-            '>' => into.push_str("&gt;"),
-            '"' => into.push_str("&quot;"),
-            '\n' => into.push_str("&#10;"),
+            '&' => output.push_str("&amp;"),
+            '<' => output.push_str("&lt;"),
+            '>' => output.push_str("&gt;"),
+            '"' => output.push_str("&quot;"),
+            '\n' => output.push_str("&#10;"),
             symbol if symbol.is_control() => {}
-            symbol => into.push(symbol),
+            symbol => output.push(symbol),
         }
     }
-    into
+    output
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use sim::{
-        run::{Failure, Outcome},
-        token::Job,
+        run::{RunFailure, RunOutcome},
+        token::SimJob,
     };
 
     #[test]
-    fn a_case_for_each_run_and_nothing_that_xml_cannot_hold() {
-        let job = |seed| Job { source: "isr/a<b".into(), seed, mutant: None };
-        let failure = Failure { claim: "acked_is_kept".into(), what: "a \"b\" & c\u{7}".into(), ..Failure::default() };
-        let failed = Outcome { failure: Some(failure), ..Outcome::default() };
-        let all = [
-            Done { job: job(1), outcome: Outcome::default(), other_hash: None },
-            Done { job: job(2), outcome: failed, other_hash: None },
-            Done { job: job(3), outcome: Outcome::default(), other_hash: Some("ab".into()) },
+    fn junit_xml_has_one_case_per_run_and_escapes_special_characters() {
+        let job = |seed| SimJob { source: "isr/a<b".into(), seed, mutant: None };
+        let failure =
+            RunFailure { invariant: "acked_is_kept".into(), what: "a \"b\" & c\u{7}".into(), ..RunFailure::default() };
+        let failed = RunOutcome { failure: Some(failure), ..RunOutcome::default() };
+        let results = [
+            JobResult { job: job(1), outcome: RunOutcome::default(), other_hash: None },
+            JobResult { job: job(2), outcome: failed, other_hash: None },
+            JobResult { job: job(3), outcome: RunOutcome::default(), other_hash: Some("ab".into()) },
         ];
-        let xml = xml("run", &all, 1.5);
+        let xml = xml("run", &results, 1.5);
         assert!(xml.contains("tests=\"3\" failures=\"2\"") && xml.matches("<testcase").count() == 3, "{xml}");
         assert!(
             xml.contains("classname=\"isr/a&lt;b\"") && xml.contains("message=\"a &quot;b&quot; &amp; c\""),

@@ -2,16 +2,16 @@
 //!
 //! Injected bugs are in the code for this, and all must be found.
 
-use super::{NOT_REACHED, parallel};
-use crate::output::{self, Failure, Format};
+use super::{EXIT_COVERAGE_MISSED, parallel};
+use crate::output::{self, CliError, OutputFormat};
 use runtime::{
     simulation::canaries::{self, Canary},
     task::block_on_real,
 };
 use sim::{
-    driver::{self, Done, Extra, Plan},
+    driver::{self, JobPlan, JobResult, ProcessOptions},
     mutants::{self, Mutant},
-    token::{Job, SCENARIOS, SWARM, Token},
+    token::{ReplayToken, SCENARIOS, SWARM, SimJob},
 };
 use std::process::ExitCode;
 
@@ -25,7 +25,7 @@ const CANARY_SEED: u64 = 1;
 #[command(
     after_help = "Examples:\n  gregor sim selftest\n  gregor sim selftest Z04 S01\n  gregor sim selftest canaries\n  gregor sim selftest Z04 --rate 200"
 )]
-pub struct Selftest {
+pub struct SelftestArgs {
     /// Ids or names of mutants, names of canaries, or `canaries`; all if none is named
     names: Vec<String>,
     /// Runs so many seeds of each mutant, caught or not, and tells how many catch it
@@ -36,19 +36,19 @@ pub struct Selftest {
     jobs: Option<usize>,
     /// How to print the result
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Format,
+    output: OutputFormat,
 }
 
-impl Selftest {
+impl SelftestArgs {
     /// Runs the command.
-    pub fn run(self) -> Result<ExitCode, Failure> {
-        let Chosen { mutants, canaries } = chosen(&self.names)?;
-        let mut holes = 0;
+    pub fn run(self) -> Result<ExitCode, CliError> {
+        let Selection { mutants, canaries } = selection(&self.names)?;
+        let mut missed = 0;
         let mut rows = Vec::new();
         for mutant in &mutants {
-            let (row, caught) = self.of_mutant(mutant)?;
+            let (row, caught) = self.test_mutant(mutant)?;
             eprintln!("{}", row[..6].join("  "));
-            holes += usize::from(!caught);
+            missed += usize::from(!caught);
             rows.push(row);
         }
         if !mutants.is_empty() {
@@ -57,44 +57,46 @@ impl Selftest {
         }
         rows.clear();
         for canary in &canaries {
-            let (row, as_expected) = block_on_real(of_canary(canary))?;
+            let (row, as_expected) = block_on_real(test_canary(canary))?;
             eprintln!("{}", row.join("  "));
-            holes += usize::from(!as_expected);
+            missed += usize::from(!as_expected);
             rows.push(row);
         }
         if !canaries.is_empty() {
             output::print_rows(self.output, &["CANARY", "EXPECTED", "RESULT", "ABOUT"], &rows)?;
         }
-        Ok(ExitCode::from(if holes > 0 { NOT_REACHED } else { 0 }))
+        Ok(ExitCode::from(if missed > 0 { EXIT_COVERAGE_MISSED } else { 0 }))
     }
 
     /// Searches for a mutant until it is caught or its seeds are used up, and then by the scenarios that are kept for it.
-    fn of_mutant(&self, mutant: &'static Mutant) -> Result<(Vec<String>, bool), Failure> {
-        let job = |seed| Job { source: SWARM.into(), seed, mutant: Some(mutant.id.to_string()) };
+    fn test_mutant(&self, mutant: &'static Mutant) -> Result<(Vec<String>, bool), CliError> {
+        let job = |seed| SimJob { source: SWARM.into(), seed, mutant: Some(mutant.id.to_string()) };
         let seeds = 1..=self.rate.unwrap_or(mutant.seeds_max);
-        let plan =
-            Plan { stop_at_failure: self.rate.is_none(), ..Plan::new(seeds.clone().map(job), parallel(self.jobs)) };
-        let mut all = block_on_real(driver::execute(plan, |_, _| {}))?;
-        all.sort_by_key(|done| done.job.seed);
-        let caught = all.iter().filter(|done| done.outcome.failure.is_some()).count();
-        let rate = self.rate.map_or(String::new(), |of| format!("{caught} of {of}"));
+        let plan = JobPlan {
+            stop_at_failure: self.rate.is_none(),
+            ..JobPlan::new(seeds.clone().map(job), parallel(self.jobs))
+        };
+        let mut results = block_on_real(driver::execute(plan, |_, _| {}))?;
+        results.sort_by_key(|done| done.job.seed);
+        let caught = results.iter().filter(|done| done.outcome.failure.is_some()).count();
+        let rate = self.rate.map_or(String::new(), |total| format!("{caught} of {total}"));
         if caught == 0 {
             // What no seed reaches soon, a kept scenario may be there for.
-            let plan = Plan { stop_at_failure: true, ..Plan::new(pinning(mutant.id)?, 1) };
-            all.extend(block_on_real(driver::execute(plan, |_, _| {}))?);
+            let plan = JobPlan { stop_at_failure: true, ..JobPlan::new(pinning_jobs(mutant.id)?, 1) };
+            results.extend(block_on_real(driver::execute(plan, |_, _| {}))?);
         }
-        let diverged: u64 = all.iter().map(|done| done.outcome.diverged).sum();
-        let row = |result: &str, by: &str, seeds: String, replay: String| {
+        let diverged: u64 = results.iter().map(|done| done.outcome.diverged).sum();
+        let row = |result: &str, invariant: &str, seeds: String, replay: String| {
             let (id, name) = (mutant.id.into(), mutant.name.into());
-            vec![id, name, result.into(), by.into(), seeds, rate.clone(), diverged.to_string(), replay]
+            vec![id, name, result.into(), invariant.into(), seeds, rate.clone(), diverged.to_string(), replay]
         };
-        let failing = |done: &Done| Some((done.job.clone(), done.outcome.failure.clone()?));
-        Ok(match all.iter().find_map(failing) {
+        let failing = |done: &JobResult| Some((done.job.clone(), done.outcome.failure.clone()?));
+        Ok(match results.iter().find_map(failing) {
             Some((job, failure)) => {
-                let expected = mutant.expected.contains(&failure.claim.as_str());
+                let expected = mutant.expected.contains(&failure.invariant.as_str());
                 let result = if expected { "caught" } else { "caught by another" };
                 let seeds = if job.source == SWARM { job.seed.to_string() } else { job.source.clone() };
-                (row(result, &failure.claim, seeds, Token::of(&job).to_string()), true)
+                (row(result, &failure.invariant, seeds, ReplayToken::of(&job).to_string()), true)
             }
             None => {
                 let result = if diverged > 0 { "reached, not caught" } else { "never reached" };
@@ -106,39 +108,39 @@ impl Selftest {
 
 /// What names stand for.
 #[derive(Default)]
-struct Chosen {
+struct Selection {
     mutants: Vec<&'static Mutant>,
     canaries: Vec<&'static Canary>,
 }
 
-fn chosen(names: &[String]) -> Result<Chosen, Failure> {
+fn selection(names: &[String]) -> Result<Selection, CliError> {
     if names.is_empty() {
         let (mutants, canaries) = (mutants::all().collect(), canaries::ALL.iter().collect());
-        return Ok(Chosen { mutants, canaries });
+        return Ok(Selection { mutants, canaries });
     }
-    let mut chosen = Chosen::default();
+    let mut selection = Selection::default();
     for name in names {
         if name == CANARIES {
-            chosen.canaries.extend(canaries::ALL);
+            selection.canaries.extend(canaries::ALL);
         } else if let Some(mutant) = mutants::find(name) {
-            chosen.mutants.push(mutant);
+            selection.mutants.push(mutant);
         } else if let Some(canary) = canaries::find(name) {
-            chosen.canaries.push(canary);
+            selection.canaries.push(canary);
         } else {
-            let wrong = format!("there is no mutant or canary '{name}'; `gregor sim list` shows them");
-            return Err(Failure::usage(wrong));
+            let message = format!("there is no mutant or canary '{name}'; `gregor sim list` shows them");
+            return Err(CliError::usage(message));
         }
     }
-    Ok(chosen)
+    Ok(selection)
 }
 
 /// The runs of the kept scenarios that must catch this mutant.
-fn pinning(mutant: &str) -> Result<Vec<Job>, Failure> {
+fn pinning_jobs(mutant: &str) -> Result<Vec<SimJob>, CliError> {
     let mut jobs = Vec::new();
     for (name, text) in SCENARIOS {
-        let scenario = sim::scenario::Scenario::parse(text).map_err(Failure::usage)?;
+        let scenario = sim::scenario::Scenario::parse(text).map_err(CliError::usage)?;
         if scenario.pins.iter().any(|pin| pin == mutant) {
-            let job = |seed| Job { source: (*name).into(), seed, mutant: Some(mutant.into()) };
+            let job = |seed| SimJob { source: (*name).into(), seed, mutant: Some(mutant.into()) };
             jobs.extend(scenario.seeds.into_iter().map(job));
         }
     }
@@ -146,18 +148,18 @@ fn pinning(mutant: &str) -> Result<Vec<Job>, Failure> {
 }
 
 /// Lets a leak into two runs of one seed, in different surroundings, and compares.
-async fn of_canary(canary: &Canary) -> Result<(Vec<String>, bool), Failure> {
-    let job = Job { source: SWARM.into(), seed: CANARY_SEED, mutant: None };
-    let leaking = Extra { canary: Some(canary.name), ..Extra::default() };
-    let one = driver::again(&job, leaking).await?;
-    let other = driver::again(&job, Extra { second: true, ..leaking }).await?;
+async fn test_canary(canary: &Canary) -> Result<(Vec<String>, bool), CliError> {
+    let job = SimJob { source: SWARM.into(), seed: CANARY_SEED, mutant: None };
+    let leaking = ProcessOptions { canary: Some(canary.name), ..ProcessOptions::default() };
+    let one = driver::rerun(&job, leaking).await?;
+    let other = driver::rerun(&job, ProcessOptions { second: true, ..leaking }).await?;
     let failure = [&one, &other].into_iter().find_map(|outcome| outcome.failure.as_ref());
     let (found, result) = match failure {
         Some(failure) => {
-            (true, format!("found: {}: {}", failure.claim, failure.what.chars().take(80).collect::<String>()))
+            (true, format!("found: {}: {}", failure.invariant, failure.what.chars().take(80).collect::<String>()))
         }
         None if one.hash == other.hash => (false, "equal".to_owned()),
-        None => (true, format!("found: {}", where_it_differs(&job, canary).await?)),
+        None => (true, format!("found: {}", first_difference(&job, canary).await?)),
     };
     let expected = if canary.contained { "contained" } else { "found" };
     let row = vec![canary.name.into(), expected.into(), result, canary.about.into()];
@@ -165,8 +167,8 @@ async fn of_canary(canary: &Canary) -> Result<(Vec<String>, bool), Failure> {
 }
 
 /// The first event that differs: it must be the leak, for nothing else may follow from it sooner.
-async fn where_it_differs(job: &Job, canary: &Canary) -> Result<String, Failure> {
-    let difference = driver::difference(job, Some(canary.name)).await?;
-    let first = difference.and_then(|difference| difference.then[0].first().cloned());
+async fn first_difference(job: &SimJob, canary: &Canary) -> Result<String, CliError> {
+    let difference = driver::find_divergence(job, Some(canary.name)).await?;
+    let first = difference.and_then(|difference| difference.after[0].first().cloned());
     Ok(first.unwrap_or_else(|| "the hashes differ, the traces do not".into()))
 }

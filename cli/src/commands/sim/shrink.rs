@@ -1,14 +1,14 @@
 //! `gregor sim shrink` and `gregor sim pin`: from a run that fails to a small scenario that is kept.
 
-use super::{OTHER_CODE, folder, parallel};
-use crate::output::{Failure, table};
+use super::{EXIT_VERSION_MISMATCH, folder, parallel};
+use crate::output::{CliError, table};
 use runtime::{disk::Disk, task::block_on_real, time};
 use sim::{
-    driver::{self, Plan},
-    run::Outcome,
+    driver::{self, JobPlan},
+    run::RunOutcome,
     scenario::Scenario,
     shrink,
-    token::{CODE_VERSION, Job, Token},
+    token::{CODE_VERSION, ReplayToken, SimJob},
 };
 use std::{
     io::{IsTerminal, Write},
@@ -18,9 +18,9 @@ use std::{
 };
 
 /// The run does not fail, or not as it did.
-const ANOTHER: u8 = 5;
+const EXIT_NOT_REPRODUCED: u8 = 5;
 /// How often the result must fail again.
-const AGAIN: usize = 3;
+const CONFIRMATION_RUNS: usize = 3;
 /// Where kept scenarios are that were once failures.
 const REGRESSIONS: &str = "scenarios/regressions";
 
@@ -29,7 +29,7 @@ const REGRESSIONS: &str = "scenarios/regressions";
 #[command(
     after_help = "Examples:\n  gregor sim shrink swarm:5bd1e9+Z04@3f2a9c1b\n  gregor sim pin shrunk.toml:5bd1e9+Z04@3f2a9c1b --name late-joiner"
 )]
-pub struct Shrink {
+pub struct ShrinkArgs {
     /// What a failure printed
     token: String,
     /// Where the smallest scenario goes
@@ -45,7 +45,7 @@ pub struct Shrink {
 
 /// See [`super::Command`].
 #[derive(clap::Args)]
-pub struct Pin {
+pub struct PinArgs {
     /// What a failure, or `shrink`, printed
     token: String,
     /// Its name among the kept scenarios
@@ -54,11 +54,11 @@ pub struct Pin {
 }
 
 /// The run of a token, which must be of this build.
-fn job(token: &str) -> Result<Result<Job, ExitCode>, Failure> {
-    let token = Token::parse(token).map_err(Failure::usage)?;
+fn job(token: &str) -> Result<Result<SimJob, ExitCode>, CliError> {
+    let token = ReplayToken::parse(token).map_err(CliError::usage)?;
     if token.code_version != CODE_VERSION {
         println!("this is code version {CODE_VERSION}, the run was seen with {}", token.code_version);
-        return Ok(Err(ExitCode::from(OTHER_CODE)));
+        return Ok(Err(ExitCode::from(EXIT_VERSION_MISMATCH)));
     }
     let mut job = token.job;
     if job.source.ends_with(".toml") {
@@ -68,145 +68,152 @@ fn job(token: &str) -> Result<Result<Job, ExitCode>, Failure> {
 }
 
 /// Runs jobs, and answers in their order.
-async fn outcomes(jobs: Vec<Job>, parallel: usize) -> Result<Vec<Outcome>, Failure> {
-    let mut done = driver::execute(Plan::new(jobs.clone(), parallel), |_, _| {}).await?;
-    let at = |job: &Job| jobs.iter().position(|one| one == job);
+async fn outcomes(jobs: Vec<SimJob>, parallel: usize) -> Result<Vec<RunOutcome>, CliError> {
+    let mut done = driver::execute(JobPlan::new(jobs.clone(), parallel), |_, _| {}).await?;
+    let at = |job: &SimJob| jobs.iter().position(|one| one == job);
     done.sort_by_key(|done| at(&done.job));
     Ok(done.into_iter().map(|done| done.outcome).collect())
 }
 
-fn claim(outcome: &Outcome) -> Option<&str> {
-    outcome.failure.as_ref().map(|failure| &*failure.claim)
+fn violated_invariant(outcome: &RunOutcome) -> Option<&str> {
+    outcome.failure.as_ref().map(|failure| &*failure.invariant)
 }
 
 /// Candidates as files, run with the seed and the mutant of the first one.
-struct Bench {
+struct CandidateRunner {
     folder: PathBuf,
     disk: Disk,
-    job: Job,
+    job: SimJob,
     parallel: usize,
     written: u32,
 }
 
-impl Bench {
-    fn new(job: Job, parallel: usize) -> Result<Self, Failure> {
+impl CandidateRunner {
+    fn new(job: SimJob, parallel: usize) -> Result<Self, CliError> {
         let folder = std::env::temp_dir().join(format!("gregor-shrink-{}", std::process::id()));
         let disk = Disk::real(&folder)?;
         Ok(Self { folder, disk, job, parallel, written: 0 })
     }
 
-    async fn run(&mut self, scenarios: &[Scenario]) -> Result<Vec<Outcome>, Failure> {
+    async fn run(&mut self, scenarios: &[Scenario]) -> Result<Vec<RunOutcome>, CliError> {
         let mut jobs = Vec::with_capacity(scenarios.len());
         for scenario in scenarios {
             let name = format!("{}.toml", self.written);
             self.written += 1;
             self.disk.write_atomically(&name, scenario.to_toml().as_bytes()).await?;
-            jobs.push(Job { source: self.folder.join(name).to_string_lossy().into_owned(), ..self.job.clone() });
+            jobs.push(SimJob { source: self.folder.join(name).to_string_lossy().into_owned(), ..self.job.clone() });
         }
         outcomes(jobs, self.parallel).await
     }
 }
 
-impl Drop for Bench {
+impl Drop for CandidateRunner {
     fn drop(&mut self) {
         // What is left of it lies among the temporary files.
         let _ = self.disk.remove_directory("");
     }
 }
 
-impl Shrink {
+impl ShrinkArgs {
     /// Runs the command.
-    pub fn run(self) -> Result<ExitCode, Failure> {
+    pub fn run(self) -> Result<ExitCode, CliError> {
         match job(&self.token)? {
             Ok(job) => block_on_real(self.shrink(job)),
             Err(code) => Ok(code),
         }
     }
 
-    async fn shrink(self, job: Job) -> Result<ExitCode, Failure> {
-        let scenario = driver::scenario(&job).map_err(Failure::usage)?;
+    async fn shrink(self, job: SimJob) -> Result<ExitCode, CliError> {
+        let scenario = driver::scenario(&job).map_err(CliError::usage)?;
         let first = outcomes(vec![job.clone()], 1).await?.remove(0);
-        let Some(broken) = claim(&first).map(str::to_owned) else {
+        let Some(violated) = violated_invariant(&first).map(str::to_owned) else {
             println!("{} does not fail", self.token);
-            return Ok(ExitCode::from(ANOTHER));
+            return Ok(ExitCode::from(EXIT_NOT_REPRODUCED));
         };
         println!(
-            "{broken} broke; looking for the smallest scenario in which it does, for {} minutes at most",
+            "{violated} broke; looking for the smallest scenario in which it does, for {} minutes at most",
             self.minutes
         );
-        let mut bench = Bench::new(job.clone(), parallel(self.jobs))?;
-        let mut search = shrink::Shrink::new(scenario.clone());
+        let mut runner = CandidateRunner::new(job.clone(), parallel(self.jobs))?;
+        let mut shrinker = shrink::Shrinker::new(scenario.clone());
         let deadline = time::now() + Duration::from_secs(60 * self.minutes);
         let complete = loop {
-            let candidates = search.candidates(bench.parallel);
+            let candidates = shrinker.candidates(runner.parallel);
             if candidates.is_empty() {
                 break true;
             }
             if time::now() >= deadline {
                 break false;
             }
-            let fails: Vec<bool> =
-                bench.run(&candidates).await?.iter().map(|outcome| claim(outcome) == Some(&*broken)).collect();
-            search.judged(candidates, &fails);
-            show(&search);
+            let fails: Vec<bool> = runner
+                .run(&candidates)
+                .await?
+                .iter()
+                .map(|outcome| violated_invariant(outcome) == Some(&*violated))
+                .collect();
+            shrinker.record_results(candidates, &fails);
+            show_progress(&shrinker);
         };
-        let best = wait_for_facts(&mut bench, search.best.clone(), &broken, deadline).await?;
-        let kept = Scenario {
-            title: format!("What was left of {}, in which {broken} breaks", self.token),
+        let best = replace_times_with_conditions(&mut runner, shrinker.best.clone(), &violated, deadline).await?;
+        let minimized = Scenario {
+            title: format!("What was left of {}, in which {violated} breaks", self.token),
             seeds: vec![job.seed],
             pins: job.mutant.iter().cloned().collect(),
             ..best
         };
-        let again = bench.run(&vec![kept.clone(); AGAIN]).await?;
-        let as_before = again.iter().filter(|outcome| claim(outcome) == Some(&*broken)).count();
-        folder::write(&self.out, kept.to_toml().as_bytes()).await?;
-        let small = again.first().ok_or_else(|| Failure::new("the result was not run"))?;
-        println!("{}", compared((&scenario, &first), (&kept, small)));
-        let ended = if complete { "nothing more can go" } else { "the time is over" };
-        println!("{} candidates were run: {ended}; it fails {as_before} times out of {AGAIN}", search.judged);
+        let reruns = runner.run(&vec![minimized.clone(); CONFIRMATION_RUNS]).await?;
+        let reproduced = reruns.iter().filter(|outcome| violated_invariant(outcome) == Some(&*violated)).count();
+        folder::write(&self.out, minimized.to_toml().as_bytes()).await?;
+        let small = reruns.first().ok_or_else(|| CliError::new("the result was not run"))?;
+        println!("{}", comparison_table((&scenario, &first), (&minimized, small)));
+        let stop_reason = if complete { "nothing more can go" } else { "the time is over" };
+        println!(
+            "{} candidates were run: {stop_reason}; it fails {reproduced} times out of {CONFIRMATION_RUNS}",
+            shrinker.evaluated
+        );
         let source = self.out.to_string_lossy().into_owned();
-        let token = Token::of(&Job { source, ..job });
+        let token = ReplayToken::of(&SimJob { source, ..job });
         println!(
             "written to {}\nreplay:  gregor sim replay {token}\nkeep:    gregor sim pin {token} --name NAME",
             self.out.display()
         );
-        Ok(if as_before == AGAIN { ExitCode::SUCCESS } else { ExitCode::from(ANOTHER) })
+        Ok(if reproduced == CONFIRMATION_RUNS { ExitCode::SUCCESS } else { ExitCode::from(EXIT_NOT_REPRODUCED) })
     }
 }
 
 /// Lets steps wait for a fact instead of for a time, each where the run still fails as it did.
-async fn wait_for_facts(
-    bench: &mut Bench,
+async fn replace_times_with_conditions(
+    runner: &mut CandidateRunner,
     mut best: Scenario,
-    broken: &str,
+    violated: &str,
     deadline: time::Instant,
-) -> Result<Scenario, Failure> {
-    let ran = bench.run(std::slice::from_ref(&best)).await?;
+) -> Result<Scenario, CliError> {
+    let ran = runner.run(std::slice::from_ref(&best)).await?;
     let just_true = ran.into_iter().next().map(|outcome| outcome.just_true).unwrap_or_default();
-    for (step, facts) in just_true {
-        let candidates = shrink::waiting_for_facts(&best, step, &facts);
+    for (step, conditions) in just_true {
+        let candidates = shrink::conditional_candidates(&best, step, &conditions);
         if time::now() >= deadline || candidates.is_empty() {
             continue;
         }
-        let ran = bench.run(&candidates).await?;
-        let fails = candidates.into_iter().zip(ran).find(|(_, outcome)| claim(outcome) == Some(broken));
+        let ran = runner.run(&candidates).await?;
+        let fails = candidates.into_iter().zip(ran).find(|(_, outcome)| violated_invariant(outcome) == Some(violated));
         best = fails.map_or(best, |(candidate, _)| candidate);
     }
     Ok(best)
 }
 
-fn show(search: &shrink::Shrink) {
+fn show_progress(shrinker: &shrink::Shrinker) {
     if std::io::stderr().is_terminal() {
-        let (steps, judged) = (search.best.timeline.len(), search.judged);
-        eprint!("\rshrink  {judged} candidates  {steps} steps left  {} of story ", search.best.lasts);
+        let (steps, evaluated) = (shrinker.best.timeline.len(), shrinker.evaluated);
+        eprint!("\rshrink  {evaluated} candidates  {steps} steps left  {} of story ", shrinker.best.lasts);
         std::io::stderr().flush().ok();
     }
 }
 
 /// Before and after, as a table.
-fn compared(before: (&Scenario, &Outcome), after: (&Scenario, &Outcome)) -> String {
-    let row = |what: &str, of: &dyn Fn(&Scenario, &Outcome) -> String| {
-        vec![what.to_owned(), of(before.0, before.1), of(after.0, after.1)]
+fn comparison_table(before: (&Scenario, &RunOutcome), after: (&Scenario, &RunOutcome)) -> String {
+    let row = |label: &str, measure: &dyn Fn(&Scenario, &RunOutcome) -> String| {
+        vec![label.to_owned(), measure(before.0, before.1), measure(after.0, after.1)]
     };
     let sent = |history: &str| history.split_whitespace().nth(1).unwrap_or("0").to_owned();
     let rows = [
@@ -221,11 +228,11 @@ fn compared(before: (&Scenario, &Outcome), after: (&Scenario, &Outcome)) -> Stri
     table(&["WHAT", "BEFORE", "AFTER"], &rows)
 }
 
-impl Pin {
+impl PinArgs {
     /// Runs the command.
-    pub fn run(self) -> Result<ExitCode, Failure> {
+    pub fn run(self) -> Result<ExitCode, CliError> {
         if !Path::new("scenarios").is_dir() {
-            return Err(Failure::usage("there is no folder 'scenarios' here: run this where gregor's source is"));
+            return Err(CliError::usage("there is no folder 'scenarios' here: run this where gregor's source is"));
         }
         match job(&self.token)? {
             Ok(job) => block_on_real(self.pin(job)),
@@ -233,26 +240,30 @@ impl Pin {
         }
     }
 
-    async fn pin(self, job: Job) -> Result<ExitCode, Failure> {
-        let scenario = driver::scenario(&job).map_err(Failure::usage)?;
+    async fn pin(self, job: SimJob) -> Result<ExitCode, CliError> {
+        let scenario = driver::scenario(&job).map_err(CliError::usage)?;
         let pins: Vec<String> = job.mutant.iter().cloned().collect();
-        let kept = Scenario { seeds: vec![job.seed], pins, ..scenario };
-        let sound = Job { mutant: None, ..job.clone() };
-        let ran = outcomes(if job.mutant.is_some() { vec![job, sound] } else { vec![job] }, parallel(None)).await?;
-        let holds = ran.last().is_some_and(|outcome| claim(outcome).is_none());
-        let catches = kept.pins.is_empty() || ran.first().is_some_and(|outcome| claim(outcome).is_some());
-        if !holds || !catches {
-            let why =
-                if holds { "the planted bug is not caught" } else { "it fails without a planted bug: mend that first" };
-            println!("not kept: {why}");
-            return Ok(ExitCode::from(ANOTHER));
+        let regression = Scenario { seeds: vec![job.seed], pins, ..scenario };
+        let unmutated = SimJob { mutant: None, ..job.clone() };
+        let ran = outcomes(if job.mutant.is_some() { vec![job, unmutated] } else { vec![job] }, parallel(None)).await?;
+        let passes = ran.last().is_some_and(|outcome| violated_invariant(outcome).is_none());
+        let catches =
+            regression.pins.is_empty() || ran.first().is_some_and(|outcome| violated_invariant(outcome).is_some());
+        if !passes || !catches {
+            let reason = if passes {
+                "the planted bug is not caught"
+            } else {
+                "it fails without a planted bug: mend that first"
+            };
+            println!("not kept: {reason}");
+            return Ok(ExitCode::from(EXIT_NOT_REPRODUCED));
         }
         let path = Path::new(REGRESSIONS).join(format!("{}.toml", self.name));
-        folder::write(&path, kept.to_toml().as_bytes()).await?;
+        folder::write(&path, regression.to_toml().as_bytes()).await?;
         let path = path.display();
         println!("kept as {path}: `gregor sim run {path}` runs it, and so does its name once gregor is built anew");
         println!("`make bless` builds it and writes the story down");
-        if kept.pins.is_empty() {
+        if regression.pins.is_empty() {
             println!("it pins no planted bug: nothing says when it has lost its point");
         }
         Ok(ExitCode::SUCCESS)

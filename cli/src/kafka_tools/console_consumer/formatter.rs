@@ -1,12 +1,12 @@
 //! Pure. How a record is printed (`org.apache.kafka.tools.consumer.DefaultMessageFormatter`).
 
 use client::consumer::ConsumerRecord;
-use protocol::record_batch::{Header, TimestampType};
+use protocol::record_batch::{RecordHeader, TimestampType};
 use std::io::{self, Write};
 
 /// What bytes stand for (`org.apache.kafka.common.serialization`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Decoder {
+enum Deserializer {
     Text,
     Short,
     Integer,
@@ -17,7 +17,7 @@ enum Decoder {
 
 /// What is printed of a record, in which order and with what between.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Formatter {
+pub struct MessageFormatter {
     timestamp: bool,
     partition: bool,
     offset: bool,
@@ -29,11 +29,11 @@ pub struct Formatter {
     line_separator: Vec<u8>,
     headers_separator: Vec<u8>,
     null_literal: Vec<u8>,
-    key_decoder: Decoder,
-    value_decoder: Decoder,
+    key_deserializer: Deserializer,
+    value_deserializer: Deserializer,
 }
 
-impl Default for Formatter {
+impl Default for MessageFormatter {
     fn default() -> Self {
         Self {
             timestamp: false,
@@ -47,31 +47,31 @@ impl Default for Formatter {
             line_separator: b"\n".to_vec(),
             headers_separator: b",".to_vec(),
             null_literal: b"null".to_vec(),
-            key_decoder: Decoder::Text,
-            value_decoder: Decoder::Text,
+            key_deserializer: Deserializer::Text,
+            value_deserializer: Deserializer::Text,
         }
     }
 }
 
 /// A property that no formatter has, or a value that it does not take.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum FormatError {
+pub enum FormatterError {
     /// No such property.
     #[error("{0} is no property of the formatter")]
-    NoProperty(String),
+    UnknownProperty(String),
     /// A class that is not here.
     #[error(
         "there is no deserializer {0}: write StringDeserializer, ByteArrayDeserializer, or one of Short, Integer, Long, Float, Double"
     )]
-    NoDeserializer(String),
+    UnsupportedDeserializer(String),
 }
 
-impl Formatter {
+impl MessageFormatter {
     /// Sets a property.
     ///
     /// # Errors
     /// There is no such property or class.
-    pub fn set(&mut self, key: &str, value: &str) -> Result<(), FormatError> {
+    pub fn set(&mut self, key: &str, value: &str) -> Result<(), FormatterError> {
         let is_true = value.trim().eq_ignore_ascii_case("true");
         let bytes = value.as_bytes().to_vec();
         match key {
@@ -86,9 +86,9 @@ impl Formatter {
             "line.separator" => self.line_separator = bytes,
             "headers.separator" => self.headers_separator = bytes,
             "null.literal" => self.null_literal = bytes,
-            "key.deserializer" => self.key_decoder = decoder(value)?,
-            "value.deserializer" => self.value_decoder = decoder(value)?,
-            other => return Err(FormatError::NoProperty(other.to_owned())),
+            "key.deserializer" => self.key_deserializer = deserializer(value)?,
+            "value.deserializer" => self.value_deserializer = deserializer(value)?,
+            other => return Err(FormatterError::UnknownProperty(other.to_owned())),
         }
         Ok(())
     }
@@ -113,27 +113,27 @@ impl Formatter {
             (self.offset, format!("Offset:{}", record.offset)),
             (self.epoch, format!("Epoch:{}", record.leader_epoch)),
         ];
-        parts.extend(numbers.into_iter().filter(|(asked, _)| *asked).map(|(_, text)| text.into_bytes()));
+        parts.extend(numbers.into_iter().filter(|(enabled, _)| *enabled).map(|(_, text)| text.into_bytes()));
         if self.headers {
             parts.push(self.headers(&record.headers));
         }
-        for (asked, bytes, decoder) in [
-            (self.key, record.key.as_deref(), self.key_decoder),
-            (self.value, record.value.as_deref(), self.value_decoder),
+        for (enabled, bytes, deserializer) in [
+            (self.key, record.key.as_deref(), self.key_deserializer),
+            (self.value, record.value.as_deref(), self.value_deserializer),
         ] {
-            if asked {
-                parts.push(self.decode(bytes, decoder));
+            if enabled {
+                parts.push(self.deserialize(bytes, deserializer));
             }
         }
         out.write_all(&parts.join(&self.key_separator[..]))?;
         out.write_all(&self.line_separator)
     }
 
-    fn headers(&self, headers: &[Header]) -> Vec<u8> {
+    fn headers(&self, headers: &[RecordHeader]) -> Vec<u8> {
         if headers.is_empty() {
             return b"NO_HEADERS".to_vec();
         }
-        let header = |header: &Header| {
+        let header = |header: &RecordHeader| {
             let value = header.value.as_deref().unwrap_or(&self.null_literal);
             [header.key.as_bytes(), b":", value].concat()
         };
@@ -141,30 +141,30 @@ impl Formatter {
     }
 
     /// Bytes of another length than their kind has are printed as they are.
-    fn decode(&self, bytes: Option<&[u8]>, decoder: Decoder) -> Vec<u8> {
+    fn deserialize(&self, bytes: Option<&[u8]>, deserializer: Deserializer) -> Vec<u8> {
         let Some(bytes) = bytes else { return self.null_literal.clone() };
-        let number = match decoder {
-            Decoder::Text => None,
-            Decoder::Short => bytes.try_into().ok().map(|bytes| i16::from_be_bytes(bytes).to_string()),
-            Decoder::Integer => bytes.try_into().ok().map(|bytes| i32::from_be_bytes(bytes).to_string()),
-            Decoder::Long => bytes.try_into().ok().map(|bytes| i64::from_be_bytes(bytes).to_string()),
-            Decoder::Float => bytes.try_into().ok().map(|bytes| format!("{:?}", f32::from_be_bytes(bytes))),
-            Decoder::Double => bytes.try_into().ok().map(|bytes| format!("{:?}", f64::from_be_bytes(bytes))),
+        let number = match deserializer {
+            Deserializer::Text => None,
+            Deserializer::Short => bytes.try_into().ok().map(|bytes| i16::from_be_bytes(bytes).to_string()),
+            Deserializer::Integer => bytes.try_into().ok().map(|bytes| i32::from_be_bytes(bytes).to_string()),
+            Deserializer::Long => bytes.try_into().ok().map(|bytes| i64::from_be_bytes(bytes).to_string()),
+            Deserializer::Float => bytes.try_into().ok().map(|bytes| format!("{:?}", f32::from_be_bytes(bytes))),
+            Deserializer::Double => bytes.try_into().ok().map(|bytes| format!("{:?}", f64::from_be_bytes(bytes))),
         };
         number.map_or_else(|| bytes.to_vec(), String::into_bytes)
     }
 }
 
-fn decoder(class: &str) -> Result<Decoder, FormatError> {
+fn deserializer(class: &str) -> Result<Deserializer, FormatterError> {
     let name = class.trim().strip_prefix("org.apache.kafka.common.serialization.").unwrap_or(class.trim());
     match name {
-        "StringDeserializer" | "ByteArrayDeserializer" => Ok(Decoder::Text),
-        "ShortDeserializer" => Ok(Decoder::Short),
-        "IntegerDeserializer" => Ok(Decoder::Integer),
-        "LongDeserializer" => Ok(Decoder::Long),
-        "FloatDeserializer" => Ok(Decoder::Float),
-        "DoubleDeserializer" => Ok(Decoder::Double),
-        _ => Err(FormatError::NoDeserializer(class.to_owned())),
+        "StringDeserializer" | "ByteArrayDeserializer" => Ok(Deserializer::Text),
+        "ShortDeserializer" => Ok(Deserializer::Short),
+        "IntegerDeserializer" => Ok(Deserializer::Integer),
+        "LongDeserializer" => Ok(Deserializer::Long),
+        "FloatDeserializer" => Ok(Deserializer::Float),
+        "DoubleDeserializer" => Ok(Deserializer::Double),
+        _ => Err(FormatterError::UnsupportedDeserializer(class.to_owned())),
     }
 }
 
@@ -173,8 +173,8 @@ mod tests {
     use super::*;
     use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, WallMillis};
 
-    fn printed(properties: &[(&str, &str)], key: Option<&[u8]>, headers: Vec<Header>) -> String {
-        let mut formatter = Formatter::default();
+    fn printed(properties: &[(&str, &str)], key: Option<&[u8]>, headers: Vec<RecordHeader>) -> String {
+        let mut formatter = MessageFormatter::default();
         properties.iter().for_each(|(key, value)| formatter.set(key, value).expect("a property"));
         let record = ConsumerRecord {
             topic: "orders".into(),
@@ -194,27 +194,30 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_printed_as_kafkas_formatter_prints_it() {
-        let asked = ["timestamp", "partition", "offset", "epoch", "headers", "key"];
-        let keys: Vec<String> = asked.iter().map(|what| format!("print.{what}")).collect();
+    fn formatter_output_matches_default_message_formatter() {
+        let enabled = ["timestamp", "partition", "offset", "epoch", "headers", "key"];
+        let keys: Vec<String> = enabled.iter().map(|field| format!("print.{field}")).collect();
         let all: Vec<(&str, &str)> = keys.iter().map(|key| (key.as_str(), "true")).collect();
         assert_eq!(printed(&[], None, Vec::new()), "c\n");
         assert_eq!(
             printed(&all, Some(b"k3"), Vec::new()),
             "CreateTime:123\tPartition:1\tOffset:5\tEpoch:2\tNO_HEADERS\tk3\tc\n"
         );
-        let headers =
-            vec![Header { key: "a".into(), value: Some("1".into()) }, Header { key: "b".into(), value: None }];
-        let some = [("print.headers", "true"), ("print.key", "true"), ("null.literal", "-"), ("key.separator", "|")];
-        assert_eq!(printed(&some, None, headers), "a:1,b:-|-|c\n");
+        let headers = vec![
+            RecordHeader { key: "a".into(), value: Some("1".into()) },
+            RecordHeader { key: "b".into(), value: None },
+        ];
+        let properties =
+            [("print.headers", "true"), ("print.key", "true"), ("null.literal", "-"), ("key.separator", "|")];
+        assert_eq!(printed(&properties, None, headers), "a:1,b:-|-|c\n");
     }
 
     #[test]
-    fn numbers_are_decoded_if_they_are_some() {
+    fn formatter_deserializes_long_only_when_length_matches() {
         let long =
             [("print.key", "true"), ("key.deserializer", "org.apache.kafka.common.serialization.LongDeserializer")];
         assert_eq!(printed(&long, Some(&7i64.to_be_bytes()), Vec::new()), "7\tc\n");
         assert_eq!(printed(&long, Some(b"k"), Vec::new()), "k\tc\n");
-        assert!(Formatter::default().set("key.deserializer", "AvroDeserializer").is_err());
+        assert!(MessageFormatter::default().set("key.deserializer", "AvroDeserializer").is_err());
     }
 }

@@ -1,10 +1,10 @@
 //! `kafka-consumer-groups --describe`: offsets, members or states, in Kafka's columns.
 
-use super::{COLUMN, MISSING, chosen, failed, line, width};
+use super::{COLUMN_MIN, MISSING, client_error, column_width, format_row, selected_groups};
 use crate::{
-    consumer_groups::{ConsumerGroups, PartitionLag, by_topic},
-    kafka_tools::options::Options,
-    output::Failure,
+    consumer_groups::{ConsumerGroupService, PartitionLag, by_topic},
+    kafka_tools::options::ToolOptions,
+    output::CliError,
 };
 use client::{
     PartitionName,
@@ -12,27 +12,27 @@ use client::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) async fn run(groups: &ConsumerGroups, options: &Options) -> Result<(), Failure> {
-    let names = chosen(groups, options).await?;
+pub(super) async fn run(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<(), CliError> {
+    let names = selected_groups(groups, options).await?;
     let mut described = BTreeMap::new();
-    for (group, outcome) in groups.admin.describe_groups(&names).await {
-        described.insert(group, outcome.map_err(|error| failed(&error))?);
+    for (group, result) in groups.admin.describe_groups(&names).await {
+        described.insert(group, result.map_err(|error| client_error(&error))?);
     }
     let is_verbose = options.has("--verbose");
     if options.has("--members") {
         for (group, description) in &described {
-            warn(group, description);
+            print_state_notice(group, description);
             print!("{}", members(group, &description.members, description, is_verbose));
         }
     } else if options.has("--state") {
-        let cluster = groups.admin.describe_cluster().await.map_err(|error| failed(&error))?;
+        let cluster = groups.admin.describe_cluster().await.map_err(|error| client_error(&error))?;
         for (group, description) in &described {
-            warn(group, description);
+            print_state_notice(group, description);
             print!("{}", state(group, description, &cluster, is_verbose));
         }
     } else {
-        for (group, rows) in groups.lags(&described).await.map_err(|error| failed(&error))? {
-            warn(&group, &described[&group]);
+        for (group, rows) in groups.lags(&described).await.map_err(|error| client_error(&error))? {
+            print_state_notice(&group, &described[&group]);
             print!("{}", offsets(&group, &rows, is_verbose));
         }
     }
@@ -40,7 +40,7 @@ pub(super) async fn run(groups: &ConsumerGroups, options: &Options) -> Result<()
 }
 
 /// What is to be said of a group before it is shown (`shouldPrintMemberState`).
-fn warn(group: &str, description: &GroupDescription) {
+fn print_state_notice(group: &str, description: &GroupDescription) {
     match description.state {
         GroupState::Empty => eprintln!("\nConsumer group '{group}' has no active members."),
         GroupState::PreparingRebalance
@@ -51,23 +51,23 @@ fn warn(group: &str, description: &GroupDescription) {
     }
 }
 
-fn known<T: ToString>(value: Option<T>) -> String {
+fn or_missing<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| MISSING.to_owned(), |value| value.to_string())
 }
 
 /// Lines under a heading, each as wide as its column.
 fn table(headings: &[&str], widths: &[usize], rows: &[Vec<String>]) -> String {
-    let mut text = format!("\n{}\n", line(headings, widths));
+    let mut text = format!("\n{}\n", format_row(headings, widths));
     for row in rows {
         let cells: Vec<&str> = row.iter().map(String::as_str).collect();
-        text += &format!("{}\n", line(&cells, widths));
+        text += &format!("{}\n", format_row(&cells, widths));
     }
     text
 }
 
 /// The width of a column of some rows.
-fn column(rows: &[Vec<String>], at: usize, least: usize) -> usize {
-    width(rows.iter().map(|row| row[at].as_str()), least)
+fn width_of(rows: &[Vec<String>], at: usize, min: usize) -> usize {
+    column_width(rows.iter().map(|row| row[at].as_str()), min)
 }
 
 fn offsets(group: &str, rows: &[PartitionLag], is_verbose: bool) -> String {
@@ -82,28 +82,34 @@ fn offsets(group: &str, rows: &[PartitionLag], is_verbose: bool) -> String {
             let mut cells =
                 vec![group.to_owned(), row.partition.topic.to_string(), row.partition.partition.to_string()];
             if is_verbose {
-                cells.push(known(committed.and_then(|committed| committed.leader_epoch)));
+                cells.push(or_missing(committed.and_then(|committed| committed.leader_epoch)));
             }
             cells.extend([
-                known(committed.map(|committed| committed.offset)),
-                known(row.log_end),
-                known(row.lag()),
-                known(member.map(|member| &member.member_id)),
-                known(member.map(|member| &member.client_host)),
-                known(member.map(|member| &member.client_id)),
+                or_missing(committed.map(|committed| committed.offset)),
+                or_missing(row.log_end),
+                or_missing(row.lag()),
+                or_missing(member.map(|member| &member.member_id)),
+                or_missing(member.map(|member| &member.client_host)),
+                or_missing(member.map(|member| &member.client_id)),
             ]);
             cells
         })
         .collect();
     let mut headings = vec!["GROUP", "TOPIC", "PARTITION"];
-    let mut widths = vec![column(&rows, 0, COLUMN), column(&rows, 1, COLUMN), 10];
+    let mut widths = vec![width_of(&rows, 0, COLUMN_MIN), width_of(&rows, 1, COLUMN_MIN), 10];
     if is_verbose {
         headings.push("LEADER-EPOCH");
-        widths.push(COLUMN);
+        widths.push(COLUMN_MIN);
     }
     let at = headings.len() + 3;
     headings.extend(["CURRENT-OFFSET", "LOG-END-OFFSET", "LAG", "CONSUMER-ID", "HOST", "CLIENT-ID"]);
-    widths.extend([COLUMN, COLUMN, COLUMN, column(&rows, at, COLUMN), column(&rows, at + 1, COLUMN)]);
+    widths.extend([
+        COLUMN_MIN,
+        COLUMN_MIN,
+        COLUMN_MIN,
+        width_of(&rows, at, COLUMN_MIN),
+        width_of(&rows, at + 1, COLUMN_MIN),
+    ]);
     table(&headings, &widths, &rows)
 }
 
@@ -117,10 +123,10 @@ fn assignment(partitions: &BTreeSet<PartitionName>) -> String {
     if topics.is_empty() { MISSING.to_owned() } else { topics.join(";") }
 }
 
-fn members(group: &str, members: &[MemberDescription], of: &GroupDescription, is_verbose: bool) -> String {
+fn members(group: &str, members: &[MemberDescription], description: &GroupDescription, is_verbose: bool) -> String {
     let has_instances = members.iter().any(|member| member.instance_id.is_some());
-    let speaks = |upgraded| members.iter().any(|member| member.is_upgraded == Some(upgraded));
-    let is_migrating = speaks(true) && speaks(false);
+    let has_upgraded = |upgraded| members.iter().any(|member| member.is_upgraded == Some(upgraded));
+    let is_migrating = has_upgraded(true) && has_upgraded(false);
     let rows: Vec<Vec<String>> = members
         .iter()
         .map(|member| {
@@ -130,12 +136,12 @@ fn members(group: &str, members: &[MemberDescription], of: &GroupDescription, is
             cells.push(member.assignment.len().to_string());
             if is_verbose {
                 cells.extend([
-                    known(member.member_epoch),
+                    or_missing(member.member_epoch),
                     assignment(&member.assignment),
-                    known(of.target_epoch),
-                    member.target.as_ref().map_or_else(|| MISSING.to_owned(), assignment),
+                    or_missing(description.target_assignment_epoch),
+                    member.target_assignment.as_ref().map_or_else(|| MISSING.to_owned(), assignment),
                 ]);
-                cells.extend(is_migrating.then(|| known(member.is_upgraded)));
+                cells.extend(is_migrating.then(|| or_missing(member.is_upgraded)));
             }
             cells
         })
@@ -147,31 +153,31 @@ fn members(group: &str, members: &[MemberDescription], of: &GroupDescription, is
         headings.extend(["CURRENT-EPOCH", "CURRENT-ASSIGNMENT", "TARGET-EPOCH", "TARGET-ASSIGNMENT"]);
         headings.extend(is_migrating.then_some("UPGRADED"));
     }
-    let least = |heading: &str| match heading {
+    let min = |heading: &str| match heading {
         "GROUP-INSTANCE-ID" => 17,
         "CURRENT-ASSIGNMENT" | "TARGET-ASSIGNMENT" => 20,
         "UPGRADED" => 0,
-        _ => COLUMN,
+        _ => COLUMN_MIN,
     };
     let widths: Vec<usize> =
-        headings.iter().enumerate().map(|(at, heading)| column(&rows, at, least(heading))).collect();
+        headings.iter().enumerate().map(|(at, heading)| width_of(&rows, at, min(heading))).collect();
     table(&headings, &widths, &rows)
 }
 
-fn state(group: &str, of: &GroupDescription, cluster: &ClusterDescription, is_verbose: bool) -> String {
-    let broker = cluster.brokers.iter().find(|broker| broker.broker_id == of.coordinator);
+fn state(group: &str, description: &GroupDescription, cluster: &ClusterDescription, is_verbose: bool) -> String {
+    let broker = cluster.brokers.iter().find(|broker| broker.broker_id == description.coordinator);
     let address = broker.map_or_else(|| MISSING.to_owned(), |broker| format!("{}:{}", broker.host, broker.port));
-    let coordinator = format!("{address}  ({})", of.coordinator);
-    let assignor = if of.assignor.is_empty() { MISSING } else { &of.assignor };
-    let mut row = vec![group.to_owned(), coordinator, assignor.to_owned(), of.state.to_string()];
+    let coordinator = format!("{address}  ({})", description.coordinator);
+    let assignor = if description.assignor.is_empty() { MISSING } else { &description.assignor };
+    let mut row = vec![group.to_owned(), coordinator, assignor.to_owned(), description.state.to_string()];
     let mut headings = vec!["GROUP", "COORDINATOR (ID)", "ASSIGNMENT-STRATEGY", "STATE"];
-    let mut widths = vec![width([group], COLUMN), width([row[1].as_str()], 25), 20, 20];
+    let mut widths = vec![column_width([group], COLUMN_MIN), column_width([row[1].as_str()], 25), 20, 20];
     if is_verbose {
-        row.extend([known(of.group_epoch), known(of.target_epoch)]);
+        row.extend([or_missing(description.group_epoch), or_missing(description.target_assignment_epoch)]);
         headings.extend(["GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH"]);
-        widths.extend([COLUMN, 25]);
+        widths.extend([COLUMN_MIN, 25]);
     }
-    row.push(of.members.len().to_string());
+    row.push(description.members.len().to_string());
     headings.push("#MEMBERS");
     table(&headings, &widths, &[row])
 }
@@ -193,7 +199,7 @@ mod tests {
             client_id: "gregor".to_owned(),
             client_host: "/127.0.0.1".to_owned(),
             assignment: [orders(0), orders(1)].into(),
-            target: None,
+            target_assignment: None,
             member_epoch: None,
             is_upgraded: None,
         }
@@ -206,13 +212,13 @@ mod tests {
             assignor: "range".to_owned(),
             coordinator: BrokerId(1),
             group_epoch: None,
-            target_epoch: None,
+            target_assignment_epoch: None,
             members: vec![member()],
         }
     }
 
     #[test]
-    fn offsets_stand_in_kafkas_columns() {
+    fn offsets_table_matches_kafka_layout() {
         let committed =
             OffsetAndMetadata { offset: Offset(3), leader_epoch: Some(LeaderEpoch(4)), metadata: String::new() };
         let rows = [
@@ -236,14 +242,14 @@ mod tests {
     }
 
     #[test]
-    fn members_are_told_apart_where_they_go_over() {
+    fn members_table_shows_upgraded_column_during_online_migration() {
         let plain = members("billing", &[member()], &group(), true);
         assert!(plain.contains("CURRENT-EPOCH   CURRENT-ASSIGNMENT   TARGET-EPOCH    TARGET-ASSIGNMENT"), "{plain}");
         assert!(plain.contains(" -               orders:0,1           -               -"), "{plain}");
         assert!(!plain.contains("UPGRADED") && !plain.contains("GROUP-INSTANCE-ID"), "{plain}");
         let upgraded = MemberDescription { is_upgraded: Some(true), instance_id: Some("one".to_owned()), ..member() };
-        let old = MemberDescription { is_upgraded: Some(false), ..member() };
-        let both = members("billing", &[old, upgraded], &group(), true);
+        let classic = MemberDescription { is_upgraded: Some(false), ..member() };
+        let both = members("billing", &[classic, upgraded], &group(), true);
         assert!(both.contains("UPGRADED") && both.contains("GROUP-INSTANCE-ID"), "{both}");
     }
 }

@@ -1,10 +1,13 @@
 //! `kafka-consumer-groups --reset-offsets`.
 
-use super::{COLUMN, broken, chosen, failed, line, topics, width};
+use super::{COLUMN_MIN, client_error, column_width, command_error, format_row, selected_groups, topics};
 use crate::{
-    consumer_groups::{ConsumerGroups, Correction, Goal, Reset, ResetError, Scope, moment, parse_plan},
-    kafka_tools::{options::Options, words},
-    output::Failure,
+    consumer_groups::{
+        ConsumerGroupService, OffsetAdjustment, PartitionReset, ResetError, ResetScope, ResetTarget, iso8601,
+        parse_plan,
+    },
+    kafka_tools::{broker_message, options::ToolOptions},
+    output::CliError,
     properties,
 };
 use protocol::ids::{Offset, WallMillis};
@@ -12,7 +15,7 @@ use runtime::time;
 use std::path::Path;
 
 /// Where a group can be put.
-const GOALS: [&str; 8] = [
+const TARGET_OPTIONS: [&str; 8] = [
     "--to-offset",
     "--to-datetime",
     "--by-duration",
@@ -25,31 +28,31 @@ const GOALS: [&str; 8] = [
 const NO_EXECUTE: &str = "WARN: No action will be performed as the --execute option is missing. You should add the --dry-run option explicitly if \
      you are scripting this command and want to keep the current default behavior without prompting.";
 /// A CSV field that is longer stands in quotes, as Kafka's writer has it.
-const BARE_MAX: usize = 24;
+const UNQUOTED_LEN_MAX: usize = 24;
 
-pub(super) async fn run(groups: &ConsumerGroups, options: &Options) -> Result<(), Failure> {
-    let (scope, asked) = (scope(options)?, asked(options)?);
+pub(super) async fn run(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<(), CliError> {
+    let (scope, option) = (scope(options)?, target_option(options)?);
     if options.has("--dry-run") && options.has("--execute") {
-        return Err(Failure::new("Option [reset-offsets] only accepts one of [execute] and [dry-run]"));
+        return Err(CliError::new("Option [reset-offsets] only accepts one of [execute] and [dry-run]"));
     }
     if !options.has("--dry-run") && !options.has("--execute") {
         eprintln!("{NO_EXECUTE}");
     }
-    let (mut resets, mut refusals) = (Vec::new(), Vec::new());
-    for group in chosen(groups, options).await? {
-        let goal = goal(options, asked, &group)?;
-        if matches!(&goal, Goal::Plan(plan) if plan.is_empty()) {
-            refusals.push(format!("\nError: No reset plan for group {group} found."));
+    let (mut resets, mut errors) = (Vec::new(), Vec::new());
+    for group in selected_groups(groups, options).await? {
+        let target = target(options, option, &group)?;
+        if matches!(&target, ResetTarget::Plan(plan) if plan.is_empty()) {
+            errors.push(format!("\nError: No reset plan for group {group} found."));
             continue;
         }
-        match reset(groups, &group, &scope, &goal, options.has("--execute")).await {
+        match reset(groups, &group, &scope, &target, options.has("--execute")).await {
             Ok(plan) => resets.push((group, plan)),
-            Err(ResetError::HasMembers { group, state }) => refusals.push(format!(
+            Err(ResetError::HasMembers { group, state }) => errors.push(format!(
                 "\nError: Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
             )),
             Err(error) => {
                 // The groups before this one are reset, and the table must show them.
-                refusals.push(refused(&error).what);
+                errors.push(reset_error(&error).message);
                 break;
             }
         }
@@ -59,133 +62,140 @@ pub(super) async fn run(groups: &ConsumerGroups, options: &Options) -> Result<()
         true => println!("{}", csv(&resets, is_single)),
         false => print!("{}", table(&resets)),
     }
-    let last = refusals.pop();
-    refusals.iter().for_each(|refusal| eprintln!("{refusal}"));
-    last.map_or(Ok(()), |refusal| Err(Failure::new(refusal)))
+    let last = errors.pop();
+    errors.iter().for_each(|message| eprintln!("{message}"));
+    last.map_or(Ok(()), |message| Err(CliError::new(message)))
 }
 
 async fn reset(
-    groups: &ConsumerGroups,
+    groups: &ConsumerGroupService,
     group: &str,
-    scope: &Scope,
-    goal: &Goal,
+    scope: &ResetScope,
+    target: &ResetTarget,
     is_executed: bool,
-) -> Result<Vec<Reset>, ResetError> {
+) -> Result<Vec<PartitionReset>, ResetError> {
     groups.check_empty(group).await?;
-    let plan = match groups.plan(group, scope, goal).await {
+    let plan = match groups.plan(group, scope, target).await {
         // Nothing is what all that it has committed comes to.
-        Err(ResetError::NothingCommitted(_)) => Vec::new(),
+        Err(ResetError::NoCommittedOffsets(_)) => Vec::new(),
         planned => planned?,
     };
-    plan.iter().for_each(warn);
+    plan.iter().for_each(print_warning);
     if is_executed {
-        groups.carry_out(group, &plan).await?;
+        groups.commit_plan(group, &plan).await?;
     }
     Ok(plan)
 }
 
-fn scope(options: &Options) -> Result<Scope, Failure> {
+fn scope(options: &ToolOptions) -> Result<ResetScope, CliError> {
     match (options.has("--all-topics"), options.has("--topic"), options.has("--from-file")) {
-        (.., true) => Ok(Scope::Plan),
-        (true, ..) => Ok(Scope::Committed),
-        (_, true, _) => Ok(Scope::Topics(topics(options)?)),
-        _ => Err(Failure::new("One of the reset scopes should be defined: --all-topics, --topic.")),
+        (.., true) => Ok(ResetScope::Plan),
+        (true, ..) => Ok(ResetScope::Committed),
+        (_, true, _) => Ok(ResetScope::Topics(topics(options)?)),
+        _ => Err(CliError::new("One of the reset scopes should be defined: --all-topics, --topic.")),
     }
 }
 
 /// The one goal that is asked for.
-fn asked(options: &Options) -> Result<&'static str, Failure> {
-    let asked: Vec<&str> = GOALS.into_iter().filter(|goal| options.has(goal)).collect();
+fn target_option(options: &ToolOptions) -> Result<&'static str, CliError> {
+    let target_option: Vec<&str> = TARGET_OPTIONS.into_iter().filter(|target| options.has(target)).collect();
     let bare = |name: &str| name.trim_start_matches('-').to_owned();
-    match asked[..] {
-        [goal] => Ok(goal),
+    match target_option[..] {
+        [target] => Ok(target),
         [one, other, ..] => {
-            Err(Failure::new(format!("Option \"[{}]\" can't be used with option \"[{}]\"", bare(one), bare(other))))
+            Err(CliError::new(format!("Option \"[{}]\" can't be used with option \"[{}]\"", bare(one), bare(other))))
         }
         [] => {
-            let goals: Vec<String> = GOALS.iter().map(|goal| format!("[{}]", bare(goal))).collect();
-            let goals = goals.join(", ");
-            Err(Failure::new(format!("Option '[reset-offsets]' requires one of the following scenarios: {goals}")))
+            let names: Vec<String> = TARGET_OPTIONS.iter().map(|target| format!("[{}]", bare(target))).collect();
+            let names = names.join(", ");
+            Err(CliError::new(format!("Option '[reset-offsets]' requires one of the following scenarios: {names}")))
         }
     }
 }
 
-fn goal(options: &Options, asked: &str, group: &str) -> Result<Goal, Failure> {
-    let value = options.get(asked).unwrap_or_default();
-    Ok(match asked {
-        "--to-offset" => Goal::Offset(Offset(options.number("--to-offset")?.unwrap_or_default())),
-        "--shift-by" => Goal::Shift(options.number("--shift-by")?.unwrap_or_default()),
-        "--to-datetime" => Goal::Time(moment::time(value).map_err(|wrong| broken(&wrong))?),
+fn target(options: &ToolOptions, option: &str, group: &str) -> Result<ResetTarget, CliError> {
+    let value = options.get(option).unwrap_or_default();
+    Ok(match option {
+        "--to-offset" => ResetTarget::Offset(Offset(options.number("--to-offset")?.unwrap_or_default())),
+        "--shift-by" => ResetTarget::Shift(options.number("--shift-by")?.unwrap_or_default()),
+        "--to-datetime" => ResetTarget::Time(iso8601::time(value).map_err(|error| command_error(&error))?),
         "--by-duration" => {
-            let ms = moment::duration_ms(value).map_err(|wrong| broken(&wrong))?;
-            Goal::Time(WallMillis(time::wall_now().saturating_sub(ms).max(0)))
+            let ms = iso8601::duration_ms(value).map_err(|error| command_error(&error))?;
+            ResetTarget::Time(WallMillis(time::wall_now().saturating_sub(ms).max(0)))
         }
-        "--to-earliest" => Goal::Earliest,
-        "--to-latest" => Goal::Latest,
-        "--to-current" => Goal::Current,
+        "--to-earliest" => ResetTarget::Earliest,
+        "--to-latest" => ResetTarget::Latest,
+        "--to-current" => ResetTarget::Current,
         _ => {
             let text = properties::read_text(Path::new(value))?;
             if options.all("--group").count() != 1 && text.lines().any(|line| line.split(',').count() == 3) {
-                return Err(broken(&format!("{value}: a plan for several groups needs GROUP,TOPIC,PARTITION,OFFSET")));
+                return Err(command_error(&format!(
+                    "{value}: a plan for several groups needs GROUP,TOPIC,PARTITION,OFFSET"
+                )));
             }
-            Goal::Plan(parse_plan(&text, group).map_err(|wrong| broken(&format!("{value}: {wrong}")))?)
+            ResetTarget::Plan(parse_plan(&text, group).map_err(|error| command_error(&format!("{value}: {error}")))?)
         }
     })
 }
 
-fn refused(error: &ResetError) -> Failure {
+fn reset_error(error: &ResetError) -> CliError {
     let listed =
         |partitions: &[client::PartitionName]| partitions.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     match error {
-        ResetError::NoPartitions(absent) => broken(&format!("The partitions \"{}\" do not exist", listed(absent))),
-        ResetError::NoLeaders(led) => broken(&format!("The partitions \"{}\" have no leader", listed(led))),
-        ResetError::NotShiftable(partition) => {
-            broken(&format!("Cannot shift offset for partition {partition} since there is no current committed offset"))
+        ResetError::UnknownPartitions(absent) => {
+            command_error(&format!("The partitions \"{}\" do not exist", listed(absent)))
         }
-        ResetError::Refused { error, .. } => broken(&words(error)),
-        ResetError::Client(error) => failed(error),
-        ResetError::HasMembers { .. } | ResetError::NoTopic(_) | ResetError::NothingCommitted(_) => {
-            broken(&error.to_string())
+        ResetError::NoLeaders(leaderless) => {
+            command_error(&format!("The partitions \"{}\" have no leader", listed(leaderless)))
+        }
+        ResetError::NoOffsetToShift(partition) => command_error(&format!(
+            "Cannot shift offset for partition {partition} since there is no current committed offset"
+        )),
+        ResetError::CommitRejected { error, .. } => command_error(&broker_message(error)),
+        ResetError::Client(error) => client_error(error),
+        ResetError::HasMembers { .. } | ResetError::UnknownTopic(_) | ResetError::NoCommittedOffsets(_) => {
+            command_error(&error.to_string())
         }
     }
 }
 
 /// What is said where an offset is another one than was asked for.
-fn warn(reset: &Reset) {
-    let (partition, to) = (&reset.partition, reset.to);
-    match reset.correction {
-        Some(Correction::AboveEnd { asked }) => eprintln!(
-            "WARN New offset ({asked}) is higher than latest offset for topic partition {partition}. Value will be set to {to}."
+fn print_warning(reset: &PartitionReset) {
+    let (partition, to) = (&reset.partition, reset.new_offset);
+    match reset.adjustment {
+        Some(OffsetAdjustment::AboveEnd { requested }) => eprintln!(
+            "WARN New offset ({requested}) is higher than latest offset for topic partition {partition}. Value will be set to {to}."
         ),
-        Some(Correction::BelowStart { asked }) => eprintln!(
-            "WARN New offset ({asked}) is lower than earliest offset for topic partition {partition}. Value will be set to {to}."
+        Some(OffsetAdjustment::BelowStart { requested }) => eprintln!(
+            "WARN New offset ({requested}) is lower than earliest offset for topic partition {partition}. Value will be set to {to}."
         ),
-        Some(Correction::NothingSoLate) => println!(
+        Some(OffsetAdjustment::NoRecordAfterTime) => println!(
             "\nWarn: Partition {} from topic {} is empty. Falling back to latest known offset.",
             partition.partition, partition.topic
         ),
-        Some(Correction::NothingCommitted) | None => {}
+        Some(OffsetAdjustment::NoCommittedOffset) | None => {}
     }
 }
 
-fn table(resets: &[(String, Vec<Reset>)]) -> String {
-    let of_topics = resets.iter().flat_map(|(_, plan)| plan.iter().map(|reset| &*reset.partition.topic));
-    let widths = [width(resets.iter().map(|(group, _)| &**group), COLUMN), width(of_topics, COLUMN), 10];
+fn table(resets: &[(String, Vec<PartitionReset>)]) -> String {
+    let topic_names = resets.iter().flat_map(|(_, plan)| plan.iter().map(|reset| &*reset.partition.topic));
+    let widths =
+        [column_width(resets.iter().map(|(group, _)| &**group), COLUMN_MIN), column_width(topic_names, COLUMN_MIN), 10];
     let mut text = match resets.is_empty() {
         true => String::new(),
-        false => format!("\n{}", line(&["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"], &widths)),
+        false => format!("\n{}", format_row(&["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"], &widths)),
     };
     for (group, plan) in resets {
         for reset in plan {
-            let (index, to) = (reset.partition.partition.to_string(), reset.to.to_string());
-            text += &format!("\n{}", line(&[group, &reset.partition.topic, &index, &to], &widths));
+            let (index, to) = (reset.partition.partition.to_string(), reset.new_offset.to_string());
+            text += &format!("\n{}", format_row(&[group, &reset.partition.topic, &index, &to], &widths));
         }
     }
     text + "\n"
 }
 
-fn csv(resets: &[(String, Vec<Reset>)], is_single: bool) -> String {
-    let field = |text: &str| match text.len() > BARE_MAX || text.chars().any(|symbol| symbol <= ',') {
+fn csv(resets: &[(String, Vec<PartitionReset>)], is_single: bool) -> String {
+    let field = |text: &str| match text.len() > UNQUOTED_LEN_MAX || text.chars().any(|symbol| symbol <= ',') {
         true => format!("\"{}\"", text.replace('"', "\"\"")),
         false => text.to_owned(),
     };
@@ -195,7 +205,7 @@ fn csv(resets: &[(String, Vec<Reset>)], is_single: bool) -> String {
             if !is_single {
                 text += &format!("{},", field(group));
             }
-            text += &format!("{},{},{}\n", field(&reset.partition.topic), reset.partition.partition, reset.to);
+            text += &format!("{},{},{}\n", field(&reset.partition.topic), reset.partition.partition, reset.new_offset);
         }
     }
     text
@@ -207,13 +217,16 @@ mod tests {
     use client::PartitionName;
     use protocol::ids::PartitionIndex;
 
-    fn resets(group: &str, topic: &str) -> Vec<(String, Vec<Reset>)> {
+    fn resets(group: &str, topic: &str) -> Vec<(String, Vec<PartitionReset>)> {
         let partition = PartitionName::new(topic, PartitionIndex(1));
-        vec![(group.to_owned(), vec![Reset { partition, current: None, to: Offset(7), correction: None }])]
+        vec![(
+            group.to_owned(),
+            vec![PartitionReset { partition, current: None, new_offset: Offset(7), adjustment: None }],
+        )]
     }
 
     #[test]
-    fn what_is_exported_is_read_again() {
+    fn exported_csv_parses_as_reset_plan() {
         for (group, topic, line) in [
             ("billing", "orders", "orders,1,7\n"),
             ("billing", "orders.of.all.our.customers", "\"orders.of.all.our.customers\",1,7\n"),
@@ -229,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reset_stands_in_kafkas_columns() {
+    fn reset_table_matches_kafka_layout() {
         assert_eq!(
             table(&resets("billing", "orders")),
             "\nGROUP           TOPIC           PARTITION  NEW-OFFSET\nbilling         orders          1          7\n"

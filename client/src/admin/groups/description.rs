@@ -124,17 +124,17 @@ pub struct GroupListing {
 
 impl GroupListing {
     pub(super) fn from_wire(group: &ListedGroup) -> Self {
-        let given = |name: &StrBytes| (!name.is_empty()).then(|| name.to_string());
+        let non_empty = |name: &StrBytes| (!name.is_empty()).then(|| name.to_string());
         Self {
             group_id: group.group_id.to_string(),
             protocol_type: group.protocol_type.to_string(),
-            state: given(&group.group_state).map(|name| GroupState::from_name(&name)),
-            group_type: given(&group.group_type).map(|name| GroupType::from_name(&name)),
+            state: non_empty(&group.group_state).map(|name| GroupState::from_name(&name)),
+            group_type: non_empty(&group.group_type).map(|name| GroupType::from_name(&name)),
         }
     }
 
     /// Whether it is a group of consumers, or has nothing but offsets (as `ListGroupsOptions.forConsumerGroups`).
-    pub fn is_of_consumers(&self) -> bool {
+    pub fn is_consumer_group(&self) -> bool {
         matches!(self.group_type, None | Some(GroupType::Classic | GroupType::Consumer))
             && (self.protocol_type.is_empty() || self.protocol_type == PROTOCOL_TYPE)
     }
@@ -146,7 +146,7 @@ pub struct GroupEpoch(pub i32);
 
 /// The group epoch of the share that a member of a consumer group has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct MemberEpoch(pub i32);
+pub struct DescribedMemberEpoch(pub i32);
 
 impl fmt::Display for GroupEpoch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -154,7 +154,7 @@ impl fmt::Display for GroupEpoch {
     }
 }
 
-impl fmt::Display for MemberEpoch {
+impl fmt::Display for DescribedMemberEpoch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
@@ -174,7 +174,7 @@ pub struct GroupDescription {
     /// Of a consumer group: what its members want now.
     pub group_epoch: Option<GroupEpoch>,
     /// Of a consumer group: what the shares were made up for.
-    pub target_epoch: Option<GroupEpoch>,
+    pub target_assignment_epoch: Option<GroupEpoch>,
     /// Who is in it, by id.
     pub members: Vec<MemberDescription>,
 }
@@ -193,9 +193,9 @@ pub struct MemberDescription {
     /// What it has. Nothing during a rebalance of a classic group, and of members that are no consumers.
     pub assignment: BTreeSet<PartitionName>,
     /// Of a consumer group: what it is to have.
-    pub target: Option<BTreeSet<PartitionName>>,
+    pub target_assignment: Option<BTreeSet<PartitionName>>,
     /// Of a consumer group: which share it has.
-    pub member_epoch: Option<MemberEpoch>,
+    pub member_epoch: Option<DescribedMemberEpoch>,
     /// Of a consumer group: whether it speaks the group's protocol, or still the classic one; nothing where that is not told.
     pub is_upgraded: Option<bool>,
 }
@@ -214,18 +214,18 @@ impl GroupDescription {
         if state == GroupState::Dead {
             return Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, message: None });
         }
-        let is_of_consumers = group.protocol_type.as_str() == PROTOCOL_TYPE;
+        let is_consumer_group = group.protocol_type.as_str() == PROTOCOL_TYPE;
         let members = group.members.iter().map(|member| MemberDescription {
             member_id: MemberId::from(member.member_id.as_str()),
             instance_id: member.group_instance_id.as_ref().map(ToString::to_string),
             client_id: member.client_id.to_string(),
             client_host: member.client_host.to_string(),
             // What a leader gave its followers is nobody's to check but theirs.
-            assignment: match is_of_consumers {
+            assignment: match is_consumer_group {
                 true => decode_assignment(&member.member_assignment).unwrap_or_default(),
                 false => BTreeSet::new(),
             },
-            target: None,
+            target_assignment: None,
             member_epoch: None,
             is_upgraded: None,
         });
@@ -237,7 +237,7 @@ impl GroupDescription {
             assignor: group.protocol_data.to_string(),
             coordinator,
             group_epoch: None,
-            target_epoch: None,
+            target_assignment_epoch: None,
             members,
         })
     }
@@ -257,8 +257,8 @@ impl GroupDescription {
             client_id: member.client_id.to_string(),
             client_host: member.client_host.to_string(),
             assignment: partitions(&member.assignment),
-            target: Some(partitions(&member.target_assignment)),
-            member_epoch: Some(MemberEpoch(member.member_epoch)),
+            target_assignment: Some(partitions(&member.target_assignment)),
+            member_epoch: Some(DescribedMemberEpoch(member.member_epoch)),
             is_upgraded: match member.member_type {
                 0 => Some(false),
                 1 => Some(true),
@@ -273,7 +273,7 @@ impl GroupDescription {
             assignor: group.assignor_name.to_string(),
             coordinator,
             group_epoch: Some(GroupEpoch(group.group_epoch)),
-            target_epoch: Some(GroupEpoch(group.assignment_epoch)),
+            target_assignment_epoch: Some(GroupEpoch(group.assignment_epoch)),
             members,
         })
     }
@@ -293,7 +293,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_read_whatever_their_case() {
+    fn state_and_type_names_parse_case_insensitively() {
         for state in GroupState::known() {
             assert_eq!(GroupState::from_name(&state.to_string().to_lowercase()), state);
         }
@@ -303,16 +303,16 @@ mod tests {
     }
 
     #[test]
-    fn groups_of_others_are_told_apart() {
+    fn listing_distinguishes_consumer_groups_from_connect_and_share_groups() {
         let group = |protocol_type: &str, group_type: Option<GroupType>| GroupListing {
             group_id: "g".to_owned(),
             protocol_type: protocol_type.to_owned(),
             state: None,
             group_type,
         };
-        assert!(group("consumer", None).is_of_consumers());
-        assert!(group("", Some(GroupType::Classic)).is_of_consumers());
-        assert!(!group("connect", Some(GroupType::Classic)).is_of_consumers());
-        assert!(!group("share", Some(GroupType::from_name("Share"))).is_of_consumers());
+        assert!(group("consumer", None).is_consumer_group());
+        assert!(group("", Some(GroupType::Classic)).is_consumer_group());
+        assert!(!group("connect", Some(GroupType::Classic)).is_consumer_group());
+        assert!(!group("share", Some(GroupType::from_name("Share"))).is_consumer_group());
     }
 }

@@ -1,10 +1,10 @@
 //! How far groups have come: what they have committed, and how an administrator changes and forgets that.
 
-use super::{Outcomes, Question, is_of_coordinator, text};
+use super::{AdminApiHandler, AdminResults, is_coordinator_error, text};
 use crate::PartitionName;
 use crate::admin::Admin;
 use crate::consumer::OffsetAndMetadata;
-use crate::consumer::group::committing::Offsets;
+use crate::consumer::group::offset_commit::OffsetMap;
 use crate::error::ClientError;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex};
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -18,14 +18,14 @@ use runtime::time;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The last versions of OffsetCommit and OffsetFetch that name topics by name.
-const NAMES_UNTIL: i16 = 9;
+const TOPIC_NAMES_UNTIL: i16 = 9;
 /// The first version of OffsetFetch that asks for several groups at once (KIP-709).
-const SEVERAL_FROM: i16 = 8;
+const BATCHED_FROM: i16 = 8;
 /// Who commits for a group without being in it: a generation that is none, and a member without a name.
 const NO_GENERATION: i32 = -1;
 
 /// What became of each of several partitions.
-pub type PartitionOutcomes = BTreeMap<PartitionName, Result<(), ClientError>>;
+pub type PartitionResults = BTreeMap<PartitionName, Result<(), ClientError>>;
 
 impl Admin {
     /// What groups have committed, of all their partitions (OffsetFetch, KIP-709). A group that is not there has committed
@@ -33,8 +33,8 @@ impl Admin {
     ///
     /// # Errors
     /// Each group has an outcome of its own.
-    pub async fn group_offsets(&self, groups: &BTreeSet<String>) -> Outcomes<Offsets> {
-        self.ask_coordinators(&Committed, groups, time::now() + self.timeout).await
+    pub async fn list_group_offsets(&self, groups: &BTreeSet<String>) -> AdminResults<OffsetMap> {
+        self.call_coordinators(&ListGroupOffsetsHandler, groups, time::now() + self.timeout).await
     }
 
     /// Puts a group where it is to go on (OffsetCommit by nobody, as `Admin.alterConsumerGroupOffsets`); a group that is not
@@ -43,8 +43,8 @@ impl Admin {
     /// # Errors
     /// When the coordinator refuses as a whole, or nobody answers. What it says against one partition is that partition's
     /// outcome: `UNKNOWN_MEMBER_ID` for each, while there are members.
-    pub async fn alter_group_offsets(&self, group: &str, offsets: &Offsets) -> Result<PartitionOutcomes, ClientError> {
-        self.ask_about_one(&Alter { offsets }, group).await
+    pub async fn alter_group_offsets(&self, group: &str, offsets: &OffsetMap) -> Result<PartitionResults, ClientError> {
+        self.call_for_group(&AlterGroupOffsetsHandler { offsets }, group).await
     }
 
     /// Forgets what a group has committed of partitions (OffsetDelete, KIP-496). Of a group with members, only of topics that
@@ -57,28 +57,28 @@ impl Admin {
         &self,
         group: &str,
         partitions: &BTreeSet<PartitionName>,
-    ) -> Result<PartitionOutcomes, ClientError> {
-        self.ask_about_one(&Forget { partitions }, group).await
+    ) -> Result<PartitionResults, ClientError> {
+        self.call_for_group(&DeleteGroupOffsetsHandler { partitions }, group).await
     }
 
-    async fn ask_about_one<Q: Question>(&self, question: &Q, group: &str) -> Result<Q::Answer, ClientError> {
+    async fn call_for_group<Q: AdminApiHandler>(&self, handler: &Q, group: &str) -> Result<Q::Output, ClientError> {
         let deadline = time::now() + self.timeout;
-        let mut outcomes = self.ask_coordinators(question, &BTreeSet::from([group.to_owned()]), deadline).await;
-        outcomes.remove(group).expect("every group that was asked about has an outcome")
+        let mut results = self.call_coordinators(handler, &BTreeSet::from([group.to_owned()]), deadline).await;
+        results.remove(group).expect("every group that was asked about has an outcome")
     }
 }
 
-struct Committed;
+struct ListGroupOffsetsHandler;
 
-impl Question for Committed {
+impl AdminApiHandler for ListGroupOffsetsHandler {
     type Request = OffsetFetchRequest;
-    type Answer = Offsets;
-    const VERSION_MAX: i16 = NAMES_UNTIL;
-    const SEVERAL_FROM: i16 = SEVERAL_FROM;
+    type Output = OffsetMap;
+    const VERSION_MAX: i16 = TOPIC_NAMES_UNTIL;
+    const BATCHED_FROM: i16 = BATCHED_FROM;
 
-    fn request(&self, groups: &[&str], version: i16) -> OffsetFetchRequest {
+    fn build_request(&self, groups: &[&str], version: i16) -> OffsetFetchRequest {
         let request = OffsetFetchRequest::default();
-        if version < SEVERAL_FROM {
+        if version < BATCHED_FROM {
             let group = groups.first().copied().unwrap_or_default();
             return request.with_group_id(GroupId(text(group))).with_topics(None);
         }
@@ -87,25 +87,30 @@ impl Question for Committed {
         request.with_groups(groups.iter().map(all).collect())
     }
 
-    fn answers(&self, _broker: BrokerId, groups: &[&str], response: OffsetFetchResponse) -> Outcomes<Offsets> {
+    fn handle_response(
+        &self,
+        _broker: BrokerId,
+        groups: &[&str],
+        response: OffsetFetchResponse,
+    ) -> AdminResults<OffsetMap> {
         if response.groups.is_empty() {
             let topics = response.topics.iter();
-            let told = topics.flat_map(|topic| topic.partitions.iter().map(|one| (topic.name.as_str(), one)));
-            let told = told.map(|(topic, one)| {
+            let fetched = topics.flat_map(|topic| topic.partitions.iter().map(|one| (topic.name.as_str(), one)));
+            let fetched = fetched.map(|(topic, one)| {
                 let committed = committed(one.committed_offset, one.committed_leader_epoch, &one.metadata);
                 (topic, one.partition_index, one.error_code, committed)
             });
-            let outcome = offsets(response.error_code, told);
-            return groups.iter().map(|group| ((*group).to_owned(), outcome.clone())).collect();
+            let result = offsets(response.error_code, fetched);
+            return groups.iter().map(|group| ((*group).to_owned(), result.clone())).collect();
         }
         let group = |group: &protocol::messages::offset_fetch_response::OffsetFetchResponseGroup| {
             let topics = group.topics.iter();
-            let told = topics.flat_map(|topic| topic.partitions.iter().map(|one| (topic.name.as_str(), one)));
-            let told = told.map(|(topic, one)| {
+            let fetched = topics.flat_map(|topic| topic.partitions.iter().map(|one| (topic.name.as_str(), one)));
+            let fetched = fetched.map(|(topic, one)| {
                 let committed = committed(one.committed_offset, one.committed_leader_epoch, &one.metadata);
                 (topic, one.partition_index, one.error_code, committed)
             });
-            (group.group_id.to_string(), offsets(group.error_code, told))
+            (group.group_id.to_string(), offsets(group.error_code, fetched))
         };
         response.groups.iter().map(group).collect()
     }
@@ -122,13 +127,13 @@ fn committed(offset: i64, leader_epoch: i32, metadata: &Option<StrBytes>) -> Opt
 
 fn offsets<'a>(
     code: i16,
-    told: impl Iterator<Item = (&'a str, i32, i16, Option<OffsetAndMetadata>)>,
-) -> Result<Offsets, ClientError> {
+    fetched: impl Iterator<Item = (&'a str, i32, i16, Option<OffsetAndMetadata>)>,
+) -> Result<OffsetMap, ClientError> {
     if let Some(error) = ClientError::from_code(code, None) {
         return Err(error);
     }
-    let mut offsets = Offsets::new();
-    for (topic, index, code, committed) in told {
+    let mut offsets = OffsetMap::new();
+    for (topic, index, code, committed) in fetched {
         if let Some(error) = ClientError::from_code(code, Some(format!("{topic}-{index}"))) {
             return Err(error);
         }
@@ -152,31 +157,31 @@ fn by_topic<'a, T, P>(
 }
 
 /// The outcomes of partitions; an error that says the broker does not coordinate the group is the group's.
-fn outcomes_of(codes: impl Iterator<Item = (PartitionName, i16)>) -> Result<PartitionOutcomes, ClientError> {
-    let mut outcomes = PartitionOutcomes::new();
+fn partition_results(codes: impl Iterator<Item = (PartitionName, i16)>) -> Result<PartitionResults, ClientError> {
+    let mut results = PartitionResults::new();
     for (name, code) in codes {
-        let refused = ClientError::from_code(code, None);
-        if let Some(error) = &refused
-            && error.code().is_some_and(is_of_coordinator)
+        let failure = ClientError::from_code(code, None);
+        if let Some(error) = &failure
+            && error.code().is_some_and(is_coordinator_error)
         {
             return Err(error.clone());
         }
-        outcomes.insert(name, refused.map_or(Ok(()), Err));
+        results.insert(name, failure.map_or(Ok(()), Err));
     }
-    Ok(outcomes)
+    Ok(results)
 }
 
-struct Alter<'a> {
-    offsets: &'a Offsets,
+struct AlterGroupOffsetsHandler<'a> {
+    offsets: &'a OffsetMap,
 }
 
-impl Question for Alter<'_> {
+impl AdminApiHandler for AlterGroupOffsetsHandler<'_> {
     type Request = OffsetCommitRequest;
-    type Answer = PartitionOutcomes;
-    const VERSION_MAX: i16 = NAMES_UNTIL;
-    const SEVERAL_FROM: i16 = i16::MAX;
+    type Output = PartitionResults;
+    const VERSION_MAX: i16 = TOPIC_NAMES_UNTIL;
+    const BATCHED_FROM: i16 = i16::MAX;
 
-    fn request(&self, groups: &[&str], _version: i16) -> OffsetCommitRequest {
+    fn build_request(&self, groups: &[&str], _version: i16) -> OffsetCommitRequest {
         let topics = by_topic(self.offsets.iter(), |index, committed| {
             OffsetCommitRequestPartition::default()
                 .with_partition_index(index)
@@ -193,31 +198,31 @@ impl Question for Alter<'_> {
             .with_topics(topics.into_iter().map(topic).collect())
     }
 
-    fn answers(
+    fn handle_response(
         &self,
         _broker: BrokerId,
         groups: &[&str],
         response: OffsetCommitResponse,
-    ) -> Outcomes<PartitionOutcomes> {
+    ) -> AdminResults<PartitionResults> {
         let codes = response.topics.iter().flat_map(|topic| {
             let name = |index| PartitionName::new(topic.name.as_str(), PartitionIndex(index));
             topic.partitions.iter().map(move |one| (name(one.partition_index), one.error_code))
         });
-        let outcome = outcomes_of(codes);
-        groups.iter().map(|group| ((*group).to_owned(), outcome.clone())).collect()
+        let result = partition_results(codes);
+        groups.iter().map(|group| ((*group).to_owned(), result.clone())).collect()
     }
 }
 
-struct Forget<'a> {
+struct DeleteGroupOffsetsHandler<'a> {
     partitions: &'a BTreeSet<PartitionName>,
 }
 
-impl Question for Forget<'_> {
+impl AdminApiHandler for DeleteGroupOffsetsHandler<'_> {
     type Request = OffsetDeleteRequest;
-    type Answer = PartitionOutcomes;
-    const SEVERAL_FROM: i16 = i16::MAX;
+    type Output = PartitionResults;
+    const BATCHED_FROM: i16 = i16::MAX;
 
-    fn request(&self, groups: &[&str], _version: i16) -> OffsetDeleteRequest {
+    fn build_request(&self, groups: &[&str], _version: i16) -> OffsetDeleteRequest {
         let topics = by_topic(self.partitions.iter().map(|name| (name, ())), |index, ()| {
             OffsetDeleteRequestPartition::default().with_partition_index(index)
         });
@@ -229,20 +234,20 @@ impl Question for Forget<'_> {
             .with_topics(topics.into_iter().map(topic).collect())
     }
 
-    fn answers(
+    fn handle_response(
         &self,
         _broker: BrokerId,
         groups: &[&str],
         response: OffsetDeleteResponse,
-    ) -> Outcomes<PartitionOutcomes> {
-        let outcome = match ClientError::from_code(response.error_code, None) {
+    ) -> AdminResults<PartitionResults> {
+        let result = match ClientError::from_code(response.error_code, None) {
             Some(error) => Err(error),
-            None => outcomes_of(response.topics.iter().flat_map(|topic| {
+            None => partition_results(response.topics.iter().flat_map(|topic| {
                 let name = |index| PartitionName::new(topic.name.as_str(), PartitionIndex(index));
                 topic.partitions.iter().map(move |one| (name(one.partition_index), one.error_code))
             })),
         };
-        groups.iter().map(|group| ((*group).to_owned(), outcome.clone())).collect()
+        groups.iter().map(|group| ((*group).to_owned(), result.clone())).collect()
     }
 }
 
@@ -253,38 +258,38 @@ mod tests {
     use protocol::frame::encode_request;
     use protocol::messages::Message;
 
-    fn fits_every_version<Q: Question>(question: &Q) {
+    fn assert_encodes_in_every_version<Q: AdminApiHandler>(handler: &Q) {
         let (min, max) = (Q::Request::VERSIONS.min, Q::Request::VERSIONS.max.min(Q::VERSION_MAX));
         for version in min..=max {
-            let request = question.request(&["g"], version);
+            let request = handler.build_request(&["g"], version);
             encode_request(0, None, version, &request).unwrap_or_else(|error| panic!("version {version}: {error}"));
         }
     }
 
     #[test]
-    fn questions_fit_every_version() {
+    fn offset_requests_encode_in_every_supported_version() {
         let partitions = BTreeSet::from([PartitionName::new("t", PartitionIndex(1))]);
         let committed = OffsetAndMetadata { offset: Offset(7), leader_epoch: None, metadata: String::new() };
-        let offsets = Offsets::from([(PartitionName::new("t", PartitionIndex(1)), committed)]);
-        fits_every_version(&Alter { offsets: &offsets });
-        fits_every_version(&Forget { partitions: &partitions });
+        let offsets = OffsetMap::from([(PartitionName::new("t", PartitionIndex(1)), committed)]);
+        assert_encodes_in_every_version(&AlterGroupOffsetsHandler { offsets: &offsets });
+        assert_encodes_in_every_version(&DeleteGroupOffsetsHandler { partitions: &partitions });
         // "All partitions" is said from version 2 on.
-        let request = Committed.request(&["g"], 2);
+        let request = ListGroupOffsetsHandler.build_request(&["g"], 2);
         encode_request(0, None, 2, &request).expect("version 2");
-        let request = Committed.request(&["g", "h"], NAMES_UNTIL);
-        encode_request(0, None, NAMES_UNTIL, &request).expect("version 9");
+        let request = ListGroupOffsetsHandler.build_request(&["g", "h"], TOPIC_NAMES_UNTIL);
+        encode_request(0, None, TOPIC_NAMES_UNTIL, &request).expect("version 9");
         assert!(encode_request(0, None, OffsetFetchRequest::VERSIONS.min, &request).is_err());
     }
 
     #[test]
-    fn a_partition_whose_coordinator_moved_away_makes_the_group_be_asked_about_again() {
+    fn partition_error_becomes_group_error_when_coordinator_moved() {
         let name = |index| PartitionName::new("t", PartitionIndex(index));
         let moved = [(name(0), 0), (name(1), ErrorCode::NotCoordinator.code())];
-        let outcome = outcomes_of(moved.into_iter());
-        assert_eq!(outcome.map_err(|error| error.code()), Err(Some(ErrorCode::NotCoordinator)));
-        let refused = [(name(0), 0), (name(1), ErrorCode::UnknownMemberId.code())];
-        let outcomes = outcomes_of(refused.into_iter()).expect("each for itself");
-        assert_eq!(outcomes[&name(0)], Ok(()));
-        assert!(outcomes[&name(1)].is_err());
+        let result = partition_results(moved.into_iter());
+        assert_eq!(result.map_err(|error| error.code()), Err(Some(ErrorCode::NotCoordinator)));
+        let rejected = [(name(0), 0), (name(1), ErrorCode::UnknownMemberId.code())];
+        let results = partition_results(rejected.into_iter()).expect("each for itself");
+        assert_eq!(results[&name(0)], Ok(()));
+        assert!(results[&name(1)].is_err());
     }
 }

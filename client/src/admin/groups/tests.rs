@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::PartitionName;
-use crate::consumer::group::committing::Offsets;
+use crate::consumer::group::offset_commit::OffsetMap;
 use crate::consumer::{Consumer, ConsumerOptions, GroupOptions, OffsetAndMetadata};
-use crate::fake::{FakeCluster, Fault, GROUP, TOPIC, in_both_worlds};
+use crate::fake::{FakeCluster, GROUP, RequestFault, TOPIC, run_real_and_simulated};
 use protocol::api;
 use protocol::compression::Compression;
 use protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, WallMillis};
@@ -47,8 +47,8 @@ async fn member(cluster: &FakeCluster) -> Consumer {
 }
 
 #[test]
-fn a_group_is_listed_and_described_by_whoever_coordinates_it() {
-    in_both_worlds(|| async {
+fn admin_lists_and_describes_group_despite_coordinator_errors() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(3, 2).await;
         cluster.group(|group| group.coordinator = BrokerId(3));
         let admin = admin(&cluster);
@@ -56,14 +56,21 @@ fn a_group_is_listed_and_described_by_whoever_coordinates_it() {
         let absent = admin.describe_groups(&names([GROUP])).await;
         assert_eq!(code_of(&absent[GROUP]), Some(ErrorCode::GroupIdNotFound));
         let consumer = member(&cluster).await;
-        cluster.script(api::LIST_GROUPS, [Fault::Refuse(ErrorCode::CoordinatorLoadInProgress), Fault::Drop]);
+        cluster.inject(
+            api::LIST_GROUPS,
+            [RequestFault::Reject(ErrorCode::CoordinatorLoadInProgress), RequestFault::Disconnect],
+        );
         let listed = admin.list_groups(&BTreeSet::new(), &BTreeSet::new()).await.expect("answers");
         let listed: Vec<_> = listed.iter().map(|group| (&*group.group_id, &group.state, &group.group_type)).collect();
         assert_eq!(listed, [(GROUP, &Some(GroupState::Stable), &Some(GroupType::Classic))]);
         let empty = admin.list_groups(&BTreeSet::from([GroupState::Empty]), &BTreeSet::new()).await;
         assert_eq!(empty, Ok(Vec::new()));
-        cluster.script(api::FIND_COORDINATOR, [Fault::Refuse(ErrorCode::CoordinatorNotAvailable), Fault::Drop]);
-        cluster.script(api::DESCRIBE_GROUPS, [Fault::Refuse(ErrorCode::NotCoordinator), Fault::Drop]);
+        cluster.inject(
+            api::FIND_COORDINATOR,
+            [RequestFault::Reject(ErrorCode::CoordinatorNotAvailable), RequestFault::Disconnect],
+        );
+        cluster
+            .inject(api::DESCRIBE_GROUPS, [RequestFault::Reject(ErrorCode::NotCoordinator), RequestFault::Disconnect]);
         let described = admin.describe_groups(&names([GROUP])).await.remove(GROUP).expect("an outcome").expect("it is");
         assert_eq!((described.coordinator, described.state), (BrokerId(3), GroupState::Stable));
         assert_eq!((described.group_type, described.assignor.as_str()), (GroupType::Classic, "range"));
@@ -74,76 +81,79 @@ fn a_group_is_listed_and_described_by_whoever_coordinates_it() {
 }
 
 #[test]
-fn offsets_are_changed_only_while_nobody_is_in_the_group() {
-    in_both_worlds(|| async {
+fn admin_alters_offsets_only_when_group_is_empty() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(2, 2).await;
         let admin = admin(&cluster);
         let consumer = member(&cluster).await;
-        let wanted = Offsets::from([(orders(0), at(7)), (orders(1), at(9))]);
-        let refused = admin.alter_group_offsets(GROUP, &wanted).await.expect("answers");
-        assert_eq!(refused.values().map(code_of).collect::<Vec<_>>(), [Some(ErrorCode::UnknownMemberId); 2]);
-        assert_eq!(admin.group_offsets(&names([GROUP])).await[GROUP], Ok(Offsets::new()));
+        let offsets = OffsetMap::from([(orders(0), at(7)), (orders(1), at(9))]);
+        let rejected = admin.alter_group_offsets(GROUP, &offsets).await.expect("answers");
+        assert_eq!(rejected.values().map(code_of).collect::<Vec<_>>(), [Some(ErrorCode::UnknownMemberId); 2]);
+        assert_eq!(admin.list_group_offsets(&names([GROUP])).await[GROUP], Ok(OffsetMap::new()));
         consumer.close(LONG).await;
-        cluster.script(api::OFFSET_COMMIT, [Fault::Refuse(ErrorCode::CoordinatorLoadInProgress), Fault::DoAndDrop]);
-        let altered = admin.alter_group_offsets(GROUP, &wanted).await.expect("answers");
+        cluster.inject(
+            api::OFFSET_COMMIT,
+            [RequestFault::Reject(ErrorCode::CoordinatorLoadInProgress), RequestFault::ApplyAndDisconnect],
+        );
+        let altered = admin.alter_group_offsets(GROUP, &offsets).await.expect("answers");
         assert_eq!(altered, [(orders(0), Ok(())), (orders(1), Ok(()))].into());
-        assert_eq!(admin.group_offsets(&names([GROUP])).await[GROUP], Ok(wanted));
+        assert_eq!(admin.list_group_offsets(&names([GROUP])).await[GROUP], Ok(offsets));
     });
 }
 
 #[test]
-fn offsets_and_groups_are_forgotten_once() {
-    in_both_worlds(|| async {
+fn repeated_offset_or_group_deletion_returns_group_id_not_found() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(2, 2).await;
         let admin = admin(&cluster);
-        let wanted = Offsets::from([(orders(0), at(7))]);
-        admin.alter_group_offsets(GROUP, &wanted).await.expect("answers");
-        cluster.script(api::OFFSET_DELETE, [Fault::Refuse(ErrorCode::NotCoordinator)]);
+        let offsets = OffsetMap::from([(orders(0), at(7))]);
+        admin.alter_group_offsets(GROUP, &offsets).await.expect("answers");
+        cluster.inject(api::OFFSET_DELETE, [RequestFault::Reject(ErrorCode::NotCoordinator)]);
         let both = BTreeSet::from([orders(0), orders(1)]);
-        let forgotten = admin.delete_group_offsets(GROUP, &both).await.expect("answers");
-        assert_eq!(forgotten[&orders(0)], Ok(()));
-        assert_eq!(code_of(&forgotten[&orders(1)]), Some(ErrorCode::UnknownTopicOrPartition));
-        let nobody = admin.delete_group_offsets(GROUP, &both).await;
-        assert_eq!(code_of(&nobody), Some(ErrorCode::GroupIdNotFound));
-        admin.alter_group_offsets(GROUP, &wanted).await.expect("answers");
-        cluster.script(api::DELETE_GROUPS, [Fault::Refuse(ErrorCode::CoordinatorNotAvailable)]);
+        let deleted = admin.delete_group_offsets(GROUP, &both).await.expect("answers");
+        assert_eq!(deleted[&orders(0)], Ok(()));
+        assert_eq!(code_of(&deleted[&orders(1)]), Some(ErrorCode::UnknownTopicOrPartition));
+        let missing = admin.delete_group_offsets(GROUP, &both).await;
+        assert_eq!(code_of(&missing), Some(ErrorCode::GroupIdNotFound));
+        admin.alter_group_offsets(GROUP, &offsets).await.expect("answers");
+        cluster.inject(api::DELETE_GROUPS, [RequestFault::Reject(ErrorCode::CoordinatorNotAvailable)]);
         assert_eq!(admin.delete_groups(&names([GROUP])).await[GROUP], Ok(()));
         assert_eq!(code_of(&admin.delete_groups(&names([GROUP])).await[GROUP]), Some(ErrorCode::GroupIdNotFound));
     });
 }
 
 #[test]
-fn a_coordinator_that_dies_is_followed_to_its_successor() {
-    in_both_worlds(|| async {
+fn admin_finds_new_coordinator_after_failover() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(2, 1).await;
         cluster.group(|group| group.coordinator = BrokerId(2));
         let admin = admin(&cluster);
-        let wanted = Offsets::from([(orders(0), at(7))]);
-        admin.alter_group_offsets(GROUP, &wanted).await.expect("answers");
+        let offsets = OffsetMap::from([(orders(0), at(7))]);
+        admin.alter_group_offsets(GROUP, &offsets).await.expect("answers");
         cluster.stop_broker(BrokerId(2));
         let moving = cluster.clone();
         task::spawn(async move {
             time::sleep(Duration::from_millis(300)).await;
             moving.group(|group| group.coordinator = BrokerId(1));
         });
-        assert_eq!(admin.group_offsets(&names([GROUP])).await[GROUP], Ok(wanted));
+        assert_eq!(admin.list_group_offsets(&names([GROUP])).await[GROUP], Ok(offsets));
     });
 }
 
 #[test]
-fn nobody_to_ask_is_each_groups_outcome() {
-    in_both_worlds(|| async {
-        let nobody = crate::Cluster::new(crate::ClusterOptions::new(["127.0.0.1:1"]));
-        let admin = Admin::new(nobody, Duration::from_millis(300));
-        let outcomes = admin.group_offsets(&names(["a", "b"])).await;
+fn admin_returns_error_per_group_when_no_broker_is_reachable() {
+    run_real_and_simulated(|| async {
+        let unreachable = crate::Cluster::new(crate::ClusterOptions::new(["127.0.0.1:1"]));
+        let admin = Admin::new(unreachable, Duration::from_millis(300));
+        let outcomes = admin.list_group_offsets(&names(["a", "b"])).await;
         assert_eq!(outcomes.len(), 2);
         assert!(outcomes.values().all(|outcome| matches!(outcome, Err(ClientError::NoBroker { .. }))), "{outcomes:?}");
     });
 }
 
 #[test]
-fn the_first_unread_record_of_each_partition_is_looked_at() {
-    in_both_worlds(|| async {
+fn admin_returns_timestamp_of_first_unread_record_per_partition() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 3).await;
         for partition in 0..3 {
             let mut builder = BatchBuilder::new(Compression::None);
@@ -157,7 +167,7 @@ fn the_first_unread_record_of_each_partition_is_looked_at() {
             (orders(1), Offset(3)..Offset(5)),
             (orders(2), Offset(5)..Offset(5)),
         ]);
-        let found = admin(&cluster).first_unread(&ranges).await;
+        let found = admin(&cluster).first_unread_timestamps(&ranges).await;
         assert_eq!(found, [(orders(0), WallMillis(1000)), (orders(1), WallMillis(1003))].into());
     });
 }

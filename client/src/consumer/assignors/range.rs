@@ -2,21 +2,21 @@
 //!
 //! Racks are not looked at. Driven by `assignors`.
 
-use super::{Assignments, Member, PartitionCounts, named, nothing, wanted_topics};
+use super::{GroupAssignment, MemberInfo, PartitionCounts, empty_assignment, subscribed_topics, topic_partition};
 
 /// Shares each topic among those that want it. `members` are in order.
-pub(super) fn assign(members: &[&Member], counts: &PartitionCounts) -> Assignments {
-    let mut assignments = nothing(members);
-    for (topic, count) in wanted_topics(members, counts) {
-        let takers: Vec<&&Member> =
+pub(super) fn assign(members: &[&MemberInfo], counts: &PartitionCounts) -> GroupAssignment {
+    let mut assignments = empty_assignment(members);
+    for (topic, count) in subscribed_topics(members, counts) {
+        let subscribers: Vec<&&MemberInfo> =
             members.iter().filter(|member| member.subscription.topics.contains(topic)).collect();
-        let takers_count = i32::try_from(takers.len()).expect("fewer members than 2^31");
-        let (share, longer) = (count / takers_count, count % takers_count);
+        let subscriber_count = i32::try_from(subscribers.len()).expect("fewer members than 2^31");
+        let (quota, extra) = (count / subscriber_count, count % subscriber_count);
         let mut next = 0;
-        for (place, taker) in (0..).zip(takers) {
-            let end = next + share + i32::from(place < longer);
-            let assigned = assignments.get_mut(&taker.member_id).expect("every member is in it");
-            assigned.extend((next..end).map(|index| named(topic, index)));
+        for (rank, subscriber) in (0..).zip(subscribers) {
+            let end = next + quota + i32::from(rank < extra);
+            let assigned = assignments.get_mut(&subscriber.member_id).expect("every member is in it");
+            assigned.extend((next..end).map(|index| topic_partition(topic, index)));
             next = end;
         }
     }

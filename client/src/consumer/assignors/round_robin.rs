@@ -2,19 +2,19 @@
 //!
 //! Driven by `assignors`.
 
-use super::{Assignments, Member, PartitionCounts, nothing, wanted_partitions};
+use super::{GroupAssignment, MemberInfo, PartitionCounts, empty_assignment, subscribed_partitions};
 
 /// Goes round the members, which are in order, once for all topics together.
-pub(super) fn assign(members: &[&Member], counts: &PartitionCounts) -> Assignments {
-    let mut assignments = nothing(members);
-    let mut turn = 0;
-    for partition in wanted_partitions(members, counts) {
-        while !members[turn % members.len()].wants(&partition) {
-            turn += 1;
+pub(super) fn assign(members: &[&MemberInfo], counts: &PartitionCounts) -> GroupAssignment {
+    let mut assignments = empty_assignment(members);
+    let mut cursor = 0;
+    for partition in subscribed_partitions(members, counts) {
+        while !members[cursor % members.len()].subscribes_to(&partition) {
+            cursor += 1;
         }
-        let taker = &members[turn % members.len()].member_id;
-        assignments.get_mut(taker).expect("every member is in it").insert(partition);
-        turn += 1;
+        let assignee = &members[cursor % members.len()].member_id;
+        assignments.get_mut(assignee).expect("every member is in it").insert(partition);
+        cursor += 1;
     }
     assignments
 }

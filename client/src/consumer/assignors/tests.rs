@@ -15,20 +15,20 @@ fn partitions(names: &str) -> BTreeSet<PartitionName> {
     names.split_whitespace().map(parse).collect()
 }
 
-fn member(id: &str, topics: &str) -> Member {
+fn member(id: &str, topics: &str) -> MemberInfo {
     let topics = topics.split_whitespace().map(Arc::from).collect();
     let subscription = Subscription { topics, ..Subscription::default() };
-    Member { member_id: MemberId::from(id), instance_id: None, subscription }
+    MemberInfo { member_id: MemberId::from(id), instance_id: None, subscription }
 }
 
-fn owning(id: &str, topics: &str, owned: &str, generation: i32) -> Member {
+fn owning(id: &str, topics: &str, owned: &str, generation: i32) -> MemberInfo {
     let mut member = member(id, topics);
     member.subscription.owned = partitions(owned);
     member.subscription.generation = Some(Generation(generation));
     member
 }
 
-fn shown(assignments: &Assignments) -> String {
+fn render(assignments: &GroupAssignment) -> String {
     let line = |(member, partitions): (&MemberId, &BTreeSet<PartitionName>)| {
         let partitions: Vec<String> = partitions.iter().map(ToString::to_string).collect();
         format!("{}: {}", member.0, partitions.join(" "))
@@ -37,7 +37,7 @@ fn shown(assignments: &Assignments) -> String {
 }
 
 /// The same members, owning what they were assigned.
-fn after(members: &[Member], assignments: &Assignments, generation: i32) -> Vec<Member> {
+fn rejoined(members: &[MemberInfo], assignments: &GroupAssignment, generation: i32) -> Vec<MemberInfo> {
     let mut members = members.to_vec();
     for member in &mut members {
         member.subscription.owned = assignments[&member.member_id].clone();
@@ -47,9 +47,9 @@ fn after(members: &[Member], assignments: &Assignments, generation: i32) -> Vec<
 }
 
 #[test]
-fn range_gives_runs_of_each_topic_and_the_rest_to_the_first() {
+fn range_assigns_contiguous_ranges_and_remainder_to_first_members() {
     let members = [member("c", "s t"), member("a", "s t"), member("b", "t")];
-    insta::assert_snapshot!(shown(&Assignor::Range.assign(&members, &counts(&[("s", 3), ("t", 7)]))), @"
+    insta::assert_snapshot!(render(&Assignor::Range.assign(&members, &counts(&[("s", 3), ("t", 7)]))), @"
     a: s-0 s-1 t-0 t-1 t-2
     b: t-3 t-4
     c: s-2 t-5 t-6
@@ -57,10 +57,10 @@ fn range_gives_runs_of_each_topic_and_the_rest_to_the_first() {
 }
 
 #[test]
-fn members_with_an_instance_id_come_first() {
+fn range_sorts_static_members_first() {
     let mut members = [member("a", "t"), member("b", "t"), member("c", "t")];
     members[2].instance_id = Some(Arc::from("z"));
-    insta::assert_snapshot!(shown(&Assignor::Range.assign(&members, &counts(&[("t", 4)]))), @"
+    insta::assert_snapshot!(render(&Assignor::Range.assign(&members, &counts(&[("t", 4)]))), @"
     a: t-2
     b: t-3
     c: t-0 t-1
@@ -68,51 +68,51 @@ fn members_with_an_instance_id_come_first() {
 }
 
 #[test]
-fn round_robin_goes_on_from_topic_to_topic_and_passes_by_who_does_not_want_it() {
+fn round_robin_continues_across_topics_and_skips_unsubscribed_members() {
     let members = [member("a", "s t"), member("b", "t")];
-    insta::assert_snapshot!(shown(&Assignor::RoundRobin.assign(&members, &counts(&[("s", 1), ("t", 3), ("u", 1)]))), @"
+    insta::assert_snapshot!(render(&Assignor::RoundRobin.assign(&members, &counts(&[("s", 1), ("t", 3), ("u", 1)]))), @"
     a: s-0 t-1
     b: t-0 t-2
     ");
 }
 
 #[test]
-fn a_topic_that_does_not_exist_gives_nobody_anything() {
+fn assignors_assign_nothing_for_unknown_topic() {
     for assignor in [Assignor::Range, Assignor::RoundRobin, Assignor::CooperativeSticky] {
         let assigned = assignor.assign(&[member("a", "nowhere")], &counts(&[("t", 2)]));
-        assert_eq!(shown(&assigned), "a: ", "{}", assignor.name());
+        assert_eq!(render(&assigned), "a: ", "{}", assignor.name());
     }
 }
 
 #[test]
-fn cooperative_sticky_holds_back_what_another_has_until_it_is_given_up() {
+fn cooperative_sticky_withholds_partition_until_owner_revokes_it() {
     let members = [owning("a", "t", "t-0 t-1 t-2 t-3", 1), member("b", "t")];
     let counts = counts(&[("t", 4)]);
     let first = Assignor::CooperativeSticky.assign(&members, &counts);
-    insta::assert_snapshot!(shown(&first), @"
+    insta::assert_snapshot!(render(&first), @"
     a: t-2 t-3
     b: 
     ");
-    let second = Assignor::CooperativeSticky.assign(&after(&members, &first, 2), &counts);
-    insta::assert_snapshot!(shown(&second), @"
+    let second = Assignor::CooperativeSticky.assign(&rejoined(&members, &first, 2), &counts);
+    insta::assert_snapshot!(render(&second), @"
     a: t-2 t-3
     b: t-0 t-1
     ");
-    assert_eq!(Assignor::CooperativeSticky.assign(&after(&members, &second, 3), &counts), second);
+    assert_eq!(Assignor::CooperativeSticky.assign(&rejoined(&members, &second, 3), &counts), second);
 }
 
 #[test]
-fn a_partition_claimed_twice_is_the_later_generations_to_give_up() {
+fn cooperative_sticky_treats_later_generation_as_owner_when_claims_conflict() {
     let members = [owning("a", "t", "t-0", 4), owning("b", "t", "t-0 t-1", 5)];
     let assigned = Assignor::CooperativeSticky.assign(&members, &counts(&[("t", 2)]));
-    insta::assert_snapshot!(shown(&assigned), @"
+    insta::assert_snapshot!(render(&assigned), @"
     a: 
     b: t-1
     ");
 }
 
 #[test]
-fn an_older_subscription_tells_its_generation_in_its_user_data() {
+fn cooperative_sticky_reads_generation_from_user_data_of_old_subscription() {
     let mut old = owning("b", "t", "t-0", 0);
     old.subscription.generation = None;
     old.subscription.user_data = Assignor::CooperativeSticky.user_data(Some(Generation(9)));
@@ -122,13 +122,13 @@ fn an_older_subscription_tells_its_generation_in_its_user_data() {
 }
 
 #[test]
-fn one_eager_assignor_makes_the_group_eager() {
+fn rebalance_protocol_is_eager_when_any_assignor_is_eager() {
     assert_eq!(rebalance_protocol(&[Assignor::CooperativeSticky]), RebalanceProtocol::Cooperative);
     assert_eq!(rebalance_protocol(&[Assignor::CooperativeSticky, Assignor::Range]), RebalanceProtocol::Eager);
 }
 
 /// Members that want some of three topics, and what those have.
-fn groups() -> impl Strategy<Value = (Vec<Member>, PartitionCounts)> {
+fn groups() -> impl Strategy<Value = (Vec<MemberInfo>, PartitionCounts)> {
     let topics = ["s", "t", "u"];
     let wants = prop::collection::vec(prop::collection::vec(any::<bool>(), 3), 1..6);
     (wants, prop::collection::vec(0i32..9, 3)).prop_map(move |(wants, sizes)| {
@@ -143,33 +143,33 @@ fn groups() -> impl Strategy<Value = (Vec<Member>, PartitionCounts)> {
 }
 
 /// Each partition that somebody wants is read by one member, who wants it.
-fn check_shared(members: &[Member], counts: &PartitionCounts, assignments: &Assignments) {
+fn check_assignment(members: &[MemberInfo], counts: &PartitionCounts, assignments: &GroupAssignment) {
     let all: Vec<PartitionName> = assignments.values().flatten().cloned().collect();
     let distinct: BTreeSet<PartitionName> = all.iter().cloned().collect();
-    assert_eq!(all.len(), distinct.len(), "nothing twice: {}", shown(assignments));
-    let sorted: Vec<&Member> = members.iter().collect();
+    assert_eq!(all.len(), distinct.len(), "nothing twice: {}", render(assignments));
+    let sorted: Vec<&MemberInfo> = members.iter().collect();
     assert_eq!(
         distinct,
-        wanted_partitions(&sorted, counts).into_iter().collect(),
+        subscribed_partitions(&sorted, counts).into_iter().collect(),
         "everything: {}",
-        shown(assignments)
+        render(assignments)
     );
     for member in members {
-        assert!(assignments[&member.member_id].iter().all(|partition| member.wants(partition)));
+        assert!(assignments[&member.member_id].iter().all(|partition| member.subscribes_to(partition)));
     }
 }
 
 proptest! {
     #[test]
-    fn everything_is_shared_once((members, counts) in groups()) {
+    fn assignors_assign_every_partition_exactly_once((members, counts) in groups()) {
         for assignor in [Assignor::Range, Assignor::RoundRobin, Assignor::CooperativeSticky] {
-            check_shared(&members, &counts, &assignor.assign(&members, &counts));
+            check_assignment(&members, &counts, &assignor.assign(&members, &counts));
         }
     }
 
     #[test]
-    fn cooperative_sticky_comes_to_rest_even_and_unowned_twice((members, counts) in groups(), leaver in 0usize..6) {
-        let settle = |mut members: Vec<Member>| {
+    fn cooperative_sticky_converges_to_balance_without_double_ownership((members, counts) in groups(), leaver in 0usize..6) {
+        let converge = |mut members: Vec<MemberInfo>| {
             for generation in 1..6 {
                 let before: BTreeMap<PartitionName, MemberId> = members.iter()
                     .flat_map(|member| member.subscription.owned.iter().map(|owned| (owned.clone(), member.member_id.clone())))
@@ -180,36 +180,36 @@ proptest! {
                         assert!(before.get(partition).is_none_or(|owner| owner == member), "{partition} has two owners");
                     }
                 }
-                let next = after(&members, &assigned, generation);
-                let rests = next.iter().zip(&members).all(|(next, before)| next.subscription.owned == before.subscription.owned);
+                let next = rejoined(&members, &assigned, generation);
+                let is_stable = next.iter().zip(&members).all(|(next, before)| next.subscription.owned == before.subscription.owned);
                 members = next;
-                if rests {
+                if is_stable {
                     break;
                 }
             }
             members
         };
-        let check = |members: &[Member]| {
-            let rested: Assignments = members.iter().map(|member| (member.member_id.clone(), member.subscription.owned.clone())).collect();
-            check_shared(members, &counts, &rested);
+        let check = |members: &[MemberInfo]| {
+            let stable: GroupAssignment = members.iter().map(|member| (member.member_id.clone(), member.subscription.owned.clone())).collect();
+            check_assignment(members, &counts, &stable);
             for rich in members {
                 for poor in members {
-                    let movable = rich.subscription.owned.iter().any(|partition| poor.wants(partition));
+                    let movable = rich.subscription.owned.iter().any(|partition| poor.subscribes_to(partition));
                     let (rich, poor) = (rich.subscription.owned.len(), poor.subscription.owned.len());
-                    assert!(!movable || rich <= poor + 1, "{rich} and {poor}: {}", shown(&rested));
+                    assert!(!movable || rich <= poor + 1, "{rich} and {poor}: {}", render(&stable));
                 }
             }
         };
-        let mut members = settle(members);
+        let mut members = converge(members);
         check(&members);
         let kept = members.clone();
         members.remove(leaver % members.len());
         if !members.is_empty() {
-            members = settle(members);
+            members = converge(members);
             check(&members);
             // Nobody who stays gives anything up when somebody leaves, if all want the same.
-            let alike = kept.iter().all(|member| member.subscription.topics == kept[0].subscription.topics);
-            for member in members.iter().filter(|_| alike) {
+            let is_uniform = kept.iter().all(|member| member.subscription.topics == kept[0].subscription.topics);
+            for member in members.iter().filter(|_| is_uniform) {
                 let before = kept.iter().find(|kept| kept.member_id == member.member_id).expect("it was there");
                 assert!(member.subscription.owned.is_superset(&before.subscription.owned));
             }

@@ -2,8 +2,8 @@
 //!
 //! It never retries, but for what the cluster's connections do. Driven by `driving`, `committing` and `committed`.
 
-use crate::cluster::{Cluster, Lane};
-use crate::consumer::membership::Goodbye;
+use crate::cluster::{Cluster, ConnectionPurpose};
+use crate::consumer::membership::LeaveRequest;
 use crate::consumer::{Shared, now};
 use crate::error::ClientError;
 use protocol::ids::BrokerId;
@@ -16,17 +16,17 @@ const BATCHES_FROM: i16 = 4;
 const MEMBERS_FROM: i16 = 3;
 
 /// Who coordinates the consumer's group: who is known to, or who a broker says does.
-pub(super) async fn known_or_found(shared: &Shared) -> Result<BrokerId, ClientError> {
+pub(super) async fn ensure_known(shared: &Shared) -> Result<BrokerId, ClientError> {
     let (known, group_id) = {
         let mut state = shared.state.lock();
-        let contact = state.group().membership.contact();
+        let contact = state.group().membership.session();
         (contact.coordinator(), contact.options().group_id.clone())
     };
     if let Some(known) = known {
         return Ok(known);
     }
     let found = find(&shared.cluster, &group_id, shared.options.request_timeout).await?;
-    shared.state.lock().group().membership.contact_mut().found(found, now());
+    shared.state.lock().group().membership.session_mut().set_coordinator(found, now());
     Ok(found)
 }
 
@@ -40,8 +40,8 @@ pub(super) async fn find(cluster: &Cluster, group_id: &str, timeout: Duration) -
     } else {
         FindCoordinatorRequest::default().with_coordinator_keys(vec![key])
     };
-    let answer = connection.submit(version, &request, timeout)?.wait().await;
-    let response = answer.inspect_err(|error| error.close(&connection))?;
+    let result = connection.submit(version, &request, timeout)?.wait().await;
+    let response = result.inspect_err(|error| error.close_on_timeout(&connection))?;
     let (code, message, broker) = match response.coordinators.first() {
         Some(found) => (found.error_code, found.error_message.clone(), found.node_id),
         None => (response.error_code, response.error_message.clone(), response.node_id),
@@ -57,16 +57,16 @@ pub(super) async fn find(cluster: &Cluster, group_id: &str, timeout: Duration) -
 }
 
 /// Sends a request to the coordinator on the connection that waits for nobody else's.
-pub(super) async fn ask<R: Request>(
+pub(super) async fn send<R: Request>(
     cluster: &Cluster,
     broker: BrokerId,
     version_max: i16,
     request: &R,
     timeout: Duration,
 ) -> Result<R::Response, ClientError> {
-    let connection = cluster.connection(broker, Lane::Ask, timeout).await?;
+    let connection = cluster.connection(broker, ConnectionPurpose::General, timeout).await?;
     let version = connection.version_of::<R>()?.min(version_max);
-    connection.submit(version, request, timeout)?.wait().await.inspect_err(|error| error.close(&connection))
+    connection.submit(version, request, timeout)?.wait().await.inspect_err(|error| error.close_on_timeout(&connection))
 }
 
 /// The member where the version has it: alone, or in a list.
@@ -76,20 +76,20 @@ fn leave_request(request: &LeaveGroupRequest, version: i16) -> LeaveGroupRequest
 }
 
 /// Tells the coordinator that the member leaves. What it answers changes nothing: a session that is not ended ends by itself.
-pub(super) async fn leave(cluster: &Cluster, broker: BrokerId, goodbye: &Goodbye, timeout: Duration) {
+pub(super) async fn leave(cluster: &Cluster, broker: BrokerId, leave_group: &LeaveRequest, timeout: Duration) {
     let sent = async {
-        match goodbye {
-            Goodbye::Classic(request) => {
-                let connection = cluster.connection(broker, Lane::Ask, timeout).await?;
+        match leave_group {
+            LeaveRequest::Classic(request) => {
+                let connection = cluster.connection(broker, ConnectionPurpose::General, timeout).await?;
                 let version = connection.version_of::<LeaveGroupRequest>()?;
-                let answer = connection.submit(version, &leave_request(request, version), timeout)?.wait().await;
-                answer.map(|response| response.error_code)
+                let result = connection.submit(version, &leave_request(request, version), timeout)?.wait().await;
+                result.map(|response| response.error_code)
             }
             // Behind the heartbeat that may be under way: one that joins is not to arrive after it.
-            Goodbye::Consumer(request) => {
-                let connection = cluster.connection(broker, Lane::Group, timeout).await?;
-                let answer = connection.call_with_timeout(&**request, timeout).await;
-                answer.map(|response| response.error_code)
+            LeaveRequest::Consumer(request) => {
+                let connection = cluster.connection(broker, ConnectionPurpose::Group, timeout).await?;
+                let result = connection.call_with_timeout(&**request, timeout).await;
+                result.map(|response| response.error_code)
             }
         }
     };
@@ -108,7 +108,7 @@ mod tests {
     use protocol::messages::leave_group_request::MemberIdentity;
 
     #[test]
-    fn a_goodbye_fits_every_version() {
+    fn leave_group_request_encodes_at_every_version() {
         let id = StrBytes::from_static_str("m");
         let member = MemberIdentity::default().with_member_id(id.clone()).with_reason(Some(id.clone()));
         let request = LeaveGroupRequest::default().with_member_id(id).with_members(vec![member]);

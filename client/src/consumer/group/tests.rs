@@ -1,12 +1,13 @@
 //! A group whose coordinator keeps the rules of the wire, over real and simulated sockets.
 
-mod reconciling;
+mod consumer_group;
 
 use super::*;
 use crate::consumer::{
-    Assignor, ClassicProtocol, CommitError, ConsumerOptions, ConsumerRecord, GroupError, PositionError, ResetTo,
+    Assignor, ClassicProtocol, CommitError, ConsumerOptions, ConsumerRecord, GroupError, OffsetResetStrategy,
+    PositionError,
 };
-use crate::fake::{FakeCluster, Fault, TOPIC, in_both_worlds, until};
+use crate::fake::{FakeCluster, RequestFault, TOPIC, run_real_and_simulated, wait_until};
 use protocol::api;
 use protocol::compression::Compression;
 use protocol::error_code::ErrorCode;
@@ -35,54 +36,69 @@ fn append(cluster: &FakeCluster, partition: i32, count: u32) {
 fn options(assignor: Assignor) -> GroupOptions {
     let heartbeat_interval = Duration::from_millis(100);
     let protocol = ClassicProtocol { assignors: vec![assignor], heartbeat_interval, ..ClassicProtocol::default() };
-    GroupOptions { protocol: GroupProtocol::Classic(protocol), commit_interval: None, ..GroupOptions::new("g") }
+    GroupOptions { protocol: GroupProtocol::Classic(protocol), auto_commit_interval: None, ..GroupOptions::new("g") }
 }
 
 /// What a user is told, in words.
 #[derive(Clone)]
-struct Heard(Arc<Lock<Vec<String>>>);
+struct RecordingListener(Arc<Lock<Vec<String>>>);
 
-impl Heard {
-    fn note(&self, what: &str, partitions: &BTreeSet<PartitionName>) -> Told<'static> {
+impl RecordingListener {
+    fn record(&self, event: &str, partitions: &BTreeSet<PartitionName>) -> ListenerFuture<'static> {
         let indexes: Vec<String> = partitions.iter().map(|partition| partition.partition.to_string()).collect();
-        self.0.lock().push(format!("{what} {}", indexes.join(" ")).trim_end().to_owned());
+        self.0.lock().push(format!("{event} {}", indexes.join(" ")).trim_end().to_owned());
         Box::pin(ready(()))
     }
 
-    fn all(&self) -> Vec<String> {
+    fn events(&self) -> Vec<String> {
         self.0.lock().clone()
     }
 }
 
-impl RebalanceListener for Heard {
-    fn assigned<'a>(&'a self, _: &'a Consumer, partitions: &'a BTreeSet<PartitionName>) -> Told<'a> {
-        self.note("assigned", partitions)
+impl RebalanceListener for RecordingListener {
+    fn on_partitions_assigned<'a>(
+        &'a self,
+        _: &'a Consumer,
+        partitions: &'a BTreeSet<PartitionName>,
+    ) -> ListenerFuture<'a> {
+        self.record("assigned", partitions)
     }
 
-    fn revoked<'a>(&'a self, _: &'a Consumer, partitions: &'a BTreeSet<PartitionName>) -> Told<'a> {
-        self.note("revoked", partitions)
+    fn on_partitions_revoked<'a>(
+        &'a self,
+        _: &'a Consumer,
+        partitions: &'a BTreeSet<PartitionName>,
+    ) -> ListenerFuture<'a> {
+        self.record("revoked", partitions)
     }
 
-    fn lost<'a>(&'a self, _: &'a Consumer, partitions: &'a BTreeSet<PartitionName>) -> Told<'a> {
-        self.note("lost", partitions)
+    fn on_partitions_lost<'a>(
+        &'a self,
+        _: &'a Consumer,
+        partitions: &'a BTreeSet<PartitionName>,
+    ) -> ListenerFuture<'a> {
+        self.record("lost", partitions)
     }
 }
 
 /// A consumer that subscribes to the one topic there is.
-fn member(cluster: &FakeCluster, options: GroupOptions) -> (Consumer, Heard) {
+fn member(cluster: &FakeCluster, options: GroupOptions) -> (Consumer, RecordingListener) {
     let options = ConsumerOptions { group: Some(options), ..ConsumerOptions::default() };
     let consumer = Consumer::new(cluster.client(), options);
-    let heard = Heard(Arc::new(Lock::new(10, Vec::new())));
-    consumer.set_rebalance_listener(Arc::new(heard.clone())).expect("it has a group");
+    let listener = RecordingListener(Arc::new(Lock::new(10, Vec::new())));
+    consumer.set_rebalance_listener(Arc::new(listener.clone())).expect("it has a group");
     consumer.subscribe([TOPIC]).expect("it has a group");
-    (consumer, heard)
+    (consumer, listener)
 }
 
 /// Polls the consumers in turn until something holds; gives what they read.
-async fn poll_until(consumers: &[&Consumer], mut holds: impl FnMut(&[ConsumerRecord]) -> bool) -> Vec<ConsumerRecord> {
+async fn poll_until(
+    consumers: &[&Consumer],
+    mut condition: impl FnMut(&[ConsumerRecord]) -> bool,
+) -> Vec<ConsumerRecord> {
     let deadline = time::now() + LONG;
     let mut read = Vec::new();
-    while !holds(&read) {
+    while !condition(&read) {
         assert!(time::now() < deadline, "in vain, after {} records", read.len());
         for consumer in consumers {
             read.extend(consumer.poll(SHORT).await.expect("no errors"));
@@ -96,8 +112,8 @@ fn owned(consumer: &Consumer) -> usize {
 }
 
 #[test]
-fn two_members_share_the_partitions_and_read_everything() {
-    in_both_worlds(|| async {
+fn members_consume_all_records_and_split_partitions_with_every_assignor() {
+    run_real_and_simulated(|| async {
         for assignor in [Assignor::Range, Assignor::RoundRobin, Assignor::CooperativeSticky] {
             let cluster = FakeCluster::start(2, 4).await;
             (0..4).for_each(|partition| append(&cluster, partition, 5));
@@ -115,31 +131,31 @@ fn two_members_share_the_partitions_and_read_everything() {
 }
 
 #[test]
-fn a_cooperative_member_keeps_what_it_does_not_lose() {
-    in_both_worlds(|| async {
+fn cooperative_member_revokes_only_moved_partitions() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 4).await;
-        let (one, heard) = member(&cluster, options(Assignor::CooperativeSticky));
+        let (one, listener) = member(&cluster, options(Assignor::CooperativeSticky));
         poll_until(&[&one], |_| owned(&one) == 4).await;
         let (two, _) = member(&cluster, options(Assignor::CooperativeSticky));
         poll_until(&[&one, &two], |_| owned(&one) == 2 && owned(&two) == 2).await;
-        let revoked: Vec<String> = heard.all().into_iter().filter(|line| line.starts_with("revoked")).collect();
-        assert_eq!(revoked.len(), 1, "{:?}", heard.all());
+        let revoked: Vec<String> = listener.events().into_iter().filter(|line| line.starts_with("revoked")).collect();
+        assert_eq!(revoked.len(), 1, "{:?}", listener.events());
         assert_eq!(revoked[0].split(' ').count(), 3, "two of four: {revoked:?}");
     });
 }
 
 #[test]
-fn an_automatic_commit_at_the_end_is_where_the_next_one_begins() {
-    in_both_worlds(|| async {
+fn next_member_resumes_from_auto_commit_on_close() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 2).await;
         (0..2).for_each(|partition| append(&cluster, partition, 5));
-        let automatic = GroupOptions { commit_interval: Some(LONG), ..options(Assignor::Range) };
-        let (one, heard) = member(&cluster, automatic.clone());
+        let auto_commit = GroupOptions { auto_commit_interval: Some(LONG), ..options(Assignor::Range) };
+        let (one, listener) = member(&cluster, auto_commit.clone());
         poll_until(&[&one], |read| read.len() == 10).await;
         one.close(LONG).await;
-        assert_eq!(heard.all(), ["assigned 0 1", "revoked 0 1"]);
+        assert_eq!(listener.events(), ["assigned 0 1", "revoked 0 1"]);
         assert!(cluster.group(|group| group.members().is_empty()), "it has said goodbye");
-        let (two, _) = member(&cluster, automatic);
+        let (two, _) = member(&cluster, auto_commit);
         append(&cluster, 0, 3);
         let read = poll_until(&[&two], |read| read.len() >= 3).await;
         assert_eq!(read.iter().map(|record| record.offset.0).collect::<Vec<_>>(), [5, 6, 7]);
@@ -147,58 +163,62 @@ fn an_automatic_commit_at_the_end_is_where_the_next_one_begins() {
 }
 
 #[test]
-fn polls_commit_now_and_then() {
-    in_both_worlds(|| async {
+fn poll_auto_commits_periodically_despite_errors() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         append(&cluster, 0, 5);
-        let automatic = GroupOptions { commit_interval: Some(SHORT), ..options(Assignor::Range) };
-        cluster.script(api::OFFSET_COMMIT, [Fault::Refuse(ErrorCode::CoordinatorLoadInProgress), Fault::Drop]);
-        let (one, _) = member(&cluster, automatic);
-        let is_committed = || cluster.group(|group| group.committed.get(&(TOPIC.to_owned(), 0)).map(|told| told.0));
+        let auto_commit = GroupOptions { auto_commit_interval: Some(SHORT), ..options(Assignor::Range) };
+        cluster.inject(
+            api::OFFSET_COMMIT,
+            [RequestFault::Reject(ErrorCode::CoordinatorLoadInProgress), RequestFault::Disconnect],
+        );
+        let (one, _) = member(&cluster, auto_commit);
+        let is_committed =
+            || cluster.group(|group| group.committed.get(&(TOPIC.to_owned(), 0)).map(|committed| committed.0));
         poll_until(&[&one], |_| is_committed() == Some(5)).await;
     });
 }
 
 #[test]
-fn commit_of_a_member_is_not_sent_after_it_has_left() {
-    in_both_worlds(|| async {
+fn member_commit_is_not_sent_after_leaving_group() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         append(&cluster, 0, 5);
         let (one, _) = member(&cluster, options(Assignor::Range));
         poll_until(&[&one], |read| read.len() == 5).await;
-        let (everything, one) = (one.consumed(), Arc::new(one));
+        let (offsets, one) = (one.consumed(), Arc::new(one));
         // More than there is time for.
-        cluster.script(api::OFFSET_COMMIT, [Fault::Refuse(ErrorCode::CoordinatorLoadInProgress); 200]);
+        cluster.inject(api::OFFSET_COMMIT, [RequestFault::Reject(ErrorCode::CoordinatorLoadInProgress); 200]);
         let committing = task::spawn({
             let one = one.clone();
-            async move { one.commit_offsets(everything, LONG).await }
+            async move { one.commit_offsets(offsets, LONG).await }
         });
-        until("it is told to come again", || !cluster.versions_seen(api::OFFSET_COMMIT).is_empty()).await;
+        wait_until("it is told to come again", || !cluster.versions_seen(api::OFFSET_COMMIT).is_empty()).await;
         one.unsubscribe(LONG).await;
         assert_eq!(committing.await.expect("it does not panic"), Err(CommitError::NotMember));
     });
 }
 
 #[test]
-fn what_is_committed_by_hand_is_told_again() {
-    in_both_worlds(|| async {
+fn manual_commit_is_retried_and_returned_by_offset_fetch() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(2, 1).await;
         append(&cluster, 0, 5);
         let (one, _) = member(&cluster, options(Assignor::Range));
         poll_until(&[&one], |read| read.len() == 5).await;
-        let refusals = [ErrorCode::CoordinatorLoadInProgress, ErrorCode::NotCoordinator];
-        cluster.script(api::OFFSET_COMMIT, refusals.map(Fault::Refuse));
-        cluster.script(api::OFFSET_COMMIT, [Fault::Drop]);
+        let errors = [ErrorCode::CoordinatorLoadInProgress, ErrorCode::NotCoordinator];
+        cluster.inject(api::OFFSET_COMMIT, errors.map(RequestFault::Reject));
+        cluster.inject(api::OFFSET_COMMIT, [RequestFault::Disconnect]);
         let (leader_epoch, metadata) = (Some(LeaderEpoch(0)), "halfway".to_owned());
         let offsets = BTreeMap::from([(orders(0), OffsetAndMetadata { offset: Offset(3), leader_epoch, metadata })]);
         assert_eq!(one.commit_offsets(offsets.clone(), LONG).await, Ok(()));
         assert_eq!(one.committed(&[orders(0)].into(), LONG).await, Ok(offsets));
-        cluster.script(api::OFFSET_COMMIT, [Fault::Refuse(ErrorCode::OffsetMetadataTooLarge)]);
-        let refused = CommitError::Refused { partition: Some(orders(0)), code: ErrorCode::OffsetMetadataTooLarge };
-        assert_eq!(one.commit(LONG).await, Err(refused));
+        cluster.inject(api::OFFSET_COMMIT, [RequestFault::Reject(ErrorCode::OffsetMetadataTooLarge)]);
+        let rejected = CommitError::Rejected { partition: Some(orders(0)), code: ErrorCode::OffsetMetadataTooLarge };
+        assert_eq!(one.commit(LONG).await, Err(rejected));
         assert_eq!(one.commit(LONG).await, Ok(()));
-        let by_hand = ConsumerOptions { group: Some(options(Assignor::Range)), ..ConsumerOptions::default() };
-        let other = Consumer::new(cluster.client(), ConsumerOptions { reset: None, ..by_hand });
+        let manual = ConsumerOptions { group: Some(options(Assignor::Range)), ..ConsumerOptions::default() };
+        let other = Consumer::new(cluster.client(), ConsumerOptions { auto_offset_reset: None, ..manual });
         other.assign([orders(0)]);
         append(&cluster, 0, 1);
         let read = poll_until(&[&other], |read| !read.is_empty()).await;
@@ -207,47 +227,54 @@ fn what_is_committed_by_hand_is_told_again() {
 }
 
 #[test]
-fn a_coordinator_that_moves_costs_nobody_a_partition() {
-    in_both_worlds(|| async {
+fn member_keeps_assignment_after_coordinator_failover() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(3, 2).await;
-        let (one, heard) = member(&cluster, options(Assignor::Range));
+        let (one, listener) = member(&cluster, options(Assignor::Range));
         poll_until(&[&one], |_| owned(&one) == 2).await;
         cluster.group(|group| group.coordinator = BrokerId(2));
-        cluster.script(api::FIND_COORDINATOR, [Fault::Refuse(ErrorCode::CoordinatorNotAvailable), Fault::Drop]);
-        let is_found = || cluster.heartbeats_of(BrokerId(2)) > 3;
+        cluster.inject(
+            api::FIND_COORDINATOR,
+            [RequestFault::Reject(ErrorCode::CoordinatorNotAvailable), RequestFault::Disconnect],
+        );
+        let is_found = || cluster.heartbeat_count(BrokerId(2)) > 3;
         poll_until(&[&one], |_| is_found()).await;
         cluster.stop_broker(BrokerId(2));
         cluster.group(|group| group.coordinator = BrokerId(3));
-        poll_until(&[&one], |_| cluster.heartbeats_of(BrokerId(3)) > 3).await;
-        assert_eq!(heard.all(), ["assigned 0 1"]);
-        assert_eq!(cluster.group(|group| group.settled()), Some(1));
+        poll_until(&[&one], |_| cluster.heartbeat_count(BrokerId(3)) > 3).await;
+        assert_eq!(listener.events(), ["assigned 0 1"]);
+        assert_eq!(cluster.group(|group| group.stable_generation()), Some(1));
     });
 }
 
 #[test]
-fn whoever_was_thrown_out_has_lost_its_partitions_and_comes_again() {
-    in_both_worlds(|| async {
+fn evicted_member_loses_partitions_and_rejoins() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 2).await;
-        let (one, heard) = member(&cluster, options(Assignor::CooperativeSticky));
+        let (one, listener) = member(&cluster, options(Assignor::CooperativeSticky));
         poll_until(&[&one], |_| owned(&one) == 2).await;
         let id = cluster.group(|group| group.members()).remove(0);
         cluster.group(|group| group.evict(&id));
-        poll_until(&[&one], |_| heard.all().len() == 3 && owned(&one) == 2).await;
-        assert_eq!(heard.all(), ["assigned 0 1", "lost 0 1", "assigned 0 1"]);
+        poll_until(&[&one], |_| listener.events().len() == 3 && owned(&one) == 2).await;
+        assert_eq!(listener.events(), ["assigned 0 1", "lost 0 1", "assigned 0 1"]);
     });
 }
 
 #[test]
-fn a_join_goes_on_while_the_coordinator_fails() {
-    in_both_worlds(|| async {
+fn member_joins_despite_transient_coordinator_errors() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(2, 1).await;
-        cluster.script(
+        cluster.inject(
             api::JOIN_GROUP,
-            [ErrorCode::CoordinatorLoadInProgress, ErrorCode::NotCoordinator].map(Fault::Refuse),
+            [ErrorCode::CoordinatorLoadInProgress, ErrorCode::NotCoordinator].map(RequestFault::Reject),
         );
-        cluster.script(api::JOIN_GROUP, [Fault::Drop]);
-        cluster.script(api::SYNC_GROUP, [Fault::Drop, Fault::Refuse(ErrorCode::RebalanceInProgress)]);
-        cluster.script(api::OFFSET_FETCH, [Fault::Refuse(ErrorCode::UnstableOffsetCommit), Fault::Drop]);
+        cluster.inject(api::JOIN_GROUP, [RequestFault::Disconnect]);
+        cluster
+            .inject(api::SYNC_GROUP, [RequestFault::Disconnect, RequestFault::Reject(ErrorCode::RebalanceInProgress)]);
+        cluster.inject(
+            api::OFFSET_FETCH,
+            [RequestFault::Reject(ErrorCode::UnstableOffsetCommit), RequestFault::Disconnect],
+        );
         append(&cluster, 0, 2);
         let (one, _) = member(&cluster, options(Assignor::Range));
         poll_until(&[&one], |read| read.len() == 2).await;
@@ -255,48 +282,49 @@ fn a_join_goes_on_while_the_coordinator_fails() {
 }
 
 #[test]
-fn a_refusal_and_a_fence_are_told_by_polls() {
-    in_both_worlds(|| async {
+fn poll_reports_rejected_join_and_fenced_instance_id() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
-        cluster.script(api::JOIN_GROUP, [Fault::Refuse(ErrorCode::GroupMaxSizeReached)]);
-        let fixed = GroupOptions { instance_id: Some("i".try_into().expect("a name")), ..options(Assignor::Range) };
-        let (one, heard) = member(&cluster, fixed);
-        let full = ConsumerError::Group(GroupError::Refused { code: ErrorCode::GroupMaxSizeReached, message: None });
+        cluster.inject(api::JOIN_GROUP, [RequestFault::Reject(ErrorCode::GroupMaxSizeReached)]);
+        let static_member =
+            GroupOptions { instance_id: Some("i".try_into().expect("a name")), ..options(Assignor::Range) };
+        let (one, listener) = member(&cluster, static_member);
+        let full = ConsumerError::Group(GroupError::Rejected { code: ErrorCode::GroupMaxSizeReached, message: None });
         assert_eq!(one.poll(LONG).await, Err(full));
         poll_until(&[&one], |_| owned(&one) == 1).await;
-        cluster.script(api::HEARTBEAT, [Fault::Refuse(ErrorCode::FencedInstanceId)]);
+        cluster.inject(api::HEARTBEAT, [RequestFault::Reject(ErrorCode::FencedInstanceId)]);
         let fenced = ConsumerError::Group(GroupError::Fenced { instance_id: Arc::from("i") });
         assert_eq!(one.poll(LONG).await, Err(fenced.clone()));
         assert_eq!(one.poll(SHORT).await, Err(fenced));
-        assert_eq!(heard.all(), ["assigned 0", "lost 0"]);
+        assert_eq!(listener.events(), ["assigned 0", "lost 0"]);
         assert_eq!(one.commit(LONG).await, Err(CommitError::NotMember));
     });
 }
 
 #[test]
-fn whoever_does_not_poll_leaves_and_may_come_again() {
-    in_both_worlds(|| async {
+fn member_leaves_after_max_poll_interval_and_rejoins_on_next_poll() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
-        let hasty = GroupOptions { poll_interval_max: Duration::from_millis(500), ..options(Assignor::Range) };
-        let (one, heard) = member(&cluster, hasty);
+        let short_interval = GroupOptions { max_poll_interval: Duration::from_millis(500), ..options(Assignor::Range) };
+        let (one, listener) = member(&cluster, short_interval);
         poll_until(&[&one], |_| owned(&one) == 1).await;
         assert_eq!(one.poll(Duration::from_millis(800)).await, Ok(Vec::new()), "a long poll is no absence");
         assert_eq!(owned(&one), 1);
-        until("it has left", || cluster.group(|group| group.members().is_empty())).await;
-        poll_until(&[&one], |_| heard.all().len() == 3).await;
-        assert_eq!(heard.all(), ["assigned 0", "lost 0", "assigned 0"]);
+        wait_until("it has left", || cluster.group(|group| group.members().is_empty())).await;
+        poll_until(&[&one], |_| listener.events().len() == 3).await;
+        assert_eq!(listener.events(), ["assigned 0", "lost 0", "assigned 0"]);
     });
 }
 
 #[test]
-fn a_pattern_takes_in_what_matches_as_a_whole() {
-    in_both_worlds(|| async {
+fn pattern_subscription_matches_whole_topic_name() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 2).await;
         let group = Some(options(Assignor::Range));
         let consumer = Consumer::new(cluster.client(), ConsumerOptions { group, ..ConsumerOptions::default() });
-        assert!(matches!(consumer.subscribe_pattern("("), Err(ConsumerError::BadPattern(_))));
+        assert!(matches!(consumer.subscribe_pattern("("), Err(ConsumerError::InvalidPattern(_))));
         consumer.subscribe_pattern("rder").expect("a pattern");
-        poll_until(&[&consumer], |_| cluster.group(|group| group.settled()).is_some()).await;
+        poll_until(&[&consumer], |_| cluster.group(|group| group.stable_generation()).is_some()).await;
         assert_eq!(owned(&consumer), 0, "a part of the name is not enough");
         consumer.subscribe_pattern("or.*s").expect("a pattern");
         poll_until(&[&consumer], |_| owned(&consumer) == 2).await;
@@ -304,8 +332,8 @@ fn a_pattern_takes_in_what_matches_as_a_whole() {
 }
 
 #[test]
-fn a_paused_partition_is_read_on_after_it_is_resumed() {
-    in_both_worlds(|| async {
+fn paused_partition_is_fetched_only_after_resume() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 2).await;
         (0..2).for_each(|partition| append(&cluster, partition, 5));
         let (one, _) = member(&cluster, options(Assignor::Range));
@@ -320,13 +348,15 @@ fn a_paused_partition_is_read_on_after_it_is_resumed() {
 }
 
 #[test]
-fn without_a_commit_and_a_policy_there_is_nowhere_to_begin() {
-    in_both_worlds(|| async {
+fn consumer_follows_reset_strategy_without_committed_offset() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         append(&cluster, 0, 5);
         let group = Some(options(Assignor::Range));
-        let consumer =
-            Consumer::new(cluster.client(), ConsumerOptions { reset: None, group, ..ConsumerOptions::default() });
+        let consumer = Consumer::new(
+            cluster.client(),
+            ConsumerOptions { auto_offset_reset: None, group, ..ConsumerOptions::default() },
+        );
         consumer.subscribe([TOPIC]).expect("it has a group");
         let error = loop {
             match consumer.poll(SHORT).await {
@@ -334,10 +364,11 @@ fn without_a_commit_and_a_policy_there_is_nowhere_to_begin() {
                 Err(error) => break error,
             }
         };
-        assert_eq!(error, ConsumerError::Position { partition: orders(0), cause: PositionError::NoPosition });
+        assert_eq!(error, ConsumerError::Position { partition: orders(0), cause: PositionError::NoOffset });
         let group = Some(GroupOptions { group_id: Arc::from("h"), ..options(Assignor::Range) });
-        let reset = Some(ResetTo::ByDuration(Duration::from_secs(60)));
-        let consumer = Consumer::new(cluster.client(), ConsumerOptions { reset, group, ..ConsumerOptions::default() });
+        let auto_offset_reset = Some(OffsetResetStrategy::ByDuration(Duration::from_secs(60)));
+        let consumer =
+            Consumer::new(cluster.client(), ConsumerOptions { auto_offset_reset, group, ..ConsumerOptions::default() });
         consumer.assign([orders(0)]);
         assert_eq!(consumer.poll(Duration::from_millis(300)).await, Ok(Vec::new()), "all records are of 1970");
         assert_eq!(consumer.position(&orders(0)).map(|position| position.offset), Some(Offset(5)));
@@ -345,8 +376,8 @@ fn without_a_commit_and_a_policy_there_is_nowhere_to_begin() {
 }
 
 #[test]
-fn without_a_group_nobody_subscribes_or_commits() {
-    in_both_worlds(|| async {
+fn subscribe_and_commit_fail_without_group() {
+    run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let consumer = Consumer::new(cluster.client(), ConsumerOptions::default());
         assert_eq!(consumer.subscribe([TOPIC]), Err(ConsumerError::NoGroup));

@@ -11,17 +11,18 @@
 //!       +-------------------- the coordinator knows the member no more ------+
 //! ```
 
-mod answers;
+mod responses;
 
-use super::contact::Contact;
 use super::options::ClassicProtocol;
+use super::session::MemberSession;
 use super::{
-    Answer, Duty, Generation, Goodbye, GroupError, GroupMetadata, Interest, Life, MemberEpoch, MemberId, Membership,
-    Seen, Step, millis, millis_on_wire, text,
+    ConsumerGroupMetadata, Generation, GroupError, Incarnation, LeaveRequest, MemberEpoch, MemberId, Membership,
+    MembershipAction, MembershipResponse, RebalanceCallback, SubscriptionMetadata, TopicSubscription, millis,
+    millis_on_wire, text,
 };
 use crate::PartitionName;
 use crate::consumer::assignors::{
-    Assignments, Assignor, Member, PartitionCounts, RebalanceProtocol, rebalance_protocol,
+    Assignor, GroupAssignment, MemberInfo, PartitionCounts, RebalanceProtocol, rebalance_protocol,
 };
 use crate::consumer::consumer_protocol::{self, PROTOCOL_TYPE, Subscription};
 use protocol::error_code::ErrorCode;
@@ -36,98 +37,107 @@ use std::time::Duration;
 
 /// Where a member is on its way.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum State {
+enum MemberState {
     /// It has no subscription.
-    Out,
+    Unsubscribed,
     /// It waits for the poller, which may hold partitions that are lost.
     Unjoined,
     /// It is to send JoinGroup, or has.
     Joining,
     /// It leads, and is to share partitions among these.
     /// Without sharing, it only has to know their topics.
-    Leading { members: Vec<Member>, shares: bool },
+    Assigning { members: Vec<MemberInfo>, assigns: bool },
     /// It is to send SyncGroup, or has, with what it shared if it leads.
-    Syncing(Assignments),
+    Syncing(GroupAssignment),
     /// It is a member. What it was assigned waits for the poller.
-    Stable { adopt: Option<BTreeSet<PartitionName>> },
+    Stable { pending: Option<BTreeSet<PartitionName>> },
     /// It cannot be a member. Until it is polled, or for good.
     Failed(GroupError),
 }
 
 /// What the leader of a generation based its sharing on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Shared {
+struct AssignmentSnapshot {
     topics: BTreeSet<Arc<str>>,
     counts: PartitionCounts,
 }
 
 /// The machine.
 #[derive(Debug)]
-pub struct Classic {
-    contact: Contact,
+pub struct ClassicMembership {
+    session: MemberSession,
     protocol: ClassicProtocol,
     topics: BTreeSet<Arc<str>>,
     member_id: MemberId,
     generation: Option<Generation>,
     assignor: Option<Assignor>,
     owned: BTreeSet<PartitionName>,
-    state: State,
+    state: MemberState,
     /// Why the member wants to join again, once the poller has given up what it must.
     rejoin: Option<&'static str>,
-    shared: Option<Shared>,
+    snapshot: Option<AssignmentSnapshot>,
     heartbeat_at: MonotonicMillis,
 }
 
-impl Classic {
+impl ClassicMembership {
     /// No member of any group yet.
     ///
     /// # Panics
     /// When there is no assignor.
-    pub fn new(contact: Contact, protocol: ClassicProtocol) -> Self {
+    pub fn new(session: MemberSession, protocol: ClassicProtocol) -> Self {
         assert!(!protocol.assignors.is_empty(), "a member offers at least one assignor");
         Self {
-            contact,
+            session,
             protocol,
             topics: BTreeSet::new(),
             member_id: MemberId::none(),
             generation: None,
             assignor: None,
             owned: BTreeSet::new(),
-            state: State::Out,
+            state: MemberState::Unsubscribed,
             rejoin: None,
-            shared: None,
+            snapshot: None,
             heartbeat_at: MonotonicMillis(0),
         }
     }
 
     /// What the poller has to do now.
-    fn due(&self) -> Option<Duty> {
+    fn pending_callback(&self) -> Option<RebalanceCallback> {
         match &self.state {
-            State::Stable { adopt: Some(assigned) } => {
+            MemberState::Stable { pending: Some(assigned) } => {
                 let added = assigned.difference(&self.owned).cloned().collect();
                 let revoked = self.owned.difference(assigned).cloned().collect();
-                Some(Duty::Adopt { life: self.contact.life(), assigned: assigned.clone(), added, revoked })
+                Some(RebalanceCallback::Assign {
+                    incarnation: self.session.incarnation(),
+                    assigned: assigned.clone(),
+                    added,
+                    revoked,
+                })
             }
-            State::Stable { adopt: None } if self.rejoin.is_some() => {
-                let is_given_up = |partition: &&PartitionName| match rebalance_protocol(&self.protocol.assignors) {
+            MemberState::Stable { pending: None } if self.rejoin.is_some() => {
+                let must_revoke = |partition: &&PartitionName| match rebalance_protocol(&self.protocol.assignors) {
                     RebalanceProtocol::Eager => true,
                     RebalanceProtocol::Cooperative => !self.topics.contains(&partition.topic),
                 };
-                let partitions = self.owned.iter().filter(is_given_up).cloned().collect();
-                Some(Duty::GiveUp { partitions, is_lost: false })
+                let partitions = self.owned.iter().filter(must_revoke).cloned().collect();
+                Some(RebalanceCallback::Revoke { partitions, is_lost: false })
             }
-            State::Unjoined => Some(Duty::GiveUp { partitions: self.owned.clone(), is_lost: true }),
-            State::Failed(_) if !self.owned.is_empty() => {
-                Some(Duty::GiveUp { partitions: self.owned.clone(), is_lost: true })
+            MemberState::Unjoined => Some(RebalanceCallback::Revoke { partitions: self.owned.clone(), is_lost: true }),
+            MemberState::Failed(_) if !self.owned.is_empty() => {
+                Some(RebalanceCallback::Revoke { partitions: self.owned.clone(), is_lost: true })
             }
-            State::Out | State::Joining | State::Leading { .. } | State::Syncing(_) | State::Stable { .. } => None,
-            State::Failed(_) => None,
+            MemberState::Unsubscribed
+            | MemberState::Joining
+            | MemberState::Assigning { .. }
+            | MemberState::Syncing(_)
+            | MemberState::Stable { .. } => None,
+            MemberState::Failed(_) => None,
         }
     }
 
     /// What the coordinator is told if it knows a dynamic member.
-    fn goodbye(&self, reason: &'static str) -> Option<Goodbye> {
-        let options = self.contact.options();
+    fn leave_request(&self, reason: &'static str) -> Option<LeaveRequest> {
+        let options = self.session.options();
         (options.instance_id.is_none() && self.member_id.is_known()).then(|| {
             let member = MemberIdentity::default()
                 .with_member_id(text(&self.member_id.0))
@@ -136,7 +146,7 @@ impl Classic {
                 .with_group_id(GroupId(text(&options.group_id)))
                 .with_member_id(text(&self.member_id.0))
                 .with_members(vec![member]);
-            Goodbye::Classic(Box::new(request))
+            LeaveRequest::Classic(Box::new(request))
         })
     }
 
@@ -147,30 +157,30 @@ impl Classic {
                 user_data: assignor.user_data(self.generation),
                 owned: self.owned.clone(),
                 generation: self.generation,
-                rack: self.contact.options().rack.clone(),
+                rack: self.session.options().rack.clone(),
             };
             JoinGroupRequestProtocol::default()
                 .with_name(StrBytes::from_static_str(assignor.name()))
                 .with_metadata(consumer_protocol::encode_subscription(&subscription))
         };
         JoinGroupRequest::default()
-            .with_group_id(GroupId(text(&self.contact.options().group_id)))
+            .with_group_id(GroupId(text(&self.session.options().group_id)))
             .with_session_timeout_ms(millis_on_wire(self.protocol.session_timeout))
-            .with_rebalance_timeout_ms(millis_on_wire(self.contact.options().poll_interval_max))
+            .with_rebalance_timeout_ms(millis_on_wire(self.session.options().max_poll_interval))
             .with_member_id(text(&self.member_id.0))
             .with_group_instance_id(self.instance_id())
             .with_protocol_type(StrBytes::from_static_str(PROTOCOL_TYPE))
             .with_protocols(self.protocol.assignors.iter().map(offer).collect())
     }
 
-    fn sync_request(&self, assignments: &Assignments) -> SyncGroupRequest {
+    fn sync_request(&self, assignments: &GroupAssignment) -> SyncGroupRequest {
         let assigned = assignments.iter().map(|(member_id, partitions)| {
             SyncGroupRequestAssignment::default()
                 .with_member_id(text(&member_id.0))
                 .with_assignment(consumer_protocol::encode_assignment(partitions))
         });
         SyncGroupRequest::default()
-            .with_group_id(GroupId(text(&self.contact.options().group_id)))
+            .with_group_id(GroupId(text(&self.session.options().group_id)))
             .with_generation_id(self.metadata().generation.0)
             .with_member_id(text(&self.member_id.0))
             .with_group_instance_id(self.instance_id())
@@ -181,45 +191,45 @@ impl Classic {
 
     fn heartbeat_request(&self) -> HeartbeatRequest {
         HeartbeatRequest::default()
-            .with_group_id(GroupId(text(&self.contact.options().group_id)))
+            .with_group_id(GroupId(text(&self.session.options().group_id)))
             .with_generation_id(self.metadata().generation.0)
             .with_member_id(text(&self.member_id.0))
             .with_group_instance_id(self.instance_id())
     }
 
     fn instance_id(&self) -> Option<StrBytes> {
-        self.contact.options().instance_id.as_deref().map(text)
+        self.session.options().instance_id.as_deref().map(text)
     }
 
     /// Begins another life: what was asked in this one counts no more. What it owns is lost; the poller will be told.
-    fn reset(&mut self, forgets_member_id: bool) {
-        self.contact.begin_life();
+    fn reset(&mut self, reset_member_id: bool) {
+        self.session.next_incarnation();
         self.generation = None;
-        if forgets_member_id {
+        if reset_member_id {
             self.member_id = MemberId::none();
         }
         self.rejoin = None;
-        self.shared = None;
-        self.state = if self.owned.is_empty() { State::Joining } else { State::Unjoined };
+        self.snapshot = None;
+        self.state = if self.owned.is_empty() { MemberState::Joining } else { MemberState::Unjoined };
     }
 }
 
-impl Membership for Classic {
-    fn contact(&self) -> &Contact {
-        &self.contact
+impl Membership for ClassicMembership {
+    fn session(&self) -> &MemberSession {
+        &self.session
     }
 
-    fn contact_mut(&mut self) -> &mut Contact {
-        &mut self.contact
+    fn session_mut(&mut self) -> &mut MemberSession {
+        &mut self.session
     }
 
     fn owned(&self) -> &BTreeSet<PartitionName> {
         &self.owned
     }
 
-    fn metadata(&self) -> GroupMetadata {
-        let options = self.contact.options();
-        GroupMetadata {
+    fn metadata(&self) -> ConsumerGroupMetadata {
+        let options = self.session.options();
+        ConsumerGroupMetadata {
             group_id: options.group_id.clone(),
             generation: self.generation.unwrap_or(Generation::NONE),
             member_id: self.member_id.clone(),
@@ -227,24 +237,24 @@ impl Membership for Classic {
         }
     }
 
-    fn asks_as(&self) -> Option<(MemberId, MemberEpoch)> {
+    fn offset_fetch_identity(&self) -> Option<(MemberId, MemberEpoch)> {
         None
     }
 
     fn is_subscribed(&self) -> bool {
-        self.state != State::Out
+        self.state != MemberState::Unsubscribed
     }
 
     /// One that is in no rebalance of its own (`generationIfStable`).
     fn is_stable(&self) -> bool {
-        matches!(self.state, State::Stable { .. })
+        matches!(self.state, MemberState::Stable { .. })
     }
 
     fn is_joining(&self) -> bool {
-        matches!(self.state, State::Joining | State::Leading { .. } | State::Syncing(_))
+        matches!(self.state, MemberState::Joining | MemberState::Assigning { .. } | MemberState::Syncing(_))
     }
 
-    fn heartbeat_patience(&self) -> Duration {
+    fn heartbeat_timeout(&self) -> Duration {
         self.protocol.session_timeout
     }
 
@@ -252,182 +262,201 @@ impl Membership for Classic {
     ///
     /// # Panics
     /// With a pattern: a coordinator of this protocol knows of no topics.
-    fn subscribe(&mut self, interest: Interest, now: MonotonicMillis) {
-        let Interest::Topics(topics) = interest else { panic!("a classic member wants {interest:?}") };
+    fn subscribe(&mut self, subscription: TopicSubscription, now: MonotonicMillis) {
+        let TopicSubscription::Topics(topics) = subscription else { panic!("a classic member wants {subscription:?}") };
         match &self.state {
-            State::Out | State::Failed(_) => {
+            MemberState::Unsubscribed | MemberState::Failed(_) => {
                 self.reset(true);
-                self.state = State::Unjoined;
-                self.contact.poll_ended(now);
+                self.state = MemberState::Unjoined;
+                self.session.on_poll_end(now);
             }
-            _ if topics != self.topics => self.want_rejoin("the subscription has changed"),
+            _ if topics != self.topics => self.request_rejoin("the subscription has changed"),
             _ => {}
         }
         self.topics = topics;
     }
 
-    fn want_rejoin(&mut self, reason: &'static str) {
+    fn request_rejoin(&mut self, reason: &'static str) {
         self.rejoin = Some(reason);
     }
 
     /// A leader joins again when the topics that it shared have changed (`ConsumerCoordinator.rejoinNeededOrPending`).
-    fn look_at(&mut self, seen: &Seen) {
-        if seen.wanted != self.topics && self.is_subscribed() {
-            self.topics = seen.wanted.clone();
-            self.want_rejoin("the topics that match have changed");
+    fn on_metadata_update(&mut self, metadata: &SubscriptionMetadata) {
+        if metadata.topics != self.topics && self.is_subscribed() {
+            self.topics = metadata.topics.clone();
+            self.request_rejoin("the topics that match have changed");
         }
-        if let (State::Stable { .. }, Some(shared)) = (&self.state, &self.shared) {
-            let counts = counts_of(&shared.topics, &seen.counts);
-            if counts != shared.counts {
-                self.want_rejoin("the topics' partitions have changed");
+        if let (MemberState::Stable { .. }, Some(snapshot)) = (&self.state, &self.snapshot) {
+            let counts = counts_of(&snapshot.topics, &metadata.counts);
+            if counts != snapshot.counts {
+                self.request_rejoin("the topics' partitions have changed");
             }
         }
     }
 
     /// Its own, and as leader those of all.
-    fn watched(&self) -> BTreeSet<Arc<str>> {
-        let shared = self.shared.iter().flat_map(|shared| &shared.topics);
-        self.topics.iter().chain(shared).cloned().collect()
+    fn watched_topics(&self) -> BTreeSet<Arc<str>> {
+        let snapshot = self.snapshot.iter().flat_map(|snapshot| &snapshot.topics);
+        self.topics.iter().chain(snapshot).cloned().collect()
     }
 
-    fn unnamed(&self) -> BTreeSet<TopicId> {
+    fn unresolved_topics(&self) -> BTreeSet<TopicId> {
         BTreeSet::new()
     }
 
-    fn failure(&mut self) -> Option<GroupError> {
-        let State::Failed(error) = &self.state else { return None };
+    fn poll_error(&mut self) -> Option<GroupError> {
+        let MemberState::Failed(error) = &self.state else { return None };
         let error = error.clone();
         if !matches!(error, GroupError::Fenced { .. }) {
-            self.state = State::Unjoined;
+            self.state = MemberState::Unjoined;
         }
         Some(error)
     }
 
-    fn has_duty(&self) -> bool {
-        self.due().is_some()
+    fn has_callback(&self) -> bool {
+        self.pending_callback().is_some()
     }
 
-    fn duty(&mut self) -> Option<Duty> {
-        self.due()
+    fn next_callback(&mut self) -> Option<RebalanceCallback> {
+        self.pending_callback()
     }
 
-    fn gave_up(&mut self, partitions: &BTreeSet<PartitionName>) {
+    fn on_revoked(&mut self, partitions: &BTreeSet<PartitionName>) {
         self.owned.retain(|partition| !partitions.contains(partition));
         match &self.state {
-            State::Unjoined if self.owned.is_empty() => self.state = State::Joining,
-            State::Stable { adopt: None } if self.rejoin.is_some() => self.state = State::Joining,
+            MemberState::Unjoined if self.owned.is_empty() => self.state = MemberState::Joining,
+            MemberState::Stable { pending: None } if self.rejoin.is_some() => self.state = MemberState::Joining,
             // Something has happened meanwhile, which is a duty of its own.
             _ => {}
         }
     }
 
     /// A member that gave something up joins again, so that others may have it (KIP-429).
-    fn adopted(&mut self, life: Life, assigned: &BTreeSet<PartitionName>) {
+    fn on_assigned(&mut self, incarnation: Incarnation, assigned: &BTreeSet<PartitionName>) {
         let has_revoked = !self.owned.is_subset(assigned);
         match &mut self.state {
-            State::Stable { adopt } if self.contact.life() == life && adopt.as_ref() == Some(assigned) => {
-                *adopt = None;
+            MemberState::Stable { pending }
+                if self.session.incarnation() == incarnation && pending.as_ref() == Some(assigned) =>
+            {
+                *pending = None;
                 self.owned = assigned.clone();
                 if has_revoked {
-                    self.want_rejoin("partitions were given up");
+                    self.request_rejoin("partitions were given up");
                 }
             }
-            State::Out => {}
-            State::Failed(_) => self.owned = assigned.clone(),
+            MemberState::Unsubscribed => {}
+            MemberState::Failed(_) => self.owned = assigned.clone(),
             // The coordinator has thrown the member out while the poller was at it: what was adopted is lost already.
-            State::Unjoined | State::Joining | State::Leading { .. } | State::Syncing(_) | State::Stable { .. } => {
+            MemberState::Unjoined
+            | MemberState::Joining
+            | MemberState::Assigning { .. }
+            | MemberState::Syncing(_)
+            | MemberState::Stable { .. } => {
                 self.owned = assigned.clone();
-                self.contact.begin_life();
-                self.state = if self.owned.is_empty() { State::Joining } else { State::Unjoined };
+                self.session.next_incarnation();
+                self.state = if self.owned.is_empty() { MemberState::Joining } else { MemberState::Unjoined };
             }
         }
     }
 
     /// A static member says nothing: it stays until its session ends, so that it finds its partitions when it is back (KIP-345).
-    fn leave(&mut self, reason: &'static str) -> Option<Goodbye> {
-        let goodbye = self.goodbye(reason);
+    fn leave(&mut self, reason: &'static str) -> Option<LeaveRequest> {
+        let request = self.leave_request(reason);
         self.reset(true);
         self.owned.clear();
-        self.state = State::Out;
-        goodbye
+        self.state = MemberState::Unsubscribed;
+        request
     }
 
-    fn next(&mut self, now: MonotonicMillis) -> Step {
+    fn next_action(&mut self, now: MonotonicMillis) -> MembershipAction {
         match &self.state {
-            State::Out | State::Unjoined | State::Failed(_) => return Step::Wait(None),
-            State::Joining | State::Leading { .. } | State::Syncing(_) | State::Stable { .. } => {}
+            MemberState::Unsubscribed | MemberState::Unjoined | MemberState::Failed(_) => {
+                return MembershipAction::Wait(None);
+            }
+            MemberState::Joining
+            | MemberState::Assigning { .. }
+            | MemberState::Syncing(_)
+            | MemberState::Stable { .. } => {}
         }
-        if self.contact.is_overdue(now) {
-            let goodbye = self.goodbye("the consumer was not polled for max.poll.interval.ms");
+        if self.session.is_poll_expired(now) {
+            let request = self.leave_request("the consumer was not polled for max.poll.interval.ms");
             self.reset(true);
-            self.state = State::Unjoined;
-            return Step::Leave(goodbye);
+            self.state = MemberState::Unjoined;
+            return MembershipAction::Leave(request);
         }
-        if now < self.contact.retry_at() {
-            return self.contact.wait_until(self.contact.retry_at());
+        if now < self.session.retry_at() {
+            return self.session.wait_until(self.session.retry_at());
         }
-        let life = self.contact.life();
-        if self.is_stable() && self.contact.silent_for(now) > millis(self.protocol.session_timeout) {
-            self.contact.forget_coordinator();
+        let incarnation = self.session.incarnation();
+        if self.is_stable() && self.session.ms_since_response(now) > millis(self.protocol.session_timeout) {
+            self.session.clear_coordinator();
         }
-        if self.contact.coordinator().is_none() {
-            return Step::Find(life);
+        if self.session.coordinator().is_none() {
+            return MembershipAction::FindCoordinator(incarnation);
         }
         match &self.state {
-            State::Joining => {
+            MemberState::Joining => {
                 self.rejoin = None;
-                self.shared = None;
-                Step::Join(life, Box::new(self.join_request()))
+                self.snapshot = None;
+                MembershipAction::JoinGroup(incarnation, Box::new(self.join_request()))
             }
-            State::Leading { members, .. } => {
+            MemberState::Assigning { members, .. } => {
                 let topics = members.iter().flat_map(|member| &member.subscription.topics).cloned();
-                Step::Count(life, topics.collect())
+                MembershipAction::CountPartitions(incarnation, topics.collect())
             }
-            State::Syncing(assignments) => Step::Sync(life, Box::new(self.sync_request(assignments))),
-            State::Stable { .. } if now >= self.heartbeat_at => {
+            MemberState::Syncing(assignments) => {
+                MembershipAction::SyncGroup(incarnation, Box::new(self.sync_request(assignments)))
+            }
+            MemberState::Stable { .. } if now >= self.heartbeat_at => {
                 self.heartbeat_at = now.plus(millis(self.protocol.heartbeat_interval));
-                Step::Heartbeat(life, Box::new(self.heartbeat_request()))
+                MembershipAction::Heartbeat(incarnation, Box::new(self.heartbeat_request()))
             }
-            State::Stable { .. } => self.contact.wait_until(self.heartbeat_at),
-            State::Out | State::Unjoined | State::Failed(_) => unreachable!("these wait"),
+            MemberState::Stable { .. } => self.session.wait_until(self.heartbeat_at),
+            MemberState::Unsubscribed | MemberState::Unjoined | MemberState::Failed(_) => unreachable!("these wait"),
         }
     }
 
     /// Whoever was joining joins anew. A member stays one: its session may outlive the coordinator.
-    fn unanswered(&mut self, life: Life, now: MonotonicMillis, random: u64) {
-        if self.contact.life() == life {
-            self.ask_another(now, random);
+    fn on_request_failed(&mut self, incarnation: Incarnation, now: MonotonicMillis, random: u64) {
+        if self.session.incarnation() == incarnation {
+            self.rediscover_coordinator(now, random);
         }
     }
 
-    fn refused(&mut self, life: Life, code: ErrorCode, message: Option<String>) {
-        if self.contact.life() == life {
-            self.fail(GroupError::Refused { code, message });
+    fn on_fatal_error(&mut self, incarnation: Incarnation, code: ErrorCode, message: Option<String>) {
+        if self.session.incarnation() == incarnation {
+            self.fail(GroupError::Rejected { code, message });
         }
     }
 
-    fn answered(&mut self, life: Life, answer: Answer<'_>, now: MonotonicMillis, random: u64) {
-        if self.contact.life() != life {
+    fn on_response(
+        &mut self,
+        incarnation: Incarnation,
+        result: MembershipResponse<'_>,
+        now: MonotonicMillis,
+        random: u64,
+    ) {
+        if self.session.incarnation() != incarnation {
             return;
         }
-        match answer {
-            Answer::Join(response) => self.joined(response, now, random),
-            Answer::Count(counts) => self.counted(counts),
-            Answer::Sync(response) => self.synced(response, now, random),
-            Answer::Heartbeat(response) => self.heard(response, now, random),
+        match result {
+            MembershipResponse::JoinGroup(response) => self.on_join_response(response, now, random),
+            MembershipResponse::PartitionCounts(counts) => self.on_partition_counts(counts),
+            MembershipResponse::SyncGroup(response) => self.on_sync_response(response, now, random),
+            MembershipResponse::Heartbeat(response) => self.on_heartbeat_response(response, now, random),
             // A classic member does not ask for it.
-            Answer::ConsumerGroupHeartbeat(_) => {}
+            MembershipResponse::ConsumerGroupHeartbeat(_) => {}
         }
     }
 
-    fn commit_refused(&mut self, sent_as: &GroupMetadata, code: ErrorCode, now: MonotonicMillis, random: u64) {
+    fn on_commit_error(&mut self, sent_as: &ConsumerGroupMetadata, code: ErrorCode, now: MonotonicMillis, random: u64) {
         if *sent_as != self.metadata() || !self.is_stable() {
             return;
         }
         match code {
-            ErrorCode::RebalanceInProgress => self.want_rejoin("a commit met a rebalance"),
+            ErrorCode::RebalanceInProgress => self.request_rejoin("a commit met a rebalance"),
             ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration | ErrorCode::FencedInstanceId => {
-                self.turned_away(code, now, random);
+                self.handle_error(code, now, random);
             }
             // These say something of the commit, not of the member.
             _ => {}

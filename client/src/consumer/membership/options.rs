@@ -15,13 +15,13 @@ pub struct GroupOptions {
     pub instance_id: Option<InstanceId>,
     /// How long it may take from poll to poll before it leaves (`max.poll.interval.ms`); the coordinator waits as long for a
     /// member in a rebalance.
-    pub poll_interval_max: Duration,
+    pub max_poll_interval: Duration,
     /// Where it stands (`client.rack`).
     pub rack: Option<Arc<str>>,
     /// How often polls commit (`auto.commit.interval.ms`); nothing for a user who commits (`enable.auto.commit=false`).
-    pub commit_interval: Option<Duration>,
+    pub auto_commit_interval: Option<Duration>,
     /// A pattern does not match what the cluster keeps for itself (`exclude.internal.topics`).
-    pub excludes_internal_topics: bool,
+    pub exclude_internal_topics: bool,
 }
 
 /// The name of a static member (`group.instance.id`). What topics may be called members may be called too, as Kafka's consumer
@@ -31,19 +31,19 @@ pub struct InstanceId(Arc<str>);
 
 /// Why a name is none for a static member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("'{name}' cannot be a group.instance.id: {why}")]
+#[error("'{name}' cannot be a group.instance.id: {cause}")]
 pub struct InstanceIdError {
     /// What was given.
     pub name: String,
     /// The rule that it breaks.
-    pub why: TopicNameError,
+    pub cause: TopicNameError,
 }
 
 impl TryFrom<&str> for InstanceId {
     type Error = InstanceIdError;
 
     fn try_from(name: &str) -> Result<Self, InstanceIdError> {
-        topic_name::validate(name).map_err(|why| InstanceIdError { name: name.to_owned(), why })?;
+        topic_name::validate(name).map_err(|cause| InstanceIdError { name: name.to_owned(), cause })?;
         Ok(Self(name.into()))
     }
 }
@@ -90,10 +90,10 @@ impl GroupOptions {
             group_id: Arc::from(group_id),
             protocol: GroupProtocol::Classic(ClassicProtocol::default()),
             instance_id: None,
-            poll_interval_max: Duration::from_secs(300),
+            max_poll_interval: Duration::from_secs(300),
             rack: None,
-            commit_interval: Some(Duration::from_secs(5)),
-            excludes_internal_topics: true,
+            auto_commit_interval: Some(Duration::from_secs(5)),
+            exclude_internal_topics: true,
         }
     }
 }
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_static_member_is_named_like_a_topic() {
+    fn instance_id_follows_topic_name_rules() {
         let longest = "i".repeat(249);
         for name in ["reader-1", "a.b_C", &longest] {
             assert_eq!(InstanceId::try_from(name).as_deref(), Ok(name));

@@ -14,48 +14,48 @@ fn leader(broker: i32, leader_epoch: i32) -> Leader {
     Leader { broker: BrokerId(broker), leader_epoch: LeaderEpoch(leader_epoch) }
 }
 
-fn at(offset: i64, leader_epoch: Option<i32>) -> Position {
-    Position { offset: Offset(offset), leader_epoch: leader_epoch.map(LeaderEpoch) }
+fn at(offset: i64, leader_epoch: Option<i32>) -> FetchPosition {
+    FetchPosition { offset: Offset(offset), leader_epoch: leader_epoch.map(LeaderEpoch) }
 }
 
 /// Positions of one partition, led by broker 1 in some leader epoch.
-struct Bench {
-    positions: Positions,
+struct Fixture {
+    positions: SubscriptionState,
     leader: Leader,
     now: MonotonicMillis,
 }
 
-impl Bench {
-    fn new(reset: Option<ResetTo>) -> Self {
-        let mut positions = Positions::new(reset);
+impl Fixture {
+    fn new(reset: Option<OffsetResetStrategy>) -> Self {
+        let mut positions = SubscriptionState::new(reset);
         positions.assign([partition(0)]);
         Self { positions, leader: leader(1, 4), now: NOW }
     }
 
     /// What is asked now, if anything.
-    fn ask(&mut self) -> Option<(Ticket, Question)> {
+    fn next_request(&mut self) -> Option<(FetchToken, RequestKind)> {
         let leader = self.leader;
-        let mut errands = self.positions.plan(self.now, |_| Some(leader)).errands;
-        assert!(errands.len() <= 1, "one question about one partition: {errands:?}");
-        errands.pop().map(|errand| (errand.ticket, errand.question))
+        let mut requests = self.positions.plan(self.now, |_| Some(leader)).requests;
+        assert!(requests.len() <= 1, "one question about one partition: {requests:?}");
+        requests.pop().map(|request| (request.token, request.kind))
     }
 
     /// The ticket of the one question that is expected now.
-    fn asked(&mut self, question: Question) -> Ticket {
-        let (ticket, asked) = self.ask().expect("something is asked");
-        assert_eq!(asked, question);
-        ticket
+    fn requested(&mut self, kind: RequestKind) -> FetchToken {
+        let (token, requested) = self.next_request().expect("something is asked");
+        assert_eq!(requested, kind);
+        token
     }
 
-    fn failed(&mut self, ticket: Ticket, code: ErrorCode) -> bool {
-        self.positions.fetch_ended(self.leader.broker);
-        self.positions.failed(&partition(0), ticket, Some(code), self.now, 100)
+    fn fail(&mut self, token: FetchToken, code: ErrorCode) -> bool {
+        self.positions.on_fetch_done(self.leader.broker);
+        self.positions.on_error(&partition(0), token, Some(code), self.now, 100)
     }
 
     /// Takes the records of a fetch, up to `position`.
-    fn took(&mut self, ticket: Ticket, position: Position) -> bool {
-        self.positions.fetch_ended(self.leader.broker);
-        self.positions.taken(&partition(0), ticket, position, true)
+    fn consume(&mut self, token: FetchToken, position: FetchPosition) -> bool {
+        self.positions.on_fetch_done(self.leader.broker);
+        self.positions.advance(&partition(0), token, position, true)
     }
 
     fn failure(&mut self) -> Option<PositionError> {
@@ -64,215 +64,215 @@ impl Bench {
 }
 
 /// A bench that has read up to offset 10, in leader epoch 4.
-fn reading() -> Bench {
-    let mut bench = Bench::new(Some(ResetTo::Earliest));
-    let ticket = bench.asked(Question::Offset(ResetTo::Earliest));
-    bench.positions.offset_told(&partition(0), ticket, Offset(0));
-    let ticket = bench.asked(Question::Records(at(0, None)));
-    assert!(bench.took(ticket, at(10, Some(4))));
-    bench
+fn consuming() -> Fixture {
+    let mut fixture = Fixture::new(Some(OffsetResetStrategy::Earliest));
+    let token = fixture.requested(RequestKind::ListOffsets(OffsetResetStrategy::Earliest));
+    fixture.positions.on_listed_offset(&partition(0), token, Offset(0));
+    let token = fixture.requested(RequestKind::Fetch(at(0, None)));
+    assert!(fixture.consume(token, at(10, Some(4))));
+    fixture
 }
 
 #[test]
-fn a_new_partition_begins_as_the_policy_says() {
-    reading();
-    let mut bench = Bench::new(Some(ResetTo::Latest));
-    bench.asked(Question::Offset(ResetTo::Latest));
-    let mut bench = Bench::new(None);
-    assert_eq!(bench.ask(), None);
-    assert_eq!(bench.failure(), Some(PositionError::NoPosition));
-    assert!(bench.positions.seek(&partition(0), at(5, None)));
-    bench.asked(Question::Records(at(5, None)));
+fn new_partition_starts_by_reset_strategy() {
+    consuming();
+    let mut fixture = Fixture::new(Some(OffsetResetStrategy::Latest));
+    fixture.requested(RequestKind::ListOffsets(OffsetResetStrategy::Latest));
+    let mut fixture = Fixture::new(None);
+    assert_eq!(fixture.next_request(), None);
+    assert_eq!(fixture.failure(), Some(PositionError::NoOffset));
+    assert!(fixture.positions.seek(&partition(0), at(5, None)));
+    fixture.requested(RequestKind::Fetch(at(5, None)));
 }
 
 #[test]
-fn one_question_at_a_time() {
-    let mut bench = reading();
-    let ticket = bench.asked(Question::Records(at(10, Some(4))));
-    assert_eq!(bench.ask(), None);
-    bench.positions.fetch_ended(BrokerId(1));
-    bench.positions.nothing_new(&partition(0), ticket);
-    bench.asked(Question::Records(at(10, Some(4))));
+fn partition_has_one_request_in_flight() {
+    let mut fixture = consuming();
+    let token = fixture.requested(RequestKind::Fetch(at(10, Some(4))));
+    assert_eq!(fixture.next_request(), None);
+    fixture.positions.on_fetch_done(BrokerId(1));
+    fixture.positions.on_empty_fetch(&partition(0), token);
+    fixture.requested(RequestKind::Fetch(at(10, Some(4))));
 }
 
 #[test]
-fn a_broker_has_one_fetch_at_a_time() {
-    let mut positions = Positions::new(None);
+fn broker_has_one_fetch_in_flight() {
+    let mut positions = SubscriptionState::new(None);
     positions.assign([partition(0), partition(1)]);
     positions.seek(&partition(0), at(0, None));
-    assert_eq!(positions.plan(NOW, |_| Some(leader(1, 0))).errands.len(), 1);
+    assert_eq!(positions.plan(NOW, |_| Some(leader(1, 0))).requests.len(), 1);
     positions.seek(&partition(1), at(0, None));
-    assert_eq!(positions.plan(NOW, |_| Some(leader(1, 0))).errands.len(), 0);
-    assert_eq!(positions.plan(NOW, |_| Some(leader(2, 0))).errands.len(), 1, "another broker is free");
+    assert_eq!(positions.plan(NOW, |_| Some(leader(1, 0))).requests.len(), 0);
+    assert_eq!(positions.plan(NOW, |_| Some(leader(2, 0))).requests.len(), 1, "another broker is free");
 }
 
 #[test]
-fn a_new_leader_validates_the_position_first() {
-    let mut bench = reading();
-    bench.leader = leader(2, 5);
-    let ticket = bench.asked(Question::EpochEnd(LeaderEpoch(4)));
-    bench.positions.epoch_end_told(&partition(0), ticket, Some((LeaderEpoch(4), Offset(12))));
-    let ticket = bench.asked(Question::Records(at(10, Some(4))));
-    assert!(bench.took(ticket, at(12, Some(4))));
-    bench.asked(Question::Records(at(12, Some(4))));
+fn position_is_validated_after_leader_change() {
+    let mut fixture = consuming();
+    fixture.leader = leader(2, 5);
+    let token = fixture.requested(RequestKind::EpochEnd(LeaderEpoch(4)));
+    fixture.positions.on_epoch_end(&partition(0), token, Some((LeaderEpoch(4), Offset(12))));
+    let token = fixture.requested(RequestKind::Fetch(at(10, Some(4))));
+    assert!(fixture.consume(token, at(12, Some(4))));
+    fixture.requested(RequestKind::Fetch(at(12, Some(4))));
 }
 
 #[test]
-fn a_truncation_is_reported_and_never_skipped() {
+fn truncation_is_reported_once_and_stops_fetching_until_seek() {
     for (end, diverges_at) in [
         (Some((LeaderEpoch(4), Offset(7))), Some((LeaderEpoch(4), Offset(7)))),
         (Some((LeaderEpoch(2), Offset(50))), Some((LeaderEpoch(2), Offset(50)))),
         (None, None),
     ] {
-        let mut bench = reading();
-        bench.leader = leader(2, 5);
-        let ticket = bench.asked(Question::EpochEnd(LeaderEpoch(4)));
-        bench.positions.epoch_end_told(&partition(0), ticket, end);
-        assert_eq!(bench.failure(), Some(PositionError::Truncated { position: at(10, Some(4)), diverges_at }));
-        assert_eq!(bench.ask(), None, "it rests");
-        assert_eq!(bench.failure(), None, "it is said once");
-        assert!(bench.positions.seek(&partition(0), at(7, None)));
-        bench.asked(Question::Records(at(7, None)));
+        let mut fixture = consuming();
+        fixture.leader = leader(2, 5);
+        let token = fixture.requested(RequestKind::EpochEnd(LeaderEpoch(4)));
+        fixture.positions.on_epoch_end(&partition(0), token, end);
+        assert_eq!(fixture.failure(), Some(PositionError::Truncated { position: at(10, Some(4)), diverges_at }));
+        assert_eq!(fixture.next_request(), None, "it rests");
+        assert_eq!(fixture.failure(), None, "it is said once");
+        assert!(fixture.positions.seek(&partition(0), at(7, None)));
+        fixture.requested(RequestKind::Fetch(at(7, None)));
     }
 }
 
 #[test]
-fn a_divergence_in_a_fetch_is_a_truncation() {
-    let mut bench = reading();
-    let ticket = bench.asked(Question::Records(at(10, Some(4))));
-    bench.positions.fetch_ended(BrokerId(1));
-    bench.positions.diverged(&partition(0), ticket, (LeaderEpoch(3), Offset(8)));
+fn diverging_epoch_is_reported_as_truncation() {
+    let mut fixture = consuming();
+    let token = fixture.requested(RequestKind::Fetch(at(10, Some(4))));
+    fixture.positions.on_fetch_done(BrokerId(1));
+    fixture.positions.on_divergence(&partition(0), token, (LeaderEpoch(3), Offset(8)));
     let truncated =
         PositionError::Truncated { position: at(10, Some(4)), diverges_at: Some((LeaderEpoch(3), Offset(8))) };
-    assert_eq!(bench.failure(), Some(truncated));
+    assert_eq!(fixture.failure(), Some(truncated));
 }
 
 #[test]
-fn data_that_retention_took_is_what_the_policy_is_for() {
-    let mut bench = reading();
-    let ticket = bench.asked(Question::Records(at(10, Some(4))));
-    assert!(!bench.failed(ticket, ErrorCode::OffsetOutOfRange));
-    let ticket = bench.asked(Question::EpochEnd(LeaderEpoch(4)));
-    bench.positions.epoch_end_told(&partition(0), ticket, Some((LeaderEpoch(4), Offset(90))));
-    bench.asked(Question::Offset(ResetTo::Earliest));
+fn position_is_reset_when_out_of_range_after_retention() {
+    let mut fixture = consuming();
+    let token = fixture.requested(RequestKind::Fetch(at(10, Some(4))));
+    assert!(!fixture.fail(token, ErrorCode::OffsetOutOfRange));
+    let token = fixture.requested(RequestKind::EpochEnd(LeaderEpoch(4)));
+    fixture.positions.on_epoch_end(&partition(0), token, Some((LeaderEpoch(4), Offset(90))));
+    fixture.requested(RequestKind::ListOffsets(OffsetResetStrategy::Earliest));
 }
 
 #[test]
-fn a_position_out_of_range_through_truncation_is_not_reset() {
-    let mut bench = reading();
-    let ticket = bench.asked(Question::Records(at(10, Some(4))));
-    bench.failed(ticket, ErrorCode::OffsetOutOfRange);
-    let ticket = bench.asked(Question::EpochEnd(LeaderEpoch(4)));
-    bench.positions.epoch_end_told(&partition(0), ticket, Some((LeaderEpoch(4), Offset(6))));
-    assert!(matches!(bench.failure(), Some(PositionError::Truncated { .. })));
+fn position_is_not_reset_when_out_of_range_after_truncation() {
+    let mut fixture = consuming();
+    let token = fixture.requested(RequestKind::Fetch(at(10, Some(4))));
+    fixture.fail(token, ErrorCode::OffsetOutOfRange);
+    let token = fixture.requested(RequestKind::EpochEnd(LeaderEpoch(4)));
+    fixture.positions.on_epoch_end(&partition(0), token, Some((LeaderEpoch(4), Offset(6))));
+    assert!(matches!(fixture.failure(), Some(PositionError::Truncated { .. })));
 }
 
 #[test]
-fn without_a_policy_out_of_range_is_reported() {
-    let mut bench = Bench::new(None);
-    bench.failure();
-    bench.positions.seek(&partition(0), at(99, None));
-    let ticket = bench.asked(Question::Records(at(99, None)));
-    bench.failed(ticket, ErrorCode::OffsetOutOfRange);
-    assert_eq!(bench.failure(), Some(PositionError::OutOfRange { offset: Offset(99) }));
+fn out_of_range_is_reported_without_reset_strategy() {
+    let mut fixture = Fixture::new(None);
+    fixture.failure();
+    fixture.positions.seek(&partition(0), at(99, None));
+    let token = fixture.requested(RequestKind::Fetch(at(99, None)));
+    fixture.fail(token, ErrorCode::OffsetOutOfRange);
+    assert_eq!(fixture.failure(), Some(PositionError::OutOfRange { offset: Offset(99) }));
 }
 
 #[test]
-fn an_error_of_leadership_wants_metadata_and_waits_for_it() {
-    let mut bench = reading();
-    let ticket = bench.asked(Question::Records(at(10, Some(4))));
-    assert!(bench.failed(ticket, ErrorCode::NotLeaderOrFollower));
-    assert_eq!(bench.ask(), None, "the same leader would say the same");
-    bench.leader = leader(2, 5);
-    assert!(bench.ask().is_some(), "a newer leader is asked at once");
+fn not_leader_error_requests_metadata_and_backs_off_until_new_leader() {
+    let mut fixture = consuming();
+    let token = fixture.requested(RequestKind::Fetch(at(10, Some(4))));
+    assert!(fixture.fail(token, ErrorCode::NotLeaderOrFollower));
+    assert_eq!(fixture.next_request(), None, "the same leader would say the same");
+    fixture.leader = leader(2, 5);
+    assert!(fixture.next_request().is_some(), "a newer leader is asked at once");
 }
 
 #[test]
-fn a_record_that_is_not_available_yet_is_asked_for_again() {
-    let mut bench = reading();
-    let ticket = bench.asked(Question::Records(at(10, Some(4))));
-    assert!(!bench.failed(ticket, ErrorCode::OffsetNotAvailable));
-    bench.now = bench.now.plus(100);
-    bench.asked(Question::Records(at(10, Some(4))));
+fn fetch_is_retried_after_offset_not_available() {
+    let mut fixture = consuming();
+    let token = fixture.requested(RequestKind::Fetch(at(10, Some(4))));
+    assert!(!fixture.fail(token, ErrorCode::OffsetNotAvailable));
+    fixture.now = fixture.now.plus(100);
+    fixture.requested(RequestKind::Fetch(at(10, Some(4))));
 }
 
 #[test]
-fn an_answer_from_before_a_seek_moves_nothing() {
-    let mut bench = reading();
-    let old = bench.asked(Question::Records(at(10, Some(4))));
-    bench.positions.seek(&partition(0), at(3, None));
-    assert!(!bench.positions.is_current(&partition(0), old));
-    assert!(!bench.took(old, at(11, Some(4))));
-    assert!(!bench.failed(old, ErrorCode::OffsetOutOfRange));
-    assert_eq!(bench.positions.position(&partition(0)), Some(at(3, None)));
+fn response_is_ignored_after_seek() {
+    let mut fixture = consuming();
+    let old = fixture.requested(RequestKind::Fetch(at(10, Some(4))));
+    fixture.positions.seek(&partition(0), at(3, None));
+    assert!(!fixture.positions.is_current(&partition(0), old));
+    assert!(!fixture.consume(old, at(11, Some(4))));
+    assert!(!fixture.fail(old, ErrorCode::OffsetOutOfRange));
+    assert_eq!(fixture.positions.position(&partition(0)), Some(at(3, None)));
 }
 
 #[test]
-fn a_partition_that_stays_assigned_keeps_its_position() {
-    let mut bench = reading();
-    bench.positions.assign([partition(0), partition(1)]);
-    assert_eq!(bench.positions.position(&partition(0)), Some(at(10, Some(4))));
-    bench.positions.assign([partition(1)]);
-    assert_eq!(bench.positions.position(&partition(0)), None);
+fn retained_partition_keeps_position_after_assign() {
+    let mut fixture = consuming();
+    fixture.positions.assign([partition(0), partition(1)]);
+    assert_eq!(fixture.positions.position(&partition(0)), Some(at(10, Some(4))));
+    fixture.positions.assign([partition(1)]);
+    assert_eq!(fixture.positions.position(&partition(0)), None);
 }
 
 #[test]
-fn a_seek_to_a_known_position_is_validated() {
-    let mut bench = Bench::new(Some(ResetTo::Earliest));
-    bench.positions.seek(&partition(0), at(10, Some(2)));
-    bench.asked(Question::EpochEnd(LeaderEpoch(2)));
+fn seek_with_leader_epoch_is_validated() {
+    let mut fixture = Fixture::new(Some(OffsetResetStrategy::Earliest));
+    fixture.positions.seek(&partition(0), at(10, Some(2)));
+    fixture.requested(RequestKind::EpochEnd(LeaderEpoch(2)));
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Happening {
-    Answer(u8),
+enum Event {
+    Respond(u8),
     Fail(ErrorCode),
     NewLeader,
-    Later,
+    AdvanceClock,
 }
 
 proptest! {
     /// Whatever leaders answer, a position that was never sought only goes forward, or to the log's beginning.
     #[test]
-    fn a_position_never_goes_back_but_by_the_policy(happenings in prop::collection::vec(prop_oneof![
-        4 => (1u8..5).prop_map(Happening::Answer),
-        1 => Just(Happening::Fail(ErrorCode::OffsetOutOfRange)),
-        1 => Just(Happening::Fail(ErrorCode::NotLeaderOrFollower)),
-        1 => Just(Happening::Fail(ErrorCode::OffsetNotAvailable)),
-        1 => Just(Happening::NewLeader),
-        2 => Just(Happening::Later),
+    fn position_never_decreases_without_seek(events in prop::collection::vec(prop_oneof![
+        4 => (1u8..5).prop_map(Event::Respond),
+        1 => Just(Event::Fail(ErrorCode::OffsetOutOfRange)),
+        1 => Just(Event::Fail(ErrorCode::NotLeaderOrFollower)),
+        1 => Just(Event::Fail(ErrorCode::OffsetNotAvailable)),
+        1 => Just(Event::NewLeader),
+        2 => Just(Event::AdvanceClock),
     ], 1..60)) {
-        let mut bench = reading();
+        let mut fixture = consuming();
         // The log's beginning, moved past the position by retention when a fetch is out of range.
         let mut log_start = 0i64;
         let mut highest = 10i64;
-        for happening in happenings {
-            match happening {
-                Happening::NewLeader => bench.leader.leader_epoch = bench.leader.leader_epoch.next(),
-                Happening::Later => bench.now = bench.now.plus(100),
-                Happening::Fail(code) => {
-                    if let Some((ticket, question)) = bench.ask() {
-                        if let (Question::Records(position), ErrorCode::OffsetOutOfRange) = (question, code) {
+        for event in events {
+            match event {
+                Event::NewLeader => fixture.leader.leader_epoch = fixture.leader.leader_epoch.next(),
+                Event::AdvanceClock => fixture.now = fixture.now.plus(100),
+                Event::Fail(code) => {
+                    if let Some((token, kind)) = fixture.next_request() {
+                        if let (RequestKind::Fetch(position), ErrorCode::OffsetOutOfRange) = (kind, code) {
                             log_start = position.offset.0 + 1;
                         }
-                        bench.failed(ticket, code);
+                        fixture.fail(token, code);
                     }
                 }
-                Happening::Answer(records) => match bench.ask() {
-                    Some((ticket, Question::Records(position))) => {
-                        prop_assert!(bench.took(ticket, at(position.offset.0 + i64::from(records), Some(4))));
+                Event::Respond(records) => match fixture.next_request() {
+                    Some((token, RequestKind::Fetch(position))) => {
+                        prop_assert!(fixture.consume(token, at(position.offset.0 + i64::from(records), Some(4))));
                     }
-                    Some((ticket, Question::EpochEnd(asked))) => {
-                        bench.positions.epoch_end_told(&partition(0), ticket, Some((asked, Offset(i64::MAX))));
+                    Some((token, RequestKind::EpochEnd(requested))) => {
+                        fixture.positions.on_epoch_end(&partition(0), token, Some((requested, Offset(i64::MAX))));
                     }
-                    Some((ticket, Question::Offset(_))) => {
-                        bench.positions.offset_told(&partition(0), ticket, Offset(log_start));
+                    Some((token, RequestKind::ListOffsets(_))) => {
+                        fixture.positions.on_listed_offset(&partition(0), token, Offset(log_start));
                     }
                     None => {}
                 },
             }
-            prop_assert_eq!(bench.failure(), None);
-            if let Some(position) = bench.positions.position(&partition(0)) {
+            prop_assert_eq!(fixture.failure(), None);
+            if let Some(position) = fixture.positions.position(&partition(0)) {
                 prop_assert!(position.offset.0 >= highest, "{} is before {highest}", position.offset);
                 highest = position.offset.0;
             }
@@ -281,106 +281,111 @@ proptest! {
 }
 
 #[test]
-fn a_leader_is_not_asked_while_its_records_wait_to_be_taken() {
-    let mut positions = Positions::new(Some(ResetTo::Earliest));
+fn broker_is_not_fetched_while_its_records_are_buffered() {
+    let mut positions = SubscriptionState::new(Some(OffsetResetStrategy::Earliest));
     positions.assign([partition(0), partition(1)]);
-    let of_one_broker = |_: &PartitionName| Some(leader(1, 4));
-    for errand in positions.plan(NOW, of_one_broker).errands {
-        positions.offset_told(&errand.partition, errand.ticket, Offset(0));
+    let same_leader = |_: &PartitionName| Some(leader(1, 4));
+    for request in positions.plan(NOW, same_leader).requests {
+        positions.on_listed_offset(&request.tp, request.token, Offset(0));
     }
-    let fetch = positions.plan(NOW, of_one_broker).errands;
+    let fetch = positions.plan(NOW, same_leader).requests;
     assert_eq!(fetch.len(), 2);
     // One partition's records came, and nothing of the other.
-    positions.fetch_ended(BrokerId(1));
-    assert!(positions.taken(&partition(0), fetch[0].ticket, at(5, Some(4)), false));
-    positions.nothing_new(&partition(1), fetch[1].ticket);
-    assert!(positions.plan(NOW, of_one_broker).errands.is_empty());
+    positions.on_fetch_done(BrokerId(1));
+    assert!(positions.advance(&partition(0), fetch[0].token, at(5, Some(4)), false));
+    positions.on_empty_fetch(&partition(1), fetch[1].token);
+    assert!(positions.plan(NOW, same_leader).requests.is_empty());
     // Once all are taken, both are asked about together.
-    assert!(positions.taken(&partition(0), fetch[0].ticket, at(10, Some(4)), true));
-    assert_eq!(positions.plan(NOW, of_one_broker).errands.len(), 2);
+    assert!(positions.advance(&partition(0), fetch[0].token, at(10, Some(4)), true));
+    assert_eq!(positions.plan(NOW, same_leader).requests.len(), 2);
 }
 
 #[test]
-fn a_member_begins_where_its_group_has_committed() {
-    let mut bench = Bench::new(Some(ResetTo::Earliest));
-    bench.positions.assign_committed([partition(1)]);
-    assert_eq!(bench.ask(), None, "no leader is asked before the coordinator");
-    let (asked, _) = bench.positions.plan_committed(NOW);
-    let ticket = asked[0].1;
-    assert!(bench.positions.plan_committed(NOW).0.is_empty(), "it is asked once at a time");
-    bench.positions.failed(&partition(1), ticket, None, NOW, 50);
-    assert_eq!(bench.positions.plan_committed(NOW), (Vec::new(), Some(NOW.plus(50))));
-    assert_eq!(bench.positions.plan_committed(NOW.plus(50)).0, asked);
-    bench.positions.committed_told(&partition(1), ticket, Some(at(7, None)));
-    assert_eq!(bench.ask().map(|(_, question)| question), Some(Question::Records(at(7, None))));
+fn member_starts_at_committed_offset() {
+    let mut fixture = Fixture::new(Some(OffsetResetStrategy::Earliest));
+    fixture.positions.assign_committed([partition(1)]);
+    assert_eq!(fixture.next_request(), None, "no leader is asked before the coordinator");
+    let (requested, _) = fixture.positions.plan_committed(NOW);
+    let token = requested[0].1;
+    assert!(fixture.positions.plan_committed(NOW).0.is_empty(), "it is asked once at a time");
+    fixture.positions.on_error(&partition(1), token, None, NOW, 50);
+    assert_eq!(fixture.positions.plan_committed(NOW), (Vec::new(), Some(NOW.plus(50))));
+    assert_eq!(fixture.positions.plan_committed(NOW.plus(50)).0, requested);
+    fixture.positions.on_committed_offset(&partition(1), token, Some(at(7, None)));
+    assert_eq!(fixture.next_request().map(|(_, kind)| kind), Some(RequestKind::Fetch(at(7, None))));
 }
 
 #[test]
-fn a_member_begins_by_the_policy_where_nothing_is_committed() {
-    for (reset, question) in [(Some(ResetTo::Latest), Some(Question::Offset(ResetTo::Latest))), (None, None)] {
-        let mut bench = Bench::new(reset);
-        bench.positions.assign_committed([partition(1)]);
-        let (asked, _) = bench.positions.plan_committed(NOW);
-        bench.positions.committed_told(&partition(1), asked[0].1, None);
-        assert_eq!(bench.ask().map(|(_, question)| question), question);
-        let failure = reset.is_none().then(|| (partition(1), PositionError::NoPosition));
-        assert_eq!(bench.positions.next_failure(), failure);
+fn member_follows_reset_strategy_without_committed_offset() {
+    for (reset, kind) in
+        [(Some(OffsetResetStrategy::Latest), Some(RequestKind::ListOffsets(OffsetResetStrategy::Latest))), (None, None)]
+    {
+        let mut fixture = Fixture::new(reset);
+        fixture.positions.assign_committed([partition(1)]);
+        let (requested, _) = fixture.positions.plan_committed(NOW);
+        fixture.positions.on_committed_offset(&partition(1), requested[0].1, None);
+        assert_eq!(fixture.next_request().map(|(_, kind)| kind), kind);
+        let failure = reset.is_none().then(|| (partition(1), PositionError::NoOffset));
+        assert_eq!(fixture.positions.next_failure(), failure);
     }
 }
 
 #[test]
-fn a_seek_goes_before_what_is_committed() {
-    let mut bench = Bench::new(Some(ResetTo::Earliest));
-    bench.positions.assign_committed([partition(1)]);
-    let (asked, _) = bench.positions.plan_committed(NOW);
-    assert!(bench.positions.seek(&partition(1), at(3, None)));
-    bench.positions.committed_told(&partition(1), asked[0].1, Some(at(7, None)));
-    assert_eq!(bench.positions.position(&partition(1)), Some(at(3, None)));
+fn seek_overrides_committed_offset() {
+    let mut fixture = Fixture::new(Some(OffsetResetStrategy::Earliest));
+    fixture.positions.assign_committed([partition(1)]);
+    let (requested, _) = fixture.positions.plan_committed(NOW);
+    assert!(fixture.positions.seek(&partition(1), at(3, None)));
+    fixture.positions.on_committed_offset(&partition(1), requested[0].1, Some(at(7, None)));
+    assert_eq!(fixture.positions.position(&partition(1)), Some(at(3, None)));
 }
 
 #[test]
-fn a_paused_partition_keeps_its_position_and_is_not_read() {
-    let mut bench = Bench::new(Some(ResetTo::Earliest));
-    bench.positions.seek(&partition(0), at(3, None));
-    let (ticket, _) = bench.ask().expect("it is read");
-    assert!(bench.positions.pause(&partition(0)));
-    assert!(!bench.positions.is_current(&partition(0), ticket), "what arrives now is not handed out");
-    bench.positions.fetch_ended(BrokerId(1));
-    assert_eq!(bench.ask(), None);
-    bench.positions.seek(&partition(0), at(5, None));
-    assert_eq!(bench.ask(), None, "a seek does not resume");
-    assert_eq!(bench.positions.paused().collect::<Vec<_>>(), [&partition(0)]);
-    assert!(bench.positions.resume(&partition(0)));
-    assert_eq!(bench.ask().map(|(_, question)| question), Some(Question::Records(at(5, None))));
+fn paused_partition_is_not_fetched_until_resumed() {
+    let mut fixture = Fixture::new(Some(OffsetResetStrategy::Earliest));
+    fixture.positions.seek(&partition(0), at(3, None));
+    let (token, _) = fixture.next_request().expect("it is read");
+    assert!(fixture.positions.pause(&partition(0)));
+    assert!(!fixture.positions.is_current(&partition(0), token), "what arrives now is not handed out");
+    fixture.positions.on_fetch_done(BrokerId(1));
+    assert_eq!(fixture.next_request(), None);
+    fixture.positions.seek(&partition(0), at(5, None));
+    assert_eq!(fixture.next_request(), None, "a seek does not resume");
+    assert_eq!(fixture.positions.paused().collect::<Vec<_>>(), [&partition(0)]);
+    assert!(fixture.positions.resume(&partition(0)));
+    assert_eq!(fixture.next_request().map(|(_, kind)| kind), Some(RequestKind::Fetch(at(5, None))));
 }
 
 #[test]
-fn a_duration_longer_than_any_silence_ends_behind_the_last_record() {
-    let reset = ResetTo::ByDuration(Duration::from_secs(60));
-    let mut bench = Bench::new(Some(reset));
-    let (ticket, question) = bench.ask().expect("it begins");
-    assert_eq!(question, Question::Offset(reset));
-    bench.positions.nothing_so_late(&partition(0), ticket);
-    assert_eq!(bench.ask().map(|(_, question)| question), Some(Question::Offset(ResetTo::Latest)));
+fn by_duration_reset_falls_back_to_latest_when_no_record_is_recent() {
+    let reset = OffsetResetStrategy::ByDuration(Duration::from_secs(60));
+    let mut fixture = Fixture::new(Some(reset));
+    let (token, kind) = fixture.next_request().expect("it begins");
+    assert_eq!(kind, RequestKind::ListOffsets(reset));
+    fixture.positions.on_timestamp_not_found(&partition(0), token);
+    assert_eq!(
+        fixture.next_request().map(|(_, kind)| kind),
+        Some(RequestKind::ListOffsets(OffsetResetStrategy::Latest))
+    );
 }
 
 #[test]
-fn a_leader_of_an_older_epoch_than_the_position_is_not_asked() {
-    let mut bench = Bench::new(Some(ResetTo::Earliest));
-    bench.positions.seek(&partition(0), at(9, Some(5)));
-    let behind = leader(1, 4);
-    let plan = bench.positions.plan(NOW, |_| Some(behind));
-    assert!(plan.errands.is_empty() && plan.wants_leader);
-    bench.leader = leader(2, 5);
-    assert_eq!(bench.ask().map(|(_, question)| question), Some(Question::EpochEnd(LeaderEpoch(5))));
+fn validation_waits_while_leader_epoch_is_older_than_position() {
+    let mut fixture = Fixture::new(Some(OffsetResetStrategy::Earliest));
+    fixture.positions.seek(&partition(0), at(9, Some(5)));
+    let stale = leader(1, 4);
+    let plan = fixture.positions.plan(NOW, |_| Some(stale));
+    assert!(plan.requests.is_empty() && plan.needs_metadata);
+    fixture.leader = leader(2, 5);
+    assert_eq!(fixture.next_request().map(|(_, kind)| kind), Some(RequestKind::EpochEnd(LeaderEpoch(5))));
 }
 
 #[test]
 fn position_is_reset_when_its_topic_is_recreated() {
     let tp = PartitionName::new("orders", 0.into());
-    let mut positions = Positions::new(Some(ResetTo::Earliest));
+    let mut positions = SubscriptionState::new(Some(OffsetResetStrategy::Earliest));
     positions.assign([tp.clone()]);
-    positions.seek(&tp, Position { offset: Offset(5), leader_epoch: None });
+    positions.seek(&tp, FetchPosition { offset: Offset(5), leader_epoch: None });
     for (id, is_kept) in [(0, true), (1, true), (0, true), (1, true), (2, false)] {
         positions.assign([tp.clone()]);
         positions.reset_recreated(false, |_| TopicId(uuid::Uuid::from_u128(id)));
@@ -391,7 +396,7 @@ fn position_is_reset_when_its_topic_is_recreated() {
 #[test]
 fn position_is_restored_when_its_topic_id_returns() {
     for has_group in [false, true] {
-        let mut positions = Positions::new(Some(ResetTo::Latest));
+        let mut positions = SubscriptionState::new(Some(OffsetResetStrategy::Latest));
         positions.assign([partition(0)]);
         positions.seek(&partition(0), at(5, None));
         for (id, expected) in [(2, Some(at(5, None))), (1, None), (2, Some(at(5, None)))] {
@@ -403,7 +408,7 @@ fn position_is_restored_when_its_topic_id_returns() {
 
 #[test]
 fn seek_holds_when_an_earlier_topic_id_returns() {
-    let mut positions = Positions::new(Some(ResetTo::Latest));
+    let mut positions = SubscriptionState::new(Some(OffsetResetStrategy::Latest));
     positions.assign([partition(0)]);
     for (id, offset) in [(2, 5), (1, 3)] {
         positions.reset_recreated(false, |_| TopicId(uuid::Uuid::from_u128(id)));

@@ -1,12 +1,12 @@
 //! Pure. Elections that an operator asks for (`ReplicationControlManager.electLeaders`, KIP-183, KIP-460).
 
 use super::{
-    Election, change_of, difference, is_acceptable,
-    recovery::{Choice, choose_now},
+    Election, change_record, is_electable, new_change,
+    recovery::{ElectionChoice, choose_now},
 };
-use crate::control::configs::Refusal;
-use crate::control::draft::Draft;
-use crate::control::recoveries::Recoveries;
+use crate::control::configs::ApiError;
+use crate::control::draft::MetadataDraft;
+use crate::control::recoveries::RecoveryTracker;
 use protocol::error_code::ErrorCode;
 use protocol::error_message;
 use protocol::ids::{PartitionIndex, TopicPartition};
@@ -26,8 +26,8 @@ const ELECTIONS_PER_REQUEST: usize = 10_000;
 /// PREFERRED_LEADER_NOT_AVAILABLE (80), ELIGIBLE_LEADERS_NOT_AVAILABLE (83). The request's is INVALID_REQUEST (42) for a
 /// type of election that there is not, and POLICY_VIOLATION (44) where it would change too many leaders at once.
 pub(in crate::control) fn elect(
-    draft: &mut Draft<'_>,
-    recoveries: &Recoveries,
+    draft: &mut MetadataDraft<'_>,
+    recoveries: &RecoveryTracker,
     request: &ElectLeadersRequest,
     version: i16,
 ) -> ElectLeadersResponse {
@@ -36,11 +36,11 @@ pub(in crate::control) fn elect(
         UNCLEAN => Election::Unclean,
         other => {
             let why = format!("Unknown election type {other}");
-            return refused(request, version, ErrorCode::InvalidRequest, &why);
+            return error_response(request, version, ErrorCode::InvalidRequest, &why);
         }
     };
     let all = request.topic_partitions.is_none();
-    let asked: Vec<(TopicName, Vec<i32>)> = match &request.topic_partitions {
+    let requested: Vec<(TopicName, Vec<i32>)> = match &request.topic_partitions {
         Some(topics) => topics.iter().map(|topic| (topic.topic.clone(), topic.partitions.clone())).collect(),
         None => {
             let image = draft.image();
@@ -48,12 +48,12 @@ pub(in crate::control) fn elect(
             image.topics_by_name().map(|topic| (topic_name(&topic.name), indexes(topic))).collect()
         }
     };
-    let mut results = Vec::with_capacity(asked.len());
-    for (name, partitions) in asked {
-        let mut told = Vec::new();
+    let mut results = Vec::with_capacity(requested.len());
+    for (name, partitions) in requested {
+        let mut partition_results = Vec::new();
         for partition in partitions {
             let result = PartitionResult::default().with_partition_id(partition);
-            told.push(match elect_one(draft, recoveries, (name.as_str(), partition), election) {
+            partition_results.push(match elect_one(draft, recoveries, (name.as_str(), partition), election) {
                 Err((ErrorCode::ElectionNotNeeded, _)) if all => continue,
                 Ok(()) => result.with_error_message(None),
                 Err((code, why)) => {
@@ -61,25 +61,25 @@ pub(in crate::control) fn elect(
                 }
             });
         }
-        results.push(ReplicaElectionResult::default().with_topic(name).with_partition_result(told));
+        results.push(ReplicaElectionResult::default().with_topic(name).with_partition_result(partition_results));
     }
     if draft.len() > ELECTIONS_PER_REQUEST {
         draft.discard();
         let why = "Unable to perform excessively large batch operation.";
-        return refused(request, version, ErrorCode::PolicyViolation, why);
+        return error_response(request, version, ErrorCode::PolicyViolation, why);
     }
     ElectLeadersResponse::default().with_replica_election_results(results)
 }
 
 fn elect_one(
-    draft: &mut Draft<'_>,
-    recoveries: &Recoveries,
+    draft: &mut MetadataDraft<'_>,
+    recoveries: &RecoveryTracker,
     (name, partition): (&str, i32),
     election: Election,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let image = draft.image().clone();
     let unknown = |why: String| (ErrorCode::UnknownTopicOrPartition, why);
-    let told = |code: ErrorCode| (code, code.message().to_owned());
+    let error = |code: ErrorCode| (code, code.message().to_owned());
     let topic = image.topic_by_name(name).ok_or_else(|| unknown(format!("No such topic as {name}")))?;
     let index = PartitionIndex(partition);
     let state = topic.partition(index).ok_or_else(|| unknown(format!("No such partition as {name}-{partition}")))?;
@@ -90,23 +90,23 @@ fn elect_one(
         }
     };
     if !needed {
-        return Err(told(ErrorCode::ElectionNotNeeded));
+        return Err(error(ErrorCode::ElectionNotNeeded));
     }
-    let acceptable = |replica| is_acceptable(&image, state, replica);
-    let mut change = change_of(draft.election_config(name), state, &acceptable);
-    let of = TopicPartition { topic_id: topic.id, partition: index };
+    let acceptable = |replica| is_electable(&image, state, replica);
+    let mut change = new_change(draft.election_config(name), state, &acceptable);
+    let tp = TopicPartition { topic_id: topic.id, partition: index };
     change.election = election;
     if election == Election::Unclean && state.isr.is_empty() {
-        change.election = match choose_now(&image, (of, state), recoveries) {
-            Choice::Leader(leader) => Election::Recovery(leader),
-            Choice::Anybody => election,
-            Choice::NotYet => {
+        change.election = match choose_now(&image, (tp, state), recoveries) {
+            ElectionChoice::Leader(leader) => Election::Recovery(leader),
+            ElectionChoice::AnyReplica => election,
+            ElectionChoice::AwaitingReports => {
                 let why = format!(
                     "The brokers have not yet reported where the logs of {name}-{partition} end: try again in a few seconds"
                 );
                 return Err((not_available, why));
             }
-            Choice::Unrepaired => {
+            ElectionChoice::NeedsRepair => {
                 let why = format!(
                     "The only log of {name}-{partition} that can be had has to be repaired, and its disk is full: make room there, and \
                      restart the broker"
@@ -115,14 +115,14 @@ fn elect_one(
             }
         };
     }
-    let record = difference(of, state, &change.outcome()).ok_or_else(|| told(not_available))?;
+    let record = change_record(tp, state, &change.build()).ok_or_else(|| error(not_available))?;
     draft.push(record);
     Ok(())
 }
 
 /// The same refusal for the request and for every partition that it names (`ElectLeadersRequest.getErrorResponse`). Before
 /// version 1 an answer has no error of its own.
-fn refused(request: &ElectLeadersRequest, version: i16, code: ErrorCode, why: &str) -> ElectLeadersResponse {
+fn error_response(request: &ElectLeadersRequest, version: i16, code: ErrorCode, why: &str) -> ElectLeadersResponse {
     let result = |partition: &i32| {
         PartitionResult::default()
             .with_partition_id(*partition)
@@ -142,7 +142,7 @@ fn refused(request: &ElectLeadersRequest, version: i16, code: ErrorCode, why: &s
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::control::stories::Story;
+    use crate::control::fixture::Fixture;
     use crate::control::{ControlRequest, ControlResponse};
     use protocol::messages::elect_leaders_request::TopicPartitions;
 
@@ -160,44 +160,44 @@ mod tests {
     }
 
     /// The outcome of each partition of a request, a line each, after the outcome of the whole.
-    fn outcomes(story: &mut Story, request: ElectLeadersRequest, version: i16) -> String {
-        let decided = story.decide(ControlRequest::ElectLeaders { request, version });
+    fn outcomes(fixture: &mut Fixture, request: ElectLeadersRequest, version: i16) -> String {
+        let decided = fixture.decide(ControlRequest::ElectLeaders { request, version });
         let ControlResponse::ElectLeaders(response) = decided else { panic!("another request's response") };
         let code = |code| ErrorCode::from_code(code).expect("a code of Kafka's");
         let mut lines = vec![code(response.error_code).to_string()];
         for topic in &response.replica_election_results {
             for result in &topic.partition_result {
                 let message = result.error_message.as_deref().unwrap_or_default();
-                let (name, told) = (topic.topic.as_str(), code(result.error_code));
-                lines.push(format!("{name}-{} {told} {message}", result.partition_id).trim_end().to_owned());
+                let (name, error_code) = (topic.topic.as_str(), code(result.error_code));
+                lines.push(format!("{name}-{} {error_code} {message}", result.partition_id).trim_end().to_owned());
             }
         }
         lines.join("\n")
     }
 
     #[test]
-    fn the_preferred_leader_is_elected_if_it_is_in_sync() {
-        let mut story = Story::with_brokers(&[], 3);
-        story.topic("orders", &[&[1, 2, 3], &[2, 1, 3]], &[]);
-        story.fence(1);
-        story.beat(1);
+    fn preferred_election_succeeds_only_when_preferred_replica_is_in_isr() {
+        let mut fixture = Fixture::with_brokers(&[], 3);
+        fixture.topic("orders", &[&[1, 2, 3], &[2, 1, 3]], &[]);
+        fixture.fence(1);
+        fixture.send_heartbeat(1);
         let request = || named(PREFERRED, &[("orders", &[0, 1, 2]), ("gone", &[0])]);
-        insta::assert_snapshot!(outcomes(&mut story, request(), 2), @"
+        insta::assert_snapshot!(outcomes(&mut fixture, request(), 2), @"
         NONE
         orders-0 PREFERRED_LEADER_NOT_AVAILABLE The preferred leader was not available.
         orders-1 ELECTION_NOT_NEEDED Leader election not needed for topic partition.
         orders-2 UNKNOWN_TOPIC_OR_PARTITION No such partition as orders-2
         gone-0 UNKNOWN_TOPIC_OR_PARTITION No such topic as gone
         ");
-        story.isr("orders", &[2, 3, 1]);
-        insta::assert_snapshot!(outcomes(&mut story, request(), 2), @"
+        fixture.isr("orders", &[2, 3, 1]);
+        insta::assert_snapshot!(outcomes(&mut fixture, request(), 2), @"
         NONE
         orders-0 NONE
         orders-1 ELECTION_NOT_NEEDED Leader election not needed for topic partition.
         orders-2 UNKNOWN_TOPIC_OR_PARTITION No such partition as orders-2
         gone-0 UNKNOWN_TOPIC_OR_PARTITION No such topic as gone
         ");
-        insta::assert_snapshot!(story.show(), @"
+        insta::assert_snapshot!(fixture.show(), @"
         broker 1  unfenced
         broker 2  unfenced
         broker 3  unfenced
@@ -207,47 +207,47 @@ mod tests {
     }
 
     #[test]
-    fn all_partitions_are_meant_where_none_is_named_and_those_that_are_well_are_not_told() {
-        let mut story = Story::with_brokers(&[], 2);
-        story.topic("audit", &[&[2, 1]], &[]);
-        story.topic("orders", &[&[1, 2], &[2, 1]], &[]);
-        story.fence(1);
-        story.beat(1);
-        story.isr("orders", &[2, 1]);
-        insta::assert_snapshot!(outcomes(&mut story, all(PREFERRED), 2), @"
+    fn election_for_all_partitions_omits_those_that_need_none() {
+        let mut fixture = Fixture::with_brokers(&[], 2);
+        fixture.topic("audit", &[&[2, 1]], &[]);
+        fixture.topic("orders", &[&[1, 2], &[2, 1]], &[]);
+        fixture.fence(1);
+        fixture.send_heartbeat(1);
+        fixture.isr("orders", &[2, 1]);
+        insta::assert_snapshot!(outcomes(&mut fixture, all(PREFERRED), 2), @"
         NONE
         orders-0 NONE
         ");
-        insta::assert_snapshot!(outcomes(&mut story, all(UNCLEAN), 2), @"NONE");
+        insta::assert_snapshot!(outcomes(&mut fixture, all(UNCLEAN), 2), @"NONE");
     }
 
     #[test]
-    fn an_unclean_election_needs_a_partition_without_leader_and_somebody_who_lives() {
-        let mut story = Story::with_brokers(&[], 2);
-        story.topic("orders", &[&[1, 2]], &[]);
+    fn unclean_election_requires_leaderless_partition_and_reported_active_replica() {
+        let mut fixture = Fixture::with_brokers(&[], 2);
+        fixture.topic("orders", &[&[1, 2]], &[]);
         let request = || named(UNCLEAN, &[("orders", &[0])]);
-        insta::assert_snapshot!(outcomes(&mut story, request(), 1), @"
+        insta::assert_snapshot!(outcomes(&mut fixture, request(), 1), @"
         NONE
         orders-0 ELECTION_NOT_NEEDED Leader election not needed for topic partition.
         ");
-        story.fence(2);
-        story.fence(1);
-        insta::assert_snapshot!(outcomes(&mut story, request(), 1), @"
+        fixture.fence(2);
+        fixture.fence(1);
+        insta::assert_snapshot!(outcomes(&mut fixture, request(), 1), @"
         NONE
         orders-0 ELIGIBLE_LEADERS_NOT_AVAILABLE Eligible topic partition leaders are not available.
         ");
-        story.beat(2);
-        assert_eq!(story.partition("orders").leader, None);
-        insta::assert_snapshot!(outcomes(&mut story, request(), 1), @"
+        fixture.send_heartbeat(2);
+        assert_eq!(fixture.partition("orders").leader, None);
+        insta::assert_snapshot!(outcomes(&mut fixture, request(), 1), @"
         NONE
         orders-0 ELIGIBLE_LEADERS_NOT_AVAILABLE The brokers have not yet reported where the logs of orders-0 end: try again in a few seconds
         ");
-        story.report_log_end(2, "orders", (0, 0));
-        insta::assert_snapshot!(outcomes(&mut story, request(), 1), @"
+        fixture.report_log_end(2, "orders", (0, 0));
+        insta::assert_snapshot!(outcomes(&mut fixture, request(), 1), @"
         NONE
         orders-0 NONE
         ");
-        insta::assert_snapshot!(story.show(), @"
+        insta::assert_snapshot!(fixture.show(), @"
         broker 1  fenced
         broker 2  unfenced
         orders-0  leader 2 epoch 2  isr 2  recovering
@@ -255,14 +255,14 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_election_type_is_refused_and_version_0_is_told_in_each_partition() {
-        let mut story = Story::with_brokers(&[], 1);
-        story.topic("orders", &[&[1]], &[]);
-        insta::assert_snapshot!(outcomes(&mut story, named(7, &[("orders", &[0])]), 2), @"
+    fn unknown_election_type_fails_without_top_level_error_in_version_0() {
+        let mut fixture = Fixture::with_brokers(&[], 1);
+        fixture.topic("orders", &[&[1]], &[]);
+        insta::assert_snapshot!(outcomes(&mut fixture, named(7, &[("orders", &[0])]), 2), @"
         INVALID_REQUEST
         orders-0 INVALID_REQUEST Unknown election type 7
         ");
-        insta::assert_snapshot!(outcomes(&mut story, named(7, &[("orders", &[0])]), 0), @"
+        insta::assert_snapshot!(outcomes(&mut fixture, named(7, &[("orders", &[0])]), 0), @"
         NONE
         orders-0 INVALID_REQUEST Unknown election type 7
         ");

@@ -4,9 +4,9 @@
 //! ([`Change::outcome`] sees to that, wherever the ISR changes), and can be cancelled until then. As
 //! `ReplicationControlManager.alterPartitionReassignments`. Each partition of a request succeeds or fails alone.
 
-use super::{Election, change_of, difference, is_acceptable};
-use crate::control::configs::Refusal;
-use crate::control::draft::Draft;
+use super::{Election, change_record, is_electable, new_change};
+use crate::control::configs::ApiError;
+use crate::control::draft::MetadataDraft;
 use crate::control::topics::check_replicas;
 use metadata::config::RecoveryStrategy;
 use metadata::image::{Image, PartitionImage, TopicImage};
@@ -30,16 +30,16 @@ use protocol::messages::{
 /// A partition's refusal is one of UNKNOWN_TOPIC_OR_PARTITION (3), INVALID_REPLICA_ASSIGNMENT (39),
 /// INVALID_REPLICATION_FACTOR (38) where the request wants that kept (KIP-860), NO_REASSIGNMENT_IN_PROGRESS (85).
 pub(in crate::control) fn reassign(
-    draft: &mut Draft<'_>,
+    draft: &mut MetadataDraft<'_>,
     request: &AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
-    let any_factor = request.allow_replication_factor_change;
+    let allow_rf_change = request.allow_replication_factor_change;
     let mut responses = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for asked in &topic.partitions {
-            let result = ReassignablePartitionResponse::default().with_partition_index(asked.partition_index);
-            partitions.push(match reassign_one(draft, topic.name.as_str(), asked, any_factor) {
+        for requested in &topic.partitions {
+            let result = ReassignablePartitionResponse::default().with_partition_index(requested.partition_index);
+            partitions.push(match reassign_one(draft, topic.name.as_str(), requested, allow_rf_change) {
                 Ok(()) => result.with_error_message(None),
                 Err((code, why)) => {
                     result.with_error_code(code.code()).with_error_message(Some(error_message::truncated(&why)))
@@ -49,34 +49,34 @@ pub(in crate::control) fn reassign(
         responses.push(ReassignableTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions));
     }
     AlterPartitionReassignmentsResponse::default()
-        .with_allow_replication_factor_change(any_factor)
+        .with_allow_replication_factor_change(allow_rf_change)
         .with_error_message(None)
         .with_responses(responses)
 }
 
 fn reassign_one(
-    draft: &mut Draft<'_>,
+    draft: &mut MetadataDraft<'_>,
     name: &str,
-    asked: &ReassignablePartition,
-    any_factor: bool,
-) -> Result<(), Refusal> {
+    requested: &ReassignablePartition,
+    allow_rf_change: bool,
+) -> Result<(), ApiError> {
     let image = draft.image().clone();
     let unknown = |why: String| (ErrorCode::UnknownTopicOrPartition, why);
-    let index = PartitionIndex(asked.partition_index);
+    let index = PartitionIndex(requested.partition_index);
     let topic = image.topic_by_name(name).ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
     let state = topic.partition(index).ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
-    let acceptable = |replica| is_acceptable(&image, state, replica);
-    let mut change = change_of(draft.election_config(name), state, &acceptable);
+    let acceptable = |replica| is_electable(&image, state, replica);
+    let mut change = new_change(draft.election_config(name), state, &acceptable);
     // Where nobody leads, the most complete replica is still to be found.
     if state.leader.is_some() && draft.election_config(name).unclean_recovery_strategy == RecoveryStrategy::Aggressive {
         change.election = Election::Unclean;
     }
-    match &asked.replicas {
+    match &requested.replicas {
         Some(target) => {
             let target: Vec<BrokerId> = target.iter().map(|id| BrokerId::from(*id)).collect();
             check_replicas(&image, &target, target.len())?;
-            check_factor(state, target.len(), any_factor)?;
-            let Moved { replicas, adding, removing } = moved(state, target);
+            check_replication_factor(state, target.len(), allow_rf_change)?;
+            let ReassignmentReplicas { replicas, adding, removing } = reassignment_replicas(state, target);
             (change.replicas, change.adding_replicas, change.removing_replicas) = (replicas, adding, removing);
         }
         None if !state.is_reassigning() => {
@@ -90,9 +90,9 @@ fn reassign_one(
             change.removing_replicas.clear();
         }
     }
-    let is_cancelled = asked.replicas.is_none();
+    let is_cancelled = requested.replicas.is_none();
     let is_clean = change.election != Election::Unclean;
-    let outcome = change.outcome();
+    let outcome = change.build();
     let is_complete = |replica| state.isr.contains(replica) || state.elr.contains(replica);
     // Nobody who stays is known to hold all that is committed (`PartitionReassignmentRevert.unclean`), or can lead now: whoever leads
     // would delete its copy.
@@ -103,15 +103,15 @@ fn reassign_one(
         );
         return Err((ErrorCode::InvalidReplicaAssignment, why));
     }
-    let of = TopicPartition { topic_id: topic.id, partition: index };
-    if let Some(record) = difference(of, state, &outcome) {
+    let tp = TopicPartition { topic_id: topic.id, partition: index };
+    if let Some(record) = change_record(tp, state, &outcome) {
         draft.push(record);
     }
     Ok(())
 }
 
 /// Replicas at the beginning of a move.
-struct Moved {
+struct ReassignmentReplicas {
     replicas: Vec<BrokerId>,
     adding: Vec<BrokerId>,
     removing: Vec<BrokerId>,
@@ -119,7 +119,7 @@ struct Moved {
 
 /// The target, and after it whoever is a replica and does not stay. A replica that an earlier move brought and that this one
 /// keeps is still coming; one that this move does not keep leaves like any other (`PartitionReassignmentReplicas`).
-fn moved(state: &PartitionImage, target: Vec<BrokerId>) -> Moved {
+fn reassignment_replicas(state: &PartitionImage, target: Vec<BrokerId>) -> ReassignmentReplicas {
     let mut removing: Vec<BrokerId> =
         state.replicas.iter().copied().filter(|replica| !target.contains(replica)).collect();
     removing.sort_unstable();
@@ -127,13 +127,13 @@ fn moved(state: &PartitionImage, target: Vec<BrokerId>) -> Moved {
     let mut adding: Vec<BrokerId> = target.iter().copied().filter(is_new).collect();
     adding.sort_unstable();
     let replicas = target.into_iter().chain(removing.iter().copied()).collect();
-    Moved { replicas, adding, removing }
+    ReassignmentReplicas { replicas, adding, removing }
 }
 
 /// Whether as many replicas are wanted as there are, or will be when the present move is over (KIP-860).
-fn check_factor(state: &PartitionImage, wanted: usize, any_factor: bool) -> Result<(), Refusal> {
+fn check_replication_factor(state: &PartitionImage, wanted: usize, allow_rf_change: bool) -> Result<(), ApiError> {
     let present = state.replicas.len() - state.removing_replicas.len();
-    if any_factor || present == wanted {
+    if allow_rf_change || present == wanted {
         return Ok(());
     }
     let why = format!("The replication factor is changed from {present} to {wanted}");
@@ -151,9 +151,9 @@ pub(in crate::control) fn list(
             image.topics_by_name().filter_map(all).collect()
         }
         Some(topics) => {
-            let named = topics.iter().filter_map(|asked| {
-                let topic = image.topic_by_name(asked.name.as_str())?;
-                ongoing(topic, asked.partition_indexes.iter().copied().map(PartitionIndex))
+            let named = topics.iter().filter_map(|requested| {
+                let topic = image.topic_by_name(requested.name.as_str())?;
+                ongoing(topic, requested.partition_indexes.iter().copied().map(PartitionIndex))
             });
             named.collect()
         }
@@ -164,7 +164,7 @@ pub(in crate::control) fn list(
 /// The partitions of a topic that are being moved; none if there is none.
 fn ongoing(topic: &TopicImage, partitions: impl Iterator<Item = PartitionIndex>) -> Option<OngoingTopicReassignment> {
     let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| WireBrokerId(broker.0)).collect();
-    let moving = partitions.filter_map(|index| {
+    let reassigning = partitions.filter_map(|index| {
         let state = topic.partition(index).filter(|state| state.is_reassigning())?;
         let reassignment = OngoingPartitionReassignment::default()
             .with_partition_index(index.0)
@@ -173,9 +173,9 @@ fn ongoing(topic: &TopicImage, partitions: impl Iterator<Item = PartitionIndex>)
             .with_removing_replicas(ids(&state.removing_replicas));
         Some(reassignment)
     });
-    let moving: Vec<OngoingPartitionReassignment> = moving.collect();
-    (!moving.is_empty())
-        .then(|| OngoingTopicReassignment::default().with_name(topic_name(&topic.name)).with_partitions(moving))
+    let reassigning: Vec<OngoingPartitionReassignment> = reassigning.collect();
+    (!reassigning.is_empty())
+        .then(|| OngoingTopicReassignment::default().with_name(topic_name(&topic.name)).with_partitions(reassigning))
 }
 
 #[cfg(test)]

@@ -4,10 +4,10 @@
 //! Kafka elects whoever led last, as soon as it is back. But after a crash of all it may be the one that lost most, or come back
 //! from an old backup, and then the others would cut what it lacks.
 
-use super::{Change, Election, difference, is_acceptable};
+use super::{ChangeBuilder, Election, change_record, is_electable};
 use crate::control::brokers::check_epoch;
-use crate::control::draft::Draft;
-use crate::control::recoveries::{Known, Recoveries, Report};
+use crate::control::draft::MetadataDraft;
+use crate::control::recoveries::{PartitionReports, RecoveryTracker, ReplicaReport};
 use metadata::config::RecoveryStrategy;
 use metadata::image::{Image, PartitionImage};
 use protocol::error_code::ErrorCode;
@@ -16,54 +16,54 @@ use protocol::internal::{LogExtent, ReplicaLogInfoRequest, ReplicaLogInfoRespons
 use std::collections::BTreeMap;
 
 /// How long brokers that are there have to answer, in milliseconds, where the others are not waited for.
-const ANSWERS_WITHIN_MS: u64 = 3_000;
+const REPORT_TIMEOUT_MS: u64 = 3_000;
 
 /// Elects leaders of the partitions that a broker has reported, once enough of their replicas are reported. Brokers report every second
 /// until there is a leader, so whatever else an election depends on is looked at again then.
 pub(in crate::control) fn recover(
-    draft: &mut Draft<'_>,
-    recoveries: &Recoveries,
-    told: &ReplicaLogInfoRequest,
+    draft: &mut MetadataDraft<'_>,
+    recoveries: &RecoveryTracker,
+    request: &ReplicaLogInfoRequest,
     now: MonotonicMillis,
 ) -> ReplicaLogInfoResponse {
     let image = draft.image().clone();
-    if let Err(refused) = check_epoch(&image, told.broker_id, told.broker_epoch) {
-        return ReplicaLogInfoResponse { error_code: refused.code() };
+    if let Err(code) = check_epoch(&image, request.broker_id, request.broker_epoch) {
+        return ReplicaLogInfoResponse { error_code: code.code() };
     }
     let mut strategies = BTreeMap::new();
-    for of in told.replicas.iter().map(|info| info.partition) {
-        let Some(known) = recoveries.of(&image, of) else { continue };
-        let (topic, state) = image.topic(of.topic_id).zip(image.partition(of)).expect("something is known of it");
+    for tp in request.replicas.iter().map(|info| info.partition) {
+        let Some(reports) = recoveries.get(&image, tp) else { continue };
+        let (topic, state) = image.topic(tp.topic_id).zip(image.partition(tp)).expect("something is known of it");
         let strategy =
             *strategies.entry(topic.id).or_insert_with(|| draft.election_config(&topic.name).unclean_recovery_strategy);
         let waits_for_all = strategy == RecoveryStrategy::Aggressive && recoveries.are_brokers_restarting(now);
         let strategy = if waits_for_all { RecoveryStrategy::Balanced } else { strategy };
-        if let Some(leader) = decide(&image, state, known, strategy, now) {
+        if let Some(leader) = choose_leader(&image, state, reports, strategy, now) {
             runtime::reachable!("controller: the most complete replica is elected");
-            elect(draft, of, leader);
+            elect(draft, tp, leader);
         }
     }
-    super::restore::pass_logged_epochs(draft, told);
+    super::restore::bump_past_log_epochs(draft, request);
     ReplicaLogInfoResponse { error_code: ErrorCode::None.code() }
 }
 
 /// Elects a replica, whatever others may have.
-pub(super) fn elect(draft: &mut Draft<'_>, of: TopicPartition, leader: BrokerId) {
+pub(super) fn elect(draft: &mut MetadataDraft<'_>, tp: TopicPartition, leader: BrokerId) {
     let image = draft.image().clone();
-    let (topic, state) = image.topic(of.topic_id).zip(image.partition(of)).expect("it was just looked at");
-    let acceptable = |replica| is_acceptable(&image, state, replica);
-    let mut change = Change::of(state, draft.election_config(&topic.name), &acceptable);
+    let (topic, state) = image.topic(tp.topic_id).zip(image.partition(tp)).expect("it was just looked at");
+    let acceptable = |replica| is_electable(&image, state, replica);
+    let mut change = ChangeBuilder::new(state, draft.election_config(&topic.name), &acceptable);
     change.election = Election::Recovery(leader);
-    if let Some(record) = difference(of, state, &change.outcome()) {
+    if let Some(record) = change_record(tp, state, &change.build()) {
         draft.push(record);
     }
 }
 
 /// Who is to lead, or nobody as long as somebody is waited for.
-fn decide(
+fn choose_leader(
     image: &Image,
     state: &PartitionImage,
-    known: &Known,
+    reports: &PartitionReports,
     strategy: RecoveryStrategy,
     now: MonotonicMillis,
 ) -> Option<BrokerId> {
@@ -72,68 +72,84 @@ fn decide(
         RecoveryStrategy::Balanced => {
             let is_known_complete = !state.isr.is_empty() || !state.elr.is_empty();
             let may_have = |replica| may_have_records(image, state, replica);
-            let is_decided = !is_known_complete && !is_any_awaited(image, state, known, may_have);
+            let is_decided = !is_known_complete && !is_any_awaited(image, state, reports, may_have);
             // Who is back, but not yet active, is waited for too.
-            let most_complete = is_decided.then(|| most_complete(image, state, known, may_have)).flatten();
-            most_complete.filter(|most_complete| is_acceptable(image, state, *most_complete))
+            let most_complete = is_decided.then(|| most_complete(image, state, reports, may_have)).flatten();
+            most_complete.filter(|most_complete| is_electable(image, state, *most_complete))
         }
         RecoveryStrategy::Aggressive => {
-            let acceptable = |replica| is_acceptable(image, state, replica);
-            is_every_one_reported_or_late(image, state, known, now)
-                .then(|| most_complete(image, state, known, acceptable))
+            let acceptable = |replica| is_electable(image, state, replica);
+            all_reported_or_timed_out(image, state, reports, now)
+                .then(|| most_complete(image, state, reports, acceptable))
                 .flatten()
         }
     }
 }
 
 /// Who leads if an operator does not wait any more for those who are away.
-pub(super) enum Choice {
+pub(super) enum ElectionChoice {
     /// The most complete one of those that are active.
     Leader(BrokerId),
     /// Whoever is there: none of them has anything.
-    Anybody,
+    AnyReplica,
     /// Not all active replicas have been reported.
-    NotYet,
+    AwaitingReports,
     /// The only log that there is has to be repaired, for which its disk has no space.
-    Unrepaired,
+    NeedsRepair,
 }
 
 /// See [`Choice`].
 pub(super) fn choose_now(
     image: &Image,
-    (of, state): (TopicPartition, &PartitionImage),
-    recoveries: &Recoveries,
-) -> Choice {
-    let acceptable = |replica| is_acceptable(image, state, replica);
+    (tp, state): (TopicPartition, &PartitionImage),
+    recoveries: &RecoveryTracker,
+) -> ElectionChoice {
+    let acceptable = |replica| is_electable(image, state, replica);
     if !state.replicas.iter().copied().any(acceptable) {
-        return Choice::Anybody;
+        return ElectionChoice::AnyReplica;
     }
-    let Some(known) = recoveries.of(image, of).filter(|known| !is_any_unreported(image, state, known, acceptable))
+    let Some(reports) =
+        recoveries.get(image, tp).filter(|reports| !is_any_unreported(image, state, reports, acceptable))
     else {
-        return Choice::NotYet;
+        return ElectionChoice::AwaitingReports;
     };
-    match most_complete(image, state, known, acceptable) {
-        Some(leader) => Choice::Leader(leader),
-        None if is_any_awaited(image, state, known, acceptable) => Choice::Unrepaired,
-        None => Choice::Anybody,
+    match most_complete(image, state, reports, acceptable) {
+        Some(leader) => ElectionChoice::Leader(leader),
+        None if is_any_awaited(image, state, reports, acceptable) => ElectionChoice::NeedsRepair,
+        None => ElectionChoice::AnyReplica,
     }
 }
 
 /// Whether every replica that may lead now was reported, or had the time to be.
-fn is_every_one_reported_or_late(image: &Image, state: &PartitionImage, known: &Known, now: MonotonicMillis) -> bool {
-    now.since(known.since) >= ANSWERS_WITHIN_MS
-        || !is_any_awaited(image, state, known, |replica| is_acceptable(image, state, replica))
+fn all_reported_or_timed_out(
+    image: &Image,
+    state: &PartitionImage,
+    reports: &PartitionReports,
+    now: MonotonicMillis,
+) -> bool {
+    now.since(reports.since) >= REPORT_TIMEOUT_MS
+        || !is_any_awaited(image, state, reports, |replica| is_electable(image, state, replica))
 }
 
 /// Whether one of these replicas was not reported, or has a log that has to be repaired.
-fn is_any_awaited(image: &Image, state: &PartitionImage, known: &Known, of: impl Fn(BrokerId) -> bool) -> bool {
-    let is_awaited = |replica| matches!(reported(image, known, replica), None | Some(Report::Unrepaired));
-    state.replicas.iter().any(|replica| of(*replica) && is_awaited(*replica))
+fn is_any_awaited(
+    image: &Image,
+    state: &PartitionImage,
+    reports: &PartitionReports,
+    filter: impl Fn(BrokerId) -> bool,
+) -> bool {
+    let is_awaited = |replica| matches!(reported(image, reports, replica), None | Some(ReplicaReport::NeedsRepair));
+    state.replicas.iter().any(|replica| filter(*replica) && is_awaited(*replica))
 }
 
 /// Whether one of these replicas was not reported.
-fn is_any_unreported(image: &Image, state: &PartitionImage, known: &Known, of: impl Fn(BrokerId) -> bool) -> bool {
-    state.replicas.iter().any(|replica| of(*replica) && reported(image, known, *replica).is_none())
+fn is_any_unreported(
+    image: &Image,
+    state: &PartitionImage,
+    reports: &PartitionReports,
+    filter: impl Fn(BrokerId) -> bool,
+) -> bool {
+    state.replicas.iter().any(|replica| filter(*replica) && reported(image, reports, *replica).is_none())
 }
 
 /// Whether a replica's broker is registered, and may still come with what it has: not one that runs without the log directory in
@@ -143,8 +159,8 @@ fn may_have_records(image: &Image, state: &PartitionImage, replica: BrokerId) ->
 }
 
 /// What a replica's broker reported under its present epoch.
-fn reported<'a>(image: &Image, known: &'a Known, replica: BrokerId) -> Option<&'a Report> {
-    let (broker_epoch, report) = known.replicas.get(&replica)?;
+fn reported<'a>(image: &Image, reports: &'a PartitionReports, replica: BrokerId) -> Option<&'a ReplicaReport> {
+    let (broker_epoch, report) = reports.replicas.get(&replica)?;
     image.broker(replica).is_some_and(|broker| broker.epoch == *broker_epoch).then_some(report)
 }
 
@@ -153,13 +169,13 @@ fn reported<'a>(image: &Image, known: &'a Known, replica: BrokerId) -> Option<&'
 fn most_complete(
     image: &Image,
     state: &PartitionImage,
-    known: &Known,
+    reports: &PartitionReports,
     is_candidate: impl Fn(BrokerId) -> bool,
 ) -> Option<BrokerId> {
     let candidates = state.replicas.iter().copied().filter(|replica| is_candidate(*replica));
-    let reported = candidates.filter_map(|replica| match reported(image, known, replica)? {
-        Report::Log { extent, is_damaged } => Some((replica, extent, *is_damaged)),
-        Report::NoLog | Report::Unrepaired => None,
+    let reported = candidates.filter_map(|replica| match reported(image, reports, replica)? {
+        ReplicaReport::Log { extent, is_corrupt } => Some((replica, extent, *is_corrupt)),
+        ReplicaReport::NoLog | ReplicaReport::NeedsRepair => None,
     });
     // A batch's leader epoch is not under its CRC. One that never had a leader is corrupt, unless a second log has one too, as after
     // a restore of the metadata: the log then counts by the epoch before it.
@@ -167,18 +183,18 @@ fn most_complete(
     let is_confirmed = reported.clone().filter(|(_, extent, _)| is_ahead(extent)).count() > 1;
     let last_led =
         |extent: &LogExtent| extent.epochs.iter().map(|(epoch, _)| *epoch).rfind(|epoch| *epoch < state.leader_epoch);
-    let believed: Vec<_> = reported
-        .map(|(replica, extent, is_damaged)| match is_ahead(extent) && !is_confirmed {
+    let corrected: Vec<_> = reported
+        .map(|(replica, extent, is_corrupt)| match is_ahead(extent) && !is_confirmed {
             true => (replica, LogExtent { last_epoch: last_led(extent), ..extent.clone() }, true),
-            false => (replica, extent.clone(), is_damaged),
+            false => (replica, extent.clone(), is_corrupt),
         })
         .collect();
-    let reported = believed.iter().map(|(replica, extent, is_damaged)| (*replica, extent, *is_damaged));
+    let reported = corrected.iter().map(|(replica, extent, is_corrupt)| (*replica, extent, *is_corrupt));
     let emptied = reported.clone().find(|(_, extent, _)| extent.end == Offset::ZERO);
     let most_complete = reported.reduce(|best, next| {
         // A sound one, and who led last, come before others that are as complete.
-        let rank = |(replica, _, is_damaged): (BrokerId, &LogExtent, bool)| {
-            (!is_damaged, state.last_known_elr.contains(&replica))
+        let rank = |(replica, _, is_corrupt): (BrokerId, &LogExtent, bool)| {
+            (!is_corrupt, state.last_known_elr.contains(&replica))
         };
         let comes_first = !best.1.is_more_complete_than(next.1) && rank(next) > rank(best);
         if next.1.is_more_complete_than(best.1) || comes_first { next } else { best }
@@ -192,7 +208,7 @@ fn most_complete(
         return Some(emptied);
     }
     // S45 of the bug zoo is Kafka's rule: whoever led last leads.
-    let last = state.last_known_elr.first().copied().filter(|last| is_acceptable(image, state, *last));
+    let last = state.last_known_elr.first().copied().filter(|last| is_electable(image, state, *last));
     if last.is_some() && last != most_complete && runtime::mutant!("S45") {
         runtime::mutant_diverged!("S45");
         return last;
@@ -202,7 +218,7 @@ fn most_complete(
 
 #[cfg(test)]
 mod tests {
-    use crate::control::stories::{Story, TIMEOUT};
+    use crate::control::fixture::{Fixture, TIMEOUT};
     use crate::control::{ControlRequest, ControlResponse};
     use protocol::error_code::ErrorCode;
     use protocol::ids::{BrokerId, LeaderEpoch, Offset};
@@ -210,33 +226,33 @@ mod tests {
     use protocol::messages::ElectLeadersRequest;
 
     /// Three brokers crashed one after the other. Those of `back` serve again, and all are registered.
-    fn crashed(configs: &[(&str, &str)], back: &[i32]) -> Story {
-        let mut story = Story::with_brokers(&[], 3);
-        story.topic("orders", &[&[1, 2, 3]], configs);
-        (1..=3).for_each(|id| story.restart(id, 2, None));
-        back.iter().for_each(|id| drop(story.beat(*id)));
-        assert_eq!(leader(&story), None);
-        story
+    fn crashed(configs: &[(&str, &str)], unfenced: &[i32]) -> Fixture {
+        let mut fixture = Fixture::with_brokers(&[], 3);
+        fixture.topic("orders", &[&[1, 2, 3]], configs);
+        (1..=3).for_each(|id| fixture.restart(id, 2, None));
+        unfenced.iter().for_each(|id| drop(fixture.send_heartbeat(*id)));
+        assert_eq!(leader(&fixture), None);
+        fixture
     }
 
-    fn leader(story: &Story) -> Option<i32> {
-        story.partition("orders").leader.map(|leader| leader.0)
+    fn leader(fixture: &Fixture) -> Option<i32> {
+        fixture.partition("orders").leader.map(|leader| leader.0)
     }
 
     /// Who leads after each of these reports.
-    fn after(story: &mut Story, told: &[(i32, (i32, i64))]) -> Vec<Option<i32>> {
-        let tell = |(id, log_end): &(i32, (i32, i64))| {
-            assert_eq!(story.report_log_end(*id, "orders", *log_end), ErrorCode::None);
-            leader(story)
+    fn leaders_after(fixture: &mut Fixture, reports: &[(i32, (i32, i64))]) -> Vec<Option<i32>> {
+        let report = |(id, log_end): &(i32, (i32, i64))| {
+            assert_eq!(fixture.report_log_end(*id, "orders", *log_end), ErrorCode::None);
+            leader(fixture)
         };
-        told.iter().map(tell).collect()
+        reports.iter().map(report).collect()
     }
 
     #[test]
-    fn the_most_complete_replica_leads_once_all_are_reported() {
+    fn recovery_elects_most_complete_replica_after_all_report() {
         let leaders = |ends: [(i32, i64); 3]| {
-            let told: Vec<_> = (1..=3).zip(ends).collect();
-            after(&mut crashed(&[], &[1, 2, 3]), &told)
+            let reports: Vec<_> = (1..=3).zip(ends).collect();
+            leaders_after(&mut crashed(&[], &[1, 2, 3]), &reports)
         };
         assert_eq!(leaders([(0, 10), (0, 30), (0, 20)]), [None, None, Some(2)]);
         assert_eq!(
@@ -251,9 +267,9 @@ mod tests {
     }
 
     #[test]
-    fn log_with_a_corrupt_last_epoch_still_comes_before_a_longer_one_that_diverged() {
+    fn recovery_prefers_log_with_corrupt_last_epoch_to_longer_diverged_log() {
         let mut fixture = crashed(&[], &[1, 2, 3]);
-        after(&mut fixture, &[(1, (2, 100)), (3, (1, 150))]);
+        leaders_after(&mut fixture, &[(1, (2, 100)), (3, (1, 150))]);
         let (tp, _) = fixture.image.partitions().next().expect("it has one partition");
         let epochs = [(1, 0), (2, 50), (18, 100)].map(|(epoch, start)| (LeaderEpoch(epoch), Offset(start))).to_vec();
         fixture.report_extent(
@@ -265,12 +281,12 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_lacks_a_few_records_comes_before_one_that_lacks_many() {
+    fn recovery_subtracts_missing_records_when_comparing_logs() {
         let leader_of = |ends: [((i32, i64), i64); 3]| {
             let mut fixture = crashed(&[], &[1, 2, 3]);
-            let (of, _) = fixture.image.partitions().next().expect("it has one partition");
+            let (tp, _) = fixture.image.partitions().next().expect("it has one partition");
             for (id, (end, missing)) in (1..).zip(ends) {
-                assert_eq!(fixture.report_log(id, of, end, missing), ErrorCode::None);
+                assert_eq!(fixture.report_log(id, tp, end, missing), ErrorCode::None);
             }
             leader(&fixture)
         };
@@ -280,11 +296,11 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_has_to_be_repaired_is_waited_for_until_an_operator_elects() {
+    fn recovery_waits_for_log_repair_until_operator_forces_election() {
         let mut fixture = crashed(&[], &[1, 2, 3]);
-        after(&mut fixture, &[(1, (0, 10)), (2, (0, 20))]);
-        let (of, _) = fixture.image.partitions().next().expect("it has one partition");
-        fixture.report_unrepaired(3, of);
+        leaders_after(&mut fixture, &[(1, (0, 10)), (2, (0, 20))]);
+        let (tp, _) = fixture.image.partitions().next().expect("it has one partition");
+        fixture.report_needs_repair(3, tp);
         assert_eq!(leader(&fixture), None);
         let request = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
         fixture.decide(ControlRequest::ElectLeaders { request, version: 2 });
@@ -292,11 +308,11 @@ mod tests {
     }
 
     #[test]
-    fn operator_elects_nobody_where_the_only_log_has_to_be_repaired() {
+    fn operator_election_fails_when_only_log_needs_repair() {
         let mut fixture = crashed(&[], &[1, 3]);
-        let (of, _) = fixture.image.partitions().next().expect("it has one partition");
-        fixture.report_no_log(1, of);
-        fixture.report_unrepaired(3, of);
+        let (tp, _) = fixture.image.partitions().next().expect("it has one partition");
+        fixture.report_no_log(1, tp);
+        fixture.report_needs_repair(3, tp);
         let request = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
         let decided = fixture.decide(ControlRequest::ElectLeaders { request, version: 2 });
         let ControlResponse::ElectLeaders(response) = decided else { panic!("another request's response") };
@@ -307,103 +323,106 @@ mod tests {
     }
 
     #[test]
-    fn a_reported_replica_whose_broker_is_fenced_is_waited_for() {
-        let mut story = crashed(&[], &[1, 2]);
-        assert_eq!(after(&mut story, &[(1, (0, 10)), (2, (0, 20)), (3, (0, 30))]), [None; 3]);
-        story.beat(3);
-        assert_eq!(after(&mut story, &[(1, (0, 10))]), [Some(3)]);
+    fn recovery_waits_when_most_complete_replica_is_fenced() {
+        let mut fixture = crashed(&[], &[1, 2]);
+        assert_eq!(leaders_after(&mut fixture, &[(1, (0, 10)), (2, (0, 20)), (3, (0, 30))]), [None; 3]);
+        fixture.send_heartbeat(3);
+        assert_eq!(leaders_after(&mut fixture, &[(1, (0, 10))]), [Some(3)]);
     }
 
     #[test]
-    fn a_replica_that_is_being_added_and_has_nothing_does_not_lead() {
-        let mut story = Story::with_brokers(&[], 3);
-        story.topic("orders", &[&[1, 2]], &[]);
-        assert_eq!(story.reassign("orders", Some(&[3]), true).0, ErrorCode::None);
-        [1, 2].iter().for_each(|id| story.restart(*id, 2, None));
-        assert_eq!(after(&mut story, &[(1, (0, 20)), (2, (0, 10)), (3, (-1, 0))]), [None; 3]);
-        story.beat(2);
-        assert_eq!(after(&mut story, &[(2, (0, 10))]), [None]);
-        story.beat(1);
-        assert_eq!(after(&mut story, &[(1, (0, 20))]), [Some(1)]);
+    fn recovery_does_not_elect_empty_adding_replica() {
+        let mut fixture = Fixture::with_brokers(&[], 3);
+        fixture.topic("orders", &[&[1, 2]], &[]);
+        assert_eq!(fixture.reassign("orders", Some(&[3]), true).0, ErrorCode::None);
+        [1, 2].iter().for_each(|id| fixture.restart(*id, 2, None));
+        assert_eq!(leaders_after(&mut fixture, &[(1, (0, 20)), (2, (0, 10)), (3, (-1, 0))]), [None; 3]);
+        fixture.send_heartbeat(2);
+        assert_eq!(leaders_after(&mut fixture, &[(2, (0, 10))]), [None]);
+        fixture.send_heartbeat(1);
+        assert_eq!(leaders_after(&mut fixture, &[(1, (0, 20))]), [Some(1)]);
     }
 
     #[test]
-    fn a_report_from_before_the_last_leader_does_not_count() {
-        let mut story = crashed(&[], &[1, 2, 3]);
-        assert_eq!(after(&mut story, &[(1, (0, 10)), (2, (0, 30)), (3, (0, 20))]), [None, None, Some(2)]);
-        (1..=3).for_each(|id| story.restart(id, 3, None));
-        (1..=3).for_each(|id| drop(story.beat(id)));
-        assert_eq!(after(&mut story, &[(1, (2, 40)), (3, (2, 50)), (2, (2, 45))]), [None, None, Some(3)]);
+    fn recovery_ignores_reports_from_earlier_leader_epoch() {
+        let mut fixture = crashed(&[], &[1, 2, 3]);
+        assert_eq!(leaders_after(&mut fixture, &[(1, (0, 10)), (2, (0, 30)), (3, (0, 20))]), [None, None, Some(2)]);
+        (1..=3).for_each(|id| fixture.restart(id, 3, None));
+        (1..=3).for_each(|id| drop(fixture.send_heartbeat(id)));
+        assert_eq!(leaders_after(&mut fixture, &[(1, (2, 40)), (3, (2, 50)), (2, (2, 45))]), [None, None, Some(3)]);
     }
 
     #[test]
-    fn whoever_is_away_is_waited_for_until_it_is_unregistered() {
-        let mut story = crashed(&[], &[1, 2]);
-        assert_eq!(after(&mut story, &[(1, (0, 10)), (2, (0, 20))]), [None, None]);
-        story.decide(ControlRequest::UnregisterBroker { broker_id: BrokerId(3) });
-        assert_eq!(after(&mut story, &[(1, (0, 10))]), [Some(2)]);
+    fn recovery_waits_for_absent_broker_until_unregistered() {
+        let mut fixture = crashed(&[], &[1, 2]);
+        assert_eq!(leaders_after(&mut fixture, &[(1, (0, 10)), (2, (0, 20))]), [None, None]);
+        fixture.decide(ControlRequest::UnregisterBroker { broker_id: BrokerId(3) });
+        assert_eq!(leaders_after(&mut fixture, &[(1, (0, 10))]), [Some(2)]);
     }
 
     #[test]
-    fn whoever_has_nothing_of_use_is_not_waited_for_and_does_not_lead() {
-        let mut story = crashed(&[], &[1, 2, 3]);
-        assert_eq!(after(&mut story, &[(1, (-1, -1)), (2, (-1, 0)), (3, (-1, -1))]), [None, None, Some(2)]);
-        assert_eq!(after(&mut crashed(&[], &[1, 2, 3]), &[(1, (-1, -1)), (2, (-1, -1)), (3, (-1, -1))]), [None; 3]);
+    fn recovery_skips_replicas_without_usable_log() {
+        let mut fixture = crashed(&[], &[1, 2, 3]);
+        assert_eq!(leaders_after(&mut fixture, &[(1, (-1, -1)), (2, (-1, 0)), (3, (-1, -1))]), [None, None, Some(2)]);
+        assert_eq!(
+            leaders_after(&mut crashed(&[], &[1, 2, 3]), &[(1, (-1, -1)), (2, (-1, -1)), (3, (-1, -1))]),
+            [None; 3]
+        );
     }
 
     #[test]
-    fn a_reported_replica_whose_log_directory_failed_is_not_waited_for() {
-        let mut story = crashed(&[], &[1, 2]);
-        let (orders, other) = (story.partition("orders").directories[2].0, uuid::Uuid::from_u128(9_999));
-        story.now = story.now.plus(TIMEOUT);
-        let request = story.registration(3, 3, None).with_log_dirs(vec![orders, other]);
-        story.decide(ControlRequest::RegisterBroker(request));
-        assert_eq!(after(&mut story, &[(1, (0, 10)), (3, (0, 30))]), [None; 2]);
-        story.beat(3);
-        let request = story.heartbeat(3).with_offline_log_dirs(vec![orders]);
-        story.send(request);
-        assert_eq!(after(&mut story, &[(2, (0, 20))]), [Some(2)]);
+    fn recovery_skips_reported_replica_after_its_directory_fails() {
+        let mut fixture = crashed(&[], &[1, 2]);
+        let (orders, other) = (fixture.partition("orders").directories[2].0, uuid::Uuid::from_u128(9_999));
+        fixture.now = fixture.now.plus(TIMEOUT);
+        let request = fixture.registration(3, 3, None).with_log_dirs(vec![orders, other]);
+        fixture.decide(ControlRequest::RegisterBroker(request));
+        assert_eq!(leaders_after(&mut fixture, &[(1, (0, 10)), (3, (0, 30))]), [None; 2]);
+        fixture.send_heartbeat(3);
+        let request = fixture.heartbeat_request(3).with_offline_log_dirs(vec![orders]);
+        fixture.send(request);
+        assert_eq!(leaders_after(&mut fixture, &[(2, (0, 20))]), [Some(2)]);
     }
 
     #[test]
-    fn an_operators_election_needs_a_report_of_every_active_replica() {
-        let mut story = crashed(&[], &[1, 2]);
-        let elect = |story: &mut Story| {
+    fn operator_election_requires_reports_from_all_active_replicas() {
+        let mut fixture = crashed(&[], &[1, 2]);
+        let elect = |fixture: &mut Fixture| {
             let request = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
-            story.decide(ControlRequest::ElectLeaders { request, version: 2 });
-            leader(story)
+            fixture.decide(ControlRequest::ElectLeaders { request, version: 2 });
+            leader(fixture)
         };
-        assert_eq!(elect(&mut story), None);
-        after(&mut story, &[(1, (0, 10))]);
-        story.now = story.now.plus(3_600_000);
-        assert_eq!(elect(&mut story), None, "2 is active and not reported");
-        after(&mut story, &[(2, (0, 20))]);
-        assert_eq!(elect(&mut story), Some(2));
+        assert_eq!(elect(&mut fixture), None);
+        leaders_after(&mut fixture, &[(1, (0, 10))]);
+        fixture.now = fixture.now.plus(3_600_000);
+        assert_eq!(elect(&mut fixture), None, "2 is active and not reported");
+        leaders_after(&mut fixture, &[(2, (0, 20))]);
+        assert_eq!(elect(&mut fixture), Some(2));
     }
 
     #[test]
-    fn whoever_is_away_is_not_waited_for_where_the_topic_says_so() {
+    fn aggressive_recovery_does_not_wait_for_fenced_broker() {
         for aggressive in [("unclean.leader.election.enable", "true"), ("unclean.recovery.strategy", "Aggressive")] {
-            let mut story = crashed(&[aggressive], &[1, 2]);
-            assert_eq!(after(&mut story, &[(1, (0, 20)), (2, (0, 10))]), [None, Some(1)]);
+            let mut fixture = crashed(&[aggressive], &[1, 2]);
+            assert_eq!(leaders_after(&mut fixture, &[(1, (0, 20)), (2, (0, 10))]), [None, Some(1)]);
         }
     }
 
     #[test]
-    fn an_operator_elects_the_most_complete_active_replica() {
-        let mut story = crashed(&[("unclean.recovery.strategy", "none")], &[1, 2, 3]);
-        assert_eq!(after(&mut story, &[(1, (0, 10)), (2, (0, 20)), (3, (0, 15))]), [None; 3]);
+    fn operator_election_chooses_most_complete_active_replica() {
+        let mut fixture = crashed(&[("unclean.recovery.strategy", "none")], &[1, 2, 3]);
+        assert_eq!(leaders_after(&mut fixture, &[(1, (0, 10)), (2, (0, 20)), (3, (0, 15))]), [None; 3]);
         let request = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
-        story.decide(ControlRequest::ElectLeaders { request, version: 2 });
-        assert_eq!(leader(&story), Some(2));
+        fixture.decide(ControlRequest::ElectLeaders { request, version: 2 });
+        assert_eq!(leader(&fixture), Some(2));
     }
 
     #[test]
-    fn a_report_under_an_earlier_broker_epoch_does_not_count() {
-        let mut story = crashed(&[], &[1, 2, 3]);
-        after(&mut story, &[(1, (0, 30)), (2, (0, 20))]);
-        story.restart(1, 3, None);
-        story.beat(1);
-        assert_eq!(after(&mut story, &[(3, (0, 10)), (1, (0, 10))]), [None, Some(2)]);
+    fn recovery_ignores_reports_from_earlier_broker_epoch() {
+        let mut fixture = crashed(&[], &[1, 2, 3]);
+        leaders_after(&mut fixture, &[(1, (0, 30)), (2, (0, 20))]);
+        fixture.restart(1, 3, None);
+        fixture.send_heartbeat(1);
+        assert_eq!(leaders_after(&mut fixture, &[(3, (0, 10)), (1, (0, 10))]), [None, Some(2)]);
     }
 }

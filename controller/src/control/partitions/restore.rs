@@ -4,8 +4,8 @@
 //! partition gives up its ISR and elects its most complete replica ([`super::recovery`]), in a leader epoch above all that were
 //! used. Kafka has no counterpart.
 
-use super::difference;
-use crate::control::draft::Draft;
+use super::change_record;
+use crate::control::draft::MetadataDraft;
 use metadata::image::{Image, PartitionImage};
 use metadata::record::Record;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, ProducerId, TopicPartition};
@@ -20,13 +20,13 @@ const LEADER_EPOCH_MAX: LeaderEpoch = LeaderEpoch(i32::MAX - (1 << 24));
 const SINGLE_STEPS_MAX: i32 = 16;
 
 /// Whether a broker has applied metadata that this image lacks. Below `metadata.version` 28 only counters that went back show it.
-pub(in crate::control) fn is_lost(image: &Image, checkpoint: &MetadataCheckpoint) -> bool {
+pub(in crate::control) fn is_metadata_lost(image: &Image, checkpoint: &MetadataCheckpoint) -> bool {
     !image.history().contains(checkpoint.position) || checkpoint.next_producer_id > image.producer_ids.next_producer_id
 }
 
 /// Starts the recovery: a registering broker has applied metadata that this controller's log lacks.
 pub(in crate::control) fn recover_from_restore(
-    draft: &mut Draft<'_>,
+    draft: &mut MetadataDraft<'_>,
     broker_id: BrokerId,
     checkpoint: &MetadataCheckpoint,
 ) {
@@ -53,15 +53,15 @@ pub(in crate::control) fn recover_from_restore(
         let last_known_elr = state.leader.map_or_else(|| state.last_known_elr.clone(), |leader| vec![leader]);
         let unknown =
             PartitionImage { leader: None, isr: Vec::new(), elr: Vec::new(), last_known_elr, ..state.clone() };
-        if let Some(record) = difference(tp, state, &unknown) {
+        if let Some(record) = change_record(tp, state, &unknown) {
             draft.push(record);
         }
-        raise_leader_epoch(draft, tp, LeaderEpoch(used.0.saturating_add(LEADER_EPOCH_MARGIN)));
+        bump_leader_epoch(draft, tp, LeaderEpoch(used.0.saturating_add(LEADER_EPOCH_MARGIN)));
     }
 }
 
 /// The broker's disks may have been replaced and filled again since the backup: its logs take part in the elections, wherever they are.
-pub(in crate::control) fn forget_replaced_directories(draft: &mut Draft<'_>, broker_id: BrokerId) {
+pub(in crate::control) fn unassign_replaced_dirs(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
     let image = draft.image().clone();
     for (TopicPartition { topic_id, partition }, state) in image.partitions() {
         if is_in_recovery(state) && state.replicas.contains(&broker_id) && !image.is_online(state, broker_id) {
@@ -81,17 +81,17 @@ fn is_in_recovery(state: &PartitionImage) -> bool {
 }
 
 /// Raises the leader epoch of each partition whose leader reports a log with a later one: it cannot lead before (KIP-101).
-pub(super) fn pass_logged_epochs(draft: &mut Draft<'_>, report: &ReplicaLogInfoRequest) {
+pub(super) fn bump_past_log_epochs(draft: &mut MetadataDraft<'_>, report: &ReplicaLogInfoRequest) {
     for info in &report.replicas {
         let Some((logged, _)) = info.log.as_ref().and_then(|log| log.epochs.last()) else { continue };
         let is_behind = |state: &PartitionImage| state.leader == Some(report.broker_id) && state.leader_epoch < *logged;
         if draft.image().partition(info.partition).is_some_and(is_behind) {
-            raise_leader_epoch(draft, info.partition, LeaderEpoch(logged.0.saturating_add(1)));
+            bump_leader_epoch(draft, info.partition, LeaderEpoch(logged.0.saturating_add(1)));
         }
     }
 }
 
-fn raise_leader_epoch(draft: &mut Draft<'_>, tp: TopicPartition, leader_epoch: LeaderEpoch) {
+fn bump_leader_epoch(draft: &mut MetadataDraft<'_>, tp: TopicPartition, leader_epoch: LeaderEpoch) {
     let state = draft.image().partition(tp).expect("the caller looked it up").clone();
     if leader_epoch <= state.leader_epoch || leader_epoch > LEADER_EPOCH_MAX {
         return;
@@ -103,7 +103,7 @@ fn raise_leader_epoch(draft: &mut Draft<'_>, tp: TopicPartition, leader_epoch: L
     }
     // A change that names the leader raises the epoch by one, be it the same leader.
     let other = PartitionImage { leader: Some(BrokerId::NONE), ..state.clone() };
-    let step = difference(tp, &other, &state).expect("the leaders differ");
+    let step = change_record(tp, &other, &state).expect("the leaders differ");
     for _ in 0..(leader_epoch.0 - state.leader_epoch.0).min(SINGLE_STEPS_MAX) {
         draft.push(step.clone());
     }
@@ -112,35 +112,35 @@ fn raise_leader_epoch(draft: &mut Draft<'_>, tp: TopicPartition, leader_epoch: L
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::control::stories::{Story, TIMEOUT};
+    use crate::control::fixture::{Fixture, TIMEOUT};
     use crate::control::{ControlRequest, ControlResponse};
     use protocol::{error_code::ErrorCode, ids::TermId};
 
-    fn begin_term(fixture: &mut Story, id: u64) {
+    fn begin_term(fixture: &mut Fixture, id: u64) {
         fixture.control.begin_term(TermId(id));
         fixture.decide(ControlRequest::Bootstrap);
     }
 
-    fn cluster(term_id: u64) -> Story {
-        let mut fixture = Story::with_brokers(&[], 2);
+    fn cluster(term_id: u64) -> Fixture {
+        let mut fixture = Fixture::with_brokers(&[], 2);
         begin_term(&mut fixture, term_id);
         fixture.topic("orders", &[&[1, 2]], &[("unclean.leader.election.enable", "true")]);
         fixture
     }
 
     /// A broker starts again after a clean shutdown.
-    fn register(fixture: &mut Story, id: i32, start: u128, checkpoint: &MetadataCheckpoint) -> ErrorCode {
+    fn register(fixture: &mut Fixture, id: i32, start: u128, checkpoint: &MetadataCheckpoint) -> ErrorCode {
         fixture.wait(TIMEOUT);
         let mut request = fixture.registration(id, start, Some(fixture.epoch(id)));
-        checkpoint.put_into(&mut request);
+        checkpoint.add_to(&mut request);
         let decided = fixture.decide(ControlRequest::RegisterBroker(request));
         let ControlResponse::RegisterBroker(response) = decided else { panic!("another request's response") };
-        fixture.beat(id);
+        fixture.send_heartbeat(id);
         ErrorCode::from_wire(response.error_code)
     }
 
     #[test]
-    fn restored_controller_elects_the_most_complete_replica_in_an_unused_epoch() {
+    fn restored_controller_elects_most_complete_replica_in_unused_epoch() {
         let mut lost = cluster(1);
         lost.fence(1);
         let checkpoint = MetadataCheckpoint { next_producer_id: ProducerId(5_000), ..lost.image.checkpoint() };
@@ -150,10 +150,10 @@ mod tests {
         assert_eq!(fixture.partition("orders").leader, None, "broker 1 is in the restored ISR, and fell behind since");
         assert!(fixture.image.producer_ids.next_producer_id > ProducerId(5_000));
         fixture.fence(2);
-        fixture.reconfigured(&[]);
+        fixture.fail_over(&[]);
         fixture.report_log_end(1, "orders", (0, 10));
         assert_eq!(fixture.partition("orders").leader, None, "broker 2 restarts, and is waited for");
-        fixture.beat(2);
+        fixture.send_heartbeat(2);
         fixture.report_log_end(2, "orders", (1, 50));
         let elected = fixture.partition("orders").clone();
         assert_eq!((elected.leader, elected.leader_epoch), (Some(BrokerId(2)), LeaderEpoch(102)));
@@ -162,25 +162,25 @@ mod tests {
     }
 
     #[test]
-    fn replica_on_a_disk_that_was_replaced_since_the_backup_is_a_candidate() {
+    fn restored_controller_can_elect_replica_on_disk_replaced_since_backup() {
         let checkpoint = MetadataCheckpoint { next_producer_id: ProducerId(5_000), ..cluster(1).image.checkpoint() };
         let mut fixture = cluster(1);
         fixture.wait(TIMEOUT);
         let mut request = fixture.registration(2, 2, None).with_log_dirs(vec![uuid::Uuid::from_u128(7_777)]);
-        checkpoint.put_into(&mut request);
+        checkpoint.add_to(&mut request);
         fixture.decide(ControlRequest::RegisterBroker(request));
-        fixture.beat(2);
+        fixture.send_heartbeat(2);
         fixture.report_log_end(1, "orders", (0, 10));
         fixture.report_log_end(2, "orders", (0, 50));
         assert_eq!(fixture.partition("orders").leader, Some(BrokerId(2)));
     }
 
     #[test]
-    fn controller_with_new_metadata_refuses_a_broker_of_the_former_quorum() {
+    fn controller_with_new_metadata_rejects_broker_of_former_quorum() {
         let checkpoint = cluster(1).image.checkpoint();
-        let mut empty = Story::new(&[]);
+        let mut empty = Fixture::new(&[]);
         begin_term(&mut empty, 2);
-        for checkpoint in [checkpoint, Story::with_brokers(&[], 2).image.checkpoint()] {
+        for checkpoint in [checkpoint, Fixture::with_brokers(&[], 2).image.checkpoint()] {
             assert_eq!(register(&mut empty, 1, 2, &checkpoint), ErrorCode::InconsistentClusterId);
         }
         let mut same = cluster(1);
@@ -189,9 +189,9 @@ mod tests {
     }
 
     #[test]
-    fn leader_epoch_passes_the_log_of_its_leader_at_each_metadata_version() {
+    fn leader_epoch_is_bumped_past_leader_log_at_each_metadata_version() {
         for level in ["27", "28"] {
-            let mut fixture = Story::with_brokers(&[("gregor.metadata.version.max", level)], 2);
+            let mut fixture = Fixture::with_brokers(&[("gregor.metadata.version.max", level)], 2);
             fixture.topic("orders", &[&[1, 2]], &[]);
             fixture.report_log_end(2, "orders", (90, 5));
             for _ in 0..3 {

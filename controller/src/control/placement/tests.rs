@@ -19,7 +19,7 @@ fn shown(placed: Vec<Vec<BrokerId>>) -> String {
 }
 
 #[test]
-fn partitions_are_striped_over_the_racks() {
+fn placement_stripes_partitions_across_racks() {
     let brokers = brokers(&[
         (1, Some("a"), false),
         (2, Some("a"), false),
@@ -32,7 +32,7 @@ fn partitions_are_striped_over_the_racks() {
 }
 
 #[test]
-fn a_fenced_broker_comes_last_and_never_leads() {
+fn placement_uses_fenced_broker_last() {
     let brokers = brokers(&[(1, None, false), (2, None, true), (3, None, false)]);
     for replicas in place(&brokers, 7, 20, 3).expect("there are enough") {
         assert_eq!(replicas.last(), Some(&BrokerId(2)));
@@ -43,16 +43,12 @@ fn a_fenced_broker_comes_last_and_never_leads() {
 }
 
 #[test]
-fn what_cannot_be_placed_is_refused_in_kafkas_words() {
-    let refusal =
+fn placement_errors_match_kafka_messages() {
+    let error =
         |racks, replication_factor| place(&brokers(racks), 1, 1, replication_factor).expect_err("refused").to_string();
-    let refusals = [
-        refusal(&[(1, None, false)], 0),
-        refusal(&[(1, None, false)], 2),
-        refusal(&[(1, None, true)], 1),
-        refusal(&[], 1),
-    ];
-    insta::assert_snapshot!(refusals.join("\n"), @"
+    let errors =
+        [error(&[(1, None, false)], 0), error(&[(1, None, false)], 2), error(&[(1, None, true)], 1), error(&[], 1)];
+    insta::assert_snapshot!(errors.join("\n"), @"
     Invalid replication factor 0: the replication factor must be positive.
     The target replication factor of 2 cannot be reached because only 1 broker(s) are registered.
     All brokers are currently fenced.
@@ -62,7 +58,7 @@ fn what_cannot_be_placed_is_refused_in_kafkas_words() {
 
 proptest! {
     #[test]
-    fn replicas_are_distinct_spread_over_racks_and_led_by_unfenced_brokers(
+    fn placement_yields_distinct_rack_aware_replicas_with_unfenced_leader(
         racks in prop::collection::vec((0..4_u8, any::<bool>()), 1..12),
         seed: u64,
         partitions in 1..40_usize,
@@ -92,7 +88,7 @@ proptest! {
     }
 
     #[test]
-    fn leaders_are_spread_evenly_without_racks(count in 1..8_i32, seed: u64) {
+    fn placement_spreads_leaders_evenly_without_racks(count in 1..8_i32, seed: u64) {
         let brokers: Vec<UsableBroker> = (1..=count).map(|id| UsableBroker { id: BrokerId(id), rack: None, fenced: false }).collect();
         let placed = place(&brokers, seed, count as usize * 3, 1).expect("there are enough");
         for broker in &brokers {

@@ -1,216 +1,216 @@
 //! Claims about who lives.
 
-use super::super::stories::{Story, TIMEOUT, incarnation};
+use super::super::fixture::{Fixture, TIMEOUT, incarnation};
 use super::*;
 
-const SILENT: bool = false;
+const EXPIRED: bool = false;
 const REFUSED: bool = true;
 
-fn fence(story: &Story, id: i32, refused: bool) -> SessionEffect {
-    SessionEffect::Fence { broker_id: BrokerId(id), broker_epoch: BrokerEpoch(story.epoch(id)), refused }
+fn fence(fixture: &Fixture, id: i32, refused: bool) -> SessionEffect {
+    SessionEffect::Fence { broker_id: BrokerId(id), broker_epoch: BrokerEpoch(fixture.epoch(id)), refused }
 }
 
-fn probe(story: &Story, id: i32) -> SessionEffect {
-    SessionEffect::Probe { broker_id: BrokerId(id), broker_epoch: BrokerEpoch(story.epoch(id)) }
+fn probe(fixture: &Fixture, id: i32) -> SessionEffect {
+    SessionEffect::Probe { broker_id: BrokerId(id), broker_epoch: BrokerEpoch(fixture.epoch(id)) }
 }
 
-fn broke(story: &mut Story, id: i32) -> Option<SessionEffect> {
-    story.control.sessions_mut().connection_broken(BrokerId(id))
+fn disconnect(fixture: &mut Fixture, id: i32) -> Option<SessionEffect> {
+    fixture.control.sessions_mut().connection_broken(BrokerId(id))
 }
 
-fn probed(story: &mut Story, id: i32, answer: ProbeAnswer) -> Option<SessionEffect> {
-    let (epoch, now) = (BrokerEpoch(story.epoch(id)), story.now);
-    story.control.sessions_mut().probed(BrokerId(id), epoch, answer, now)
-}
-
-#[test]
-fn a_silent_broker_is_taken_for_dead_after_the_timeout_and_not_before() {
-    let mut story = Story::with_brokers(&[], 2);
-    assert_eq!(story.control.sessions().next_deadline(), Some(MonotonicMillis(TIMEOUT)));
-    assert_eq!(story.wait(TIMEOUT - 1), []);
-    story.beat(2);
-    assert_eq!(story.wait(1), [fence(&story, 1, SILENT)]);
-    story.fence(1);
-    assert_eq!(story.control.sessions().next_deadline(), Some(MonotonicMillis(2 * TIMEOUT - 1)), "only 2 is left");
+fn probed(fixture: &mut Fixture, id: i32, result: ProbeResult) -> Option<SessionEffect> {
+    let (epoch, now) = (BrokerEpoch(fixture.epoch(id)), fixture.now);
+    fixture.control.sessions_mut().probed(BrokerId(id), epoch, result, now)
 }
 
 #[test]
-fn a_fenced_broker_has_nothing_to_lose() {
-    let mut story = Story::new(&[]);
-    story.register(1, 1, None);
-    assert_eq!(story.control.sessions().next_deadline(), None);
-    assert_eq!(story.wait(10 * TIMEOUT), []);
+fn session_expires_exactly_at_timeout_without_heartbeats() {
+    let mut fixture = Fixture::with_brokers(&[], 2);
+    assert_eq!(fixture.control.sessions().next_deadline(), Some(MonotonicMillis(TIMEOUT)));
+    assert_eq!(fixture.wait(TIMEOUT - 1), []);
+    fixture.send_heartbeat(2);
+    assert_eq!(fixture.wait(1), [fence(&fixture, 1, EXPIRED)]);
+    fixture.fence(1);
+    assert_eq!(fixture.control.sessions().next_deadline(), Some(MonotonicMillis(2 * TIMEOUT - 1)), "only 2 is left");
 }
 
 #[test]
-fn a_fence_that_did_not_come_about_is_asked_for_again() {
-    let mut story = Story::with_brokers(&[], 1);
-    assert_eq!(story.wait(TIMEOUT), [fence(&story, 1, SILENT)]);
-    assert_eq!(story.wait(1), []);
-    assert_eq!(story.wait(TIMEOUT), [fence(&story, 1, SILENT)]);
+fn session_of_fenced_broker_has_no_deadline() {
+    let mut fixture = Fixture::new(&[]);
+    fixture.register(1, 1, None);
+    assert_eq!(fixture.control.sessions().next_deadline(), None);
+    assert_eq!(fixture.wait(10 * TIMEOUT), []);
 }
 
 #[test]
-fn two_refused_connects_are_a_death() {
-    let mut story = Story::with_brokers(&[], 1);
-    assert_eq!(broke(&mut story, 1), Some(probe(&story, 1)));
-    assert_eq!(probed(&mut story, 1, ProbeAnswer::Refused), None);
-    assert_eq!(story.control.sessions().next_deadline(), Some(MonotonicMillis(PROBE_AGAIN_MS)));
-    assert_eq!(story.wait(PROBE_AGAIN_MS - 1), []);
-    assert_eq!(story.wait(1), [probe(&story, 1)]);
-    assert_eq!(probed(&mut story, 1, ProbeAnswer::Refused), Some(fence(&story, 1, REFUSED)));
+fn fence_effect_repeats_while_broker_remains_unfenced() {
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    assert_eq!(fixture.wait(TIMEOUT), [fence(&fixture, 1, EXPIRED)]);
+    assert_eq!(fixture.wait(1), []);
+    assert_eq!(fixture.wait(TIMEOUT), [fence(&fixture, 1, EXPIRED)]);
 }
 
 #[test]
-fn a_broker_that_is_dead_by_evidence_may_register_again_at_once() {
-    let mut story = Story::with_brokers(&[], 1);
-    broke(&mut story, 1);
-    probed(&mut story, 1, ProbeAnswer::Refused);
-    story.wait(PROBE_AGAIN_MS);
-    assert_ne!(story.register(1, 2, None).error_code, 0);
-    probed(&mut story, 1, ProbeAnswer::Refused);
-    assert_eq!(story.register(1, 2, None).error_code, 0);
+fn broker_is_fenced_after_two_refused_connections() {
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    assert_eq!(disconnect(&mut fixture, 1), Some(probe(&fixture, 1)));
+    assert_eq!(probed(&mut fixture, 1, ProbeResult::Refused), None);
+    assert_eq!(fixture.control.sessions().next_deadline(), Some(MonotonicMillis(PROBE_INTERVAL_MS)));
+    assert_eq!(fixture.wait(PROBE_INTERVAL_MS - 1), []);
+    assert_eq!(fixture.wait(1), [probe(&fixture, 1)]);
+    assert_eq!(probed(&mut fixture, 1, ProbeResult::Refused), Some(fence(&fixture, 1, REFUSED)));
 }
 
 #[test]
-fn who_answers_after_a_refusal_lives() {
-    let mut story = Story::with_brokers(&[], 1);
-    broke(&mut story, 1);
-    probed(&mut story, 1, ProbeAnswer::Refused);
-    story.wait(PROBE_AGAIN_MS);
-    let alive = ProbeAnswer::Alive { incarnation_id: IncarnationId(incarnation(1, 1)) };
-    assert_eq!(probed(&mut story, 1, alive), None);
-    assert_eq!(story.wait(1_000), []);
+fn new_incarnation_registers_immediately_after_two_refused_connections() {
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    disconnect(&mut fixture, 1);
+    probed(&mut fixture, 1, ProbeResult::Refused);
+    fixture.wait(PROBE_INTERVAL_MS);
+    assert_ne!(fixture.register(1, 2, None).error_code, 0);
+    probed(&mut fixture, 1, ProbeResult::Refused);
+    assert_eq!(fixture.register(1, 2, None).error_code, 0);
 }
 
 #[test]
-fn who_cannot_be_asked_is_asked_again_until_the_session_ends() {
-    let mut story = Story::with_brokers(&[], 1);
-    broke(&mut story, 1);
-    for _ in 1..TIMEOUT / PROBE_AGAIN_MS {
-        assert_eq!(probed(&mut story, 1, ProbeAnswer::Unreachable), None, "a cut network is no death");
-        assert_eq!(story.wait(PROBE_AGAIN_MS), [probe(&story, 1)]);
+fn broker_is_not_fenced_when_second_probe_succeeds() {
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    disconnect(&mut fixture, 1);
+    probed(&mut fixture, 1, ProbeResult::Refused);
+    fixture.wait(PROBE_INTERVAL_MS);
+    let alive = ProbeResult::Alive { incarnation_id: IncarnationId(incarnation(1, 1)) };
+    assert_eq!(probed(&mut fixture, 1, alive), None);
+    assert_eq!(fixture.wait(1_000), []);
+}
+
+#[test]
+fn unreachable_broker_is_probed_until_session_expires() {
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    disconnect(&mut fixture, 1);
+    for _ in 1..TIMEOUT / PROBE_INTERVAL_MS {
+        assert_eq!(probed(&mut fixture, 1, ProbeResult::Unreachable), None, "a cut network is no death");
+        assert_eq!(fixture.wait(PROBE_INTERVAL_MS), [probe(&fixture, 1)]);
     }
-    probed(&mut story, 1, ProbeAnswer::Unreachable);
-    assert_eq!(story.wait(PROBE_AGAIN_MS), [fence(&story, 1, SILENT)]);
-    assert_eq!(story.wait(PROBE_AGAIN_MS), []);
+    probed(&mut fixture, 1, ProbeResult::Unreachable);
+    assert_eq!(fixture.wait(PROBE_INTERVAL_MS), [fence(&fixture, 1, EXPIRED)]);
+    assert_eq!(fixture.wait(PROBE_INTERVAL_MS), []);
 }
 
 #[test]
-fn a_process_that_broke_off_a_probe_while_it_ended_is_still_found_dead() {
-    let mut story = Story::with_brokers(&[], 1);
-    broke(&mut story, 1);
-    assert_eq!(probed(&mut story, 1, ProbeAnswer::Unreachable), None);
-    story.wait(PROBE_AGAIN_MS);
-    assert_eq!(probed(&mut story, 1, ProbeAnswer::Refused), None);
-    story.wait(PROBE_AGAIN_MS);
-    assert_eq!(probed(&mut story, 1, ProbeAnswer::Refused), Some(fence(&story, 1, REFUSED)));
+fn broker_is_fenced_when_refused_connections_follow_inconclusive_probe() {
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    disconnect(&mut fixture, 1);
+    assert_eq!(probed(&mut fixture, 1, ProbeResult::Unreachable), None);
+    fixture.wait(PROBE_INTERVAL_MS);
+    assert_eq!(probed(&mut fixture, 1, ProbeResult::Refused), None);
+    fixture.wait(PROBE_INTERVAL_MS);
+    assert_eq!(probed(&mut fixture, 1, ProbeResult::Refused), Some(fence(&fixture, 1, REFUSED)));
 }
 
 #[test]
-fn a_fenced_broker_that_cannot_be_asked_is_left_alone_after_a_timeout() {
-    let mut story = Story::new(&[]);
-    story.register(1, 1, None);
-    broke(&mut story, 1);
-    story.wait(TIMEOUT);
-    assert_eq!(probed(&mut story, 1, ProbeAnswer::Unreachable), None);
-    assert_eq!(story.wait(1_000), []);
+fn probing_of_unreachable_fenced_broker_stops_after_session_timeout() {
+    let mut fixture = Fixture::new(&[]);
+    fixture.register(1, 1, None);
+    disconnect(&mut fixture, 1);
+    fixture.wait(TIMEOUT);
+    assert_eq!(probed(&mut fixture, 1, ProbeResult::Unreachable), None);
+    assert_eq!(fixture.wait(1_000), []);
 }
 
 #[test]
-fn a_heartbeat_clears_a_suspicion() {
-    let mut story = Story::with_brokers(&[], 1);
-    broke(&mut story, 1);
-    probed(&mut story, 1, ProbeAnswer::Refused);
-    story.beat(1);
-    assert_eq!(story.wait(PROBE_AGAIN_MS), []);
-    broke(&mut story, 1);
-    story.beat(1);
-    assert_eq!(probed(&mut story, 1, ProbeAnswer::Refused), None, "the probe was older than the heartbeat");
+fn heartbeat_clears_suspicion() {
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    disconnect(&mut fixture, 1);
+    probed(&mut fixture, 1, ProbeResult::Refused);
+    fixture.send_heartbeat(1);
+    assert_eq!(fixture.wait(PROBE_INTERVAL_MS), []);
+    disconnect(&mut fixture, 1);
+    fixture.send_heartbeat(1);
+    assert_eq!(probed(&mut fixture, 1, ProbeResult::Refused), None, "the probe was older than the heartbeat");
 }
 
 #[test]
-fn another_incarnation_at_the_same_place_is_a_death() {
-    let mut story = Story::with_brokers(&[], 1);
-    broke(&mut story, 1);
-    let other = ProbeAnswer::Alive { incarnation_id: IncarnationId(incarnation(1, 2)) };
-    assert_eq!(probed(&mut story, 1, other), Some(fence(&story, 1, REFUSED)));
+fn broker_is_fenced_when_probe_finds_another_incarnation() {
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    disconnect(&mut fixture, 1);
+    let other = ProbeResult::Alive { incarnation_id: IncarnationId(incarnation(1, 2)) };
+    assert_eq!(probed(&mut fixture, 1, other), Some(fence(&fixture, 1, REFUSED)));
 }
 
 #[test]
-fn a_broker_is_probed_once_at_a_time() {
-    let mut story = Story::with_brokers(&[], 1);
-    assert!(broke(&mut story, 1).is_some());
-    assert_eq!(broke(&mut story, 1), None);
-    assert_eq!(broke(&mut story, 9), None, "nobody knows 9");
+fn broker_has_at_most_one_probe_in_flight() {
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    assert!(disconnect(&mut fixture, 1).is_some());
+    assert_eq!(disconnect(&mut fixture, 1), None);
+    assert_eq!(disconnect(&mut fixture, 9), None, "nobody knows 9");
 }
 
 #[test]
-fn the_answer_to_a_probe_of_an_earlier_life_is_nothing() {
-    let mut story = Story::with_brokers(&[], 1);
-    let old = BrokerEpoch(story.epoch(1));
-    broke(&mut story, 1);
-    story.restart(1, 2, None);
-    let now = story.now;
-    let sessions = story.control.sessions_mut();
-    assert_eq!(sessions.probed(BrokerId(1), old, ProbeAnswer::Refused, now), None);
+fn probe_result_is_ignored_with_stale_broker_epoch() {
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    let old = BrokerEpoch(fixture.epoch(1));
+    disconnect(&mut fixture, 1);
+    fixture.restart(1, 2, None);
+    let now = fixture.now;
+    let sessions = fixture.control.sessions_mut();
+    assert_eq!(sessions.probed(BrokerId(1), old, ProbeResult::Refused, now), None);
 }
 
 #[test]
-fn a_new_active_controller_gives_everybody_a_whole_timeout_and_probes_everybody_at_once() {
-    let mut story = Story::with_brokers(&[], 2);
-    story.now = MonotonicMillis(1_000_000);
-    let (image, now) = (story.image.clone(), story.now);
-    assert_eq!(story.control.activate(&image, now), [probe(&story, 1), probe(&story, 2)]);
-    assert_eq!(story.wait(TIMEOUT - 1), []);
-    assert_eq!(story.wait(1), [fence(&story, 1, SILENT), fence(&story, 2, SILENT)]);
+fn new_active_controller_restarts_all_sessions_and_probes_all_brokers() {
+    let mut fixture = Fixture::with_brokers(&[], 2);
+    fixture.now = MonotonicMillis(1_000_000);
+    let (image, now) = (fixture.image.clone(), fixture.now);
+    assert_eq!(fixture.control.activate(&image, now), [probe(&fixture, 1), probe(&fixture, 2)]);
+    assert_eq!(fixture.wait(TIMEOUT - 1), []);
+    assert_eq!(fixture.wait(1), [fence(&fixture, 1, EXPIRED), fence(&fixture, 2, EXPIRED)]);
 }
 
 #[test]
-fn a_registration_that_is_not_applied_yet_lives() {
-    let story = Story::with_brokers(&[], 1);
-    let sessions = story.control.sessions();
-    let pending = BrokerEpoch(story.image.offset().0);
-    assert!(sessions.is_live(BrokerId(2), pending, story.now));
-    assert!(!sessions.is_live(BrokerId(2), BrokerEpoch(0), story.now));
+fn registration_counts_as_live_before_it_is_applied() {
+    let fixture = Fixture::with_brokers(&[], 1);
+    let sessions = fixture.control.sessions();
+    let pending = BrokerEpoch(fixture.image.offset().0);
+    assert!(sessions.is_live(BrokerId(2), pending, fixture.now));
+    assert!(!sessions.is_live(BrokerId(2), BrokerEpoch(0), fixture.now));
 }
 
 #[test]
-fn all_passed_asks_active_brokers_only() {
-    let mut story = Story::with_brokers(&[], 3);
-    let end = MetadataOffset(story.image.offset().0 - 1);
-    let all_passed = |story: &Story| story.control.sessions().all_passed(&story.image, end);
-    assert!(!all_passed(&story), "1 and 2 said so before 3 was unfenced");
-    story.beat(1);
-    assert!(!all_passed(&story));
-    story.beat(3);
-    story.fence(2);
-    assert!(all_passed(&story));
+fn all_applied_considers_only_active_brokers() {
+    let mut fixture = Fixture::with_brokers(&[], 3);
+    let end = MetadataOffset(fixture.image.offset().0 - 1);
+    let all_applied = |fixture: &Fixture| fixture.control.sessions().all_applied(&fixture.image, end);
+    assert!(!all_applied(&fixture), "1 and 2 said so before 3 was unfenced");
+    fixture.send_heartbeat(1);
+    assert!(!all_applied(&fixture));
+    fixture.send_heartbeat(3);
+    fixture.fence(2);
+    assert!(all_applied(&fixture));
 }
 
 /// After how many milliseconds of such probes broker 1 is fenced.
-fn fenced_after(fixture: &mut Story, answer: ProbeAnswer) -> u64 {
+fn fenced_after(fixture: &mut Fixture, result: ProbeResult) -> u64 {
     let began = fixture.now;
-    while probed(fixture, 1, answer).is_none() && fixture.wait(PROBE_AGAIN_MS) == [probe(fixture, 1)] {}
+    while probed(fixture, 1, result).is_none() && fixture.wait(PROBE_INTERVAL_MS) == [probe(fixture, 1)] {}
     fixture.now.since(began)
 }
 
 #[test]
-fn broker_that_the_controller_never_reached_gets_time_for_a_heartbeat() {
+fn never_reached_broker_gets_grace_period_before_fencing() {
     for (refused_while_alive, after_failover) in [(false, RECONNECT_MS), (true, TIMEOUT)] {
-        let answer = ProbeAnswer::NeverReached { refused_while_alive };
-        let mut fixture = Story::with_brokers(&[], 1);
-        fixture.reconfigured(&[]);
-        assert_eq!(fenced_after(&mut fixture, answer), after_failover);
-        fixture.beat(1);
-        broke(&mut fixture, 1);
-        assert_eq!(fenced_after(&mut fixture, answer), RECONNECT_MS, "it was killed");
+        let result = ProbeResult::NeverReached { refused_while_alive };
+        let mut fixture = Fixture::with_brokers(&[], 1);
+        fixture.fail_over(&[]);
+        assert_eq!(fenced_after(&mut fixture, result), after_failover);
+        fixture.send_heartbeat(1);
+        disconnect(&mut fixture, 1);
+        assert_eq!(fenced_after(&mut fixture, result), RECONNECT_MS, "it was killed");
     }
 }
 
 #[test]
-fn new_active_controller_lets_a_refusing_broker_find_it_first() {
-    let mut fixture = Story::with_brokers(&[], 1);
-    fixture.reconfigured(&[]);
-    assert_eq!(fenced_after(&mut fixture, ProbeAnswer::Refused), FAILOVER_MS);
+fn new_active_controller_delays_fencing_when_connections_are_refused() {
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    fixture.fail_over(&[]);
+    assert_eq!(fenced_after(&mut fixture, ProbeResult::Refused), FAILOVER_MS);
 }

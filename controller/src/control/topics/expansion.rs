@@ -3,10 +3,12 @@
 //! As `ReplicationControlManager.createPartitions` and `ControllerApis.createPartitions`. A count only rises: records keep
 //! their partitions. Each topic of a request succeeds or fails alone; the start of the placement comes in with the request.
 
-use super::{PARTITIONS_PER_REQUEST, active, check_replicas, names_given_twice, new_partition, nobody_leads};
-use crate::control::configs::Refusal;
-use crate::control::directories::Loads;
-use crate::control::draft::Draft;
+use super::{
+    PARTITIONS_PER_REQUEST, active_replicas, check_replicas, duplicate_names, new_partition, no_active_replica_error,
+};
+use crate::control::configs::ApiError;
+use crate::control::directories::DirectoryLoads;
+use crate::control::draft::MetadataDraft;
 use crate::control::placement;
 use metadata::image::{Image, TopicImage};
 use protocol::error_code::ErrorCode;
@@ -24,24 +26,24 @@ use std::collections::BTreeSet;
 /// INVALID_PARTITIONS (37) for a count that is no increase, INVALID_REPLICA_ASSIGNMENT (39), INVALID_REPLICATION_FACTOR
 /// (38), POLICY_VIOLATION (44) for a request of more than ten thousand partitions.
 pub(in crate::control) fn expand(
-    draft: &mut Draft<'_>,
+    draft: &mut MetadataDraft<'_>,
     request: &CreatePartitionsRequest,
     placement_seed: u64,
 ) -> CreatePartitionsResponse {
-    let twice = names_given_twice(request.topics.iter().map(|topic| topic.name.as_str()));
-    let asked = request.topics.iter().map(|topic| additional(draft.image(), topic)).fold(0, usize::saturating_add);
+    let duplicates = duplicate_names(request.topics.iter().map(|topic| topic.name.as_str()));
+    let requested = request.topics.iter().map(|topic| additional(draft.image(), topic)).fold(0, usize::saturating_add);
     let mut results = Vec::with_capacity(request.topics.len());
     let mut reported = BTreeSet::new();
-    let mut loads = Loads::of(draft.image());
+    let mut loads = DirectoryLoads::from_image(draft.image());
     for (at, topic) in request.topics.iter().enumerate() {
-        let expanded = if twice.contains(topic.name.as_str()) {
+        let expanded = if duplicates.contains(topic.name.as_str()) {
             if !reported.insert(topic.name.as_str()) {
                 continue;
             }
             Err((ErrorCode::InvalidRequest, "Duplicate topic name.".to_owned()))
-        } else if asked > PARTITIONS_PER_REQUEST {
-            let why = "Excessively large number of partitions per request.";
-            Err((ErrorCode::PolicyViolation, why.to_owned()))
+        } else if requested > PARTITIONS_PER_REQUEST {
+            let reason = "Excessively large number of partitions per request.";
+            Err((ErrorCode::PolicyViolation, reason.to_owned()))
         } else {
             expand_one(draft, &mut loads, topic, placement_seed.wrapping_add(at as u64))
         };
@@ -60,64 +62,64 @@ pub(in crate::control) fn expand(
 }
 
 /// How many partitions a topic of a request would gain.
-fn additional(image: &Image, asked: &CreatePartitionsTopic) -> usize {
-    let there = image.topic_by_name(asked.name.as_str()).map_or(0, TopicImage::partition_count);
-    usize::try_from(asked.count).unwrap_or(0).saturating_sub(there)
+fn additional(image: &Image, requested: &CreatePartitionsTopic) -> usize {
+    let existing = image.topic_by_name(requested.name.as_str()).map_or(0, TopicImage::partition_count);
+    usize::try_from(requested.count).unwrap_or(0).saturating_sub(existing)
 }
 
 fn expand_one(
-    draft: &mut Draft<'_>,
-    loads: &mut Loads,
-    asked: &CreatePartitionsTopic,
+    draft: &mut MetadataDraft<'_>,
+    loads: &mut DirectoryLoads,
+    requested: &CreatePartitionsTopic,
     placement_seed: u64,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let image = draft.image().clone();
     let unknown = ErrorCode::UnknownTopicOrPartition;
-    let topic = image.topic_by_name(asked.name.as_str()).ok_or_else(|| (unknown, unknown.message().to_owned()))?;
-    let there = topic.partition_count();
-    let additional = check_count(topic, asked.count)?;
+    let topic = image.topic_by_name(requested.name.as_str()).ok_or_else(|| (unknown, unknown.message().to_owned()))?;
+    let existing = topic.partition_count();
+    let additional = check_count(topic, requested.count)?;
     let first = topic.partition(PartitionIndex(0)).expect("partitions are counted from zero, and no topic has none");
     let replication_factor = first.replication_factor();
-    let assignments = match &asked.assignments {
+    let assignments = match &requested.assignments {
         Some(given) => read_assignments(&image, given, additional, replication_factor)?,
         None => {
             let brokers = placement::usable_brokers(&image);
             let replicas = i16::try_from(replication_factor).unwrap_or(i16::MAX);
             placement::place(&brokers, placement_seed, additional, replicas).map_err(|error| {
-                let why = format!("Unable to replicate the partition {replication_factor} time(s): {error}");
-                (ErrorCode::InvalidReplicationFactor, why)
+                let reason = format!("Unable to replicate the partition {replication_factor} time(s): {error}");
+                (ErrorCode::InvalidReplicationFactor, reason)
             })?
         }
     };
-    let isrs = assignments.iter().map(|replicas| active(&image, replicas)).collect::<Vec<_>>();
+    let isrs = assignments.iter().map(|replicas| active_replicas(&image, replicas)).collect::<Vec<_>>();
     if let Some(at) = isrs.iter().position(Vec::is_empty) {
-        return Err(nobody_leads(asked.assignments.is_some(), there + at, &assignments[at]));
+        return Err(no_active_replica_error(requested.assignments.is_some(), existing + at, &assignments[at]));
     }
-    for (partition, (replicas, isr)) in (there as i32..).map(PartitionIndex).zip(assignments.iter().zip(isrs)) {
+    for (partition, (replicas, isr)) in (existing as i32..).map(PartitionIndex).zip(assignments.iter().zip(isrs)) {
         draft.push(loads.place(&image, new_partition(topic.id, partition, replicas, isr)));
     }
     Ok(())
 }
 
 /// How many partitions are to be added.
-fn check_count(topic: &TopicImage, count: i32) -> Result<usize, Refusal> {
-    let there = topic.partition_count();
+fn check_count(topic: &TopicImage, count: i32) -> Result<usize, ApiError> {
+    let existing = topic.partition_count();
     let wanted = usize::try_from(count).unwrap_or(0);
     // Kafka allows it, and most groups then map to a partition that does not have their offsets.
-    if wanted > there && &*topic.name == OFFSETS_TOPIC {
-        let why = format!("Cannot add partitions to {OFFSETS_TOPIC}: groups would lose their committed offsets.");
-        return Err((ErrorCode::InvalidPartitions, why));
+    if wanted > existing && &*topic.name == OFFSETS_TOPIC {
+        let reason = format!("Cannot add partitions to {OFFSETS_TOPIC}: groups would lose their committed offsets.");
+        return Err((ErrorCode::InvalidPartitions, reason));
     }
-    if wanted > there {
-        return Ok(wanted - there);
+    if wanted > existing {
+        return Ok(wanted - existing);
     }
-    let why = if wanted == there {
-        format!("Topic already has {there} partition(s).")
+    let reason = if wanted == existing {
+        format!("Topic already has {existing} partition(s).")
     } else {
         let name = &topic.name;
-        format!("The topic {name} currently has {there} partition(s); {count} would not be an increase.")
+        format!("The topic {name} currently has {existing} partition(s); {count} would not be an increase.")
     };
-    Err((ErrorCode::InvalidPartitions, why))
+    Err((ErrorCode::InvalidPartitions, reason))
 }
 
 /// The replicas of each new partition as the client wants them, checked.
@@ -126,13 +128,13 @@ fn read_assignments(
     given: &[CreatePartitionsAssignment],
     additional: usize,
     replication_factor: usize,
-) -> Result<Vec<Vec<BrokerId>>, Refusal> {
+) -> Result<Vec<Vec<BrokerId>>, ApiError> {
     if given.len() != additional {
-        let why = format!(
+        let reason = format!(
             "Attempted to add {additional} additional partition(s), but only {} assignment(s) were specified.",
             given.len()
         );
-        return Err((ErrorCode::InvalidReplicaAssignment, why));
+        return Err((ErrorCode::InvalidReplicaAssignment, reason));
     }
     let read = |assignment: &CreatePartitionsAssignment| {
         let replicas: Vec<BrokerId> = assignment.broker_ids.iter().map(|id| BrokerId::from(*id)).collect();
@@ -145,26 +147,26 @@ fn read_assignments(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::control::stories::{Story, line};
+    use crate::control::fixture::{Fixture, line};
     use crate::control::{ControlRequest, ControlResponse};
     use protocol::messages::{WireBrokerId, topic_name};
 
-    fn to(name: &str, count: i32) -> CreatePartitionsTopic {
+    fn grow_to(name: &str, count: i32) -> CreatePartitionsTopic {
         CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(count).with_assignments(None)
     }
 
-    fn onto(name: &str, count: i32, replicas: &[&[i32]]) -> CreatePartitionsTopic {
+    fn grow_with_replicas(name: &str, count: i32, replicas: &[&[i32]]) -> CreatePartitionsTopic {
         let assignment = |replicas: &&[i32]| {
             let ids = replicas.iter().copied().map(WireBrokerId).collect();
             CreatePartitionsAssignment::default().with_broker_ids(ids)
         };
-        to(name, count).with_assignments(Some(replicas.iter().map(assignment).collect()))
+        grow_to(name, count).with_assignments(Some(replicas.iter().map(assignment).collect()))
     }
 
     /// The outcome of each topic of a request, a line each.
-    fn outcomes(story: &mut Story, topics: Vec<CreatePartitionsTopic>, validate_only: bool) -> String {
+    fn outcomes(fixture: &mut Fixture, topics: Vec<CreatePartitionsTopic>, validate_only: bool) -> String {
         let request = CreatePartitionsRequest::default().with_topics(topics).with_validate_only(validate_only);
-        let decided = story.decide(ControlRequest::CreatePartitions { request, placement_seed: 1 });
+        let decided = fixture.decide(ControlRequest::CreatePartitions { request, placement_seed: 1 });
         let ControlResponse::CreatePartitions(response) = decided else { panic!("another request's response") };
         let line = |result: CreatePartitionsTopicResult| {
             let code = ErrorCode::from_code(result.error_code).expect("a code of Kafka's");
@@ -174,28 +176,31 @@ mod tests {
         response.results.into_iter().map(line).collect::<Vec<_>>().join("\n")
     }
 
-    fn partitions(story: &Story, name: &str) -> String {
-        let topic = story.image.topic_by_name(name).expect("the story has it");
+    fn partitions(fixture: &Fixture, name: &str) -> String {
+        let topic = fixture.image.topic_by_name(name).expect("the story has it");
         topic.partitions().map(|(_, state)| line(state)).collect::<Vec<_>>().join("\n")
     }
 
     #[test]
-    fn a_topic_gains_partitions_with_as_many_replicas_as_it_has() {
-        let mut story = Story::with_brokers(&[], 3);
-        story.topic("orders", &[&[1, 2]], &[]);
-        assert_eq!(outcomes(&mut story, vec![to("orders", 3)], false), "orders NONE");
-        let topic = story.image.topic_by_name("orders").expect("it is there");
+    fn create_partitions_keeps_replication_factor() {
+        let mut fixture = Fixture::with_brokers(&[], 3);
+        fixture.topic("orders", &[&[1, 2]], &[]);
+        assert_eq!(outcomes(&mut fixture, vec![grow_to("orders", 3)], false), "orders NONE");
+        let topic = fixture.image.topic_by_name("orders").expect("it is there");
         assert_eq!(topic.partitions().map(|(_, state)| state.replicas.len()).collect::<Vec<_>>(), [2, 2, 2]);
         assert_eq!(topic.partitions().map(|(index, _)| index.0).collect::<Vec<_>>(), [0, 1, 2]);
     }
 
     #[test]
-    fn who_is_fenced_is_placed_and_not_in_sync() {
-        let mut story = Story::with_brokers(&[], 3);
-        story.topic("orders", &[&[1, 2]], &[]);
-        story.fence(3);
-        assert_eq!(outcomes(&mut story, vec![onto("orders", 3, &[&[3, 1], &[2, 3]])], false), "orders NONE");
-        insta::assert_snapshot!(partitions(&story, "orders"), @"
+    fn create_partitions_leaves_fenced_replica_out_of_isr() {
+        let mut fixture = Fixture::with_brokers(&[], 3);
+        fixture.topic("orders", &[&[1, 2]], &[]);
+        fixture.fence(3);
+        assert_eq!(
+            outcomes(&mut fixture, vec![grow_with_replicas("orders", 3, &[&[3, 1], &[2, 3]])], false),
+            "orders NONE"
+        );
+        insta::assert_snapshot!(partitions(&fixture, "orders"), @"
         leader 1 epoch 0  isr 1,2
         leader 1 epoch 0  isr 1
         leader 2 epoch 0  isr 2
@@ -203,37 +208,37 @@ mod tests {
     }
 
     #[test]
-    fn to_validate_only_changes_nothing() {
-        let mut story = Story::with_brokers(&[], 1);
-        story.topic("orders", &[&[1]], &[]);
-        let asked = || vec![to("orders", 3), to("gone", 3)];
-        let told = outcomes(&mut story, asked(), true);
-        assert!(story.records.is_empty());
-        assert_eq!(outcomes(&mut story, asked(), false), told);
-        assert_eq!(story.records.len(), 2);
+    fn create_partitions_writes_no_records_when_validate_only() {
+        let mut fixture = Fixture::with_brokers(&[], 1);
+        fixture.topic("orders", &[&[1]], &[]);
+        let requested = || vec![grow_to("orders", 3), grow_to("gone", 3)];
+        let validated = outcomes(&mut fixture, requested(), true);
+        assert!(fixture.records.is_empty());
+        assert_eq!(outcomes(&mut fixture, requested(), false), validated);
+        assert_eq!(fixture.records.len(), 2);
     }
 
     #[test]
-    fn what_cannot_be_is_refused() {
-        let mut story = Story::with_brokers(&[], 3);
+    fn create_partitions_rejects_invalid_counts_and_assignments() {
+        let mut fixture = Fixture::with_brokers(&[], 3);
         for name in ["a", "b", "c", "d", "e", "f", "g", "h", "i"] {
-            story.topic(name, &[&[1, 2], &[2, 1]], &[]);
+            fixture.topic(name, &[&[1, 2], &[2, 1]], &[]);
         }
-        story.fence(3);
+        fixture.fence(3);
         let topics = vec![
-            to("gone", 3),
-            to("a", 2),
-            to("b", 1),
-            to("c", -1),
-            onto("d", 4, &[&[1, 2]]),
-            onto("e", 3, &[&[]]),
-            onto("f", 3, &[&[1, 9]]),
-            onto("g", 3, &[&[1, 1]]),
-            onto("h", 3, &[&[1]]),
-            to("i", 3),
-            to("i", 4),
+            grow_to("gone", 3),
+            grow_to("a", 2),
+            grow_to("b", 1),
+            grow_to("c", -1),
+            grow_with_replicas("d", 4, &[&[1, 2]]),
+            grow_with_replicas("e", 3, &[&[]]),
+            grow_with_replicas("f", 3, &[&[1, 9]]),
+            grow_with_replicas("g", 3, &[&[1, 1]]),
+            grow_with_replicas("h", 3, &[&[1]]),
+            grow_to("i", 3),
+            grow_to("i", 4),
         ];
-        insta::assert_snapshot!(outcomes(&mut story, topics, false), @"
+        insta::assert_snapshot!(outcomes(&mut fixture, topics, false), @"
         gone UNKNOWN_TOPIC_OR_PARTITION This server does not host this topic-partition.
         a INVALID_PARTITIONS Topic already has 2 partition(s).
         b INVALID_PARTITIONS The topic b currently has 2 partition(s); 1 would not be an increase.
@@ -245,12 +250,12 @@ mod tests {
         h INVALID_REPLICA_ASSIGNMENT The manual partition assignment includes a partition with 1 replica(s), but this is not consistent with previous partitions, which have 2 replica(s).
         i INVALID_REQUEST Duplicate topic name.
         ");
-        assert!(story.records.is_empty());
-        story.topic("alone", &[&[1]], &[]);
-        insta::assert_snapshot!(outcomes(&mut story, vec![onto("alone", 2, &[&[3]])], false), @"alone INVALID_REPLICA_ASSIGNMENT All brokers specified in the manual partition assignment for partition 1 are fenced or in controlled shutdown.");
-        insta::assert_snapshot!(outcomes(&mut story, vec![to("alone", 10_002)], false), @"alone POLICY_VIOLATION Excessively large number of partitions per request.");
-        story.fence(1);
-        story.fence(2);
-        insta::assert_snapshot!(outcomes(&mut story, vec![to("alone", 2)], false), @"alone INVALID_REPLICATION_FACTOR Unable to replicate the partition 1 time(s): All brokers are currently fenced.");
+        assert!(fixture.records.is_empty());
+        fixture.topic("alone", &[&[1]], &[]);
+        insta::assert_snapshot!(outcomes(&mut fixture, vec![grow_with_replicas("alone", 2, &[&[3]])], false), @"alone INVALID_REPLICA_ASSIGNMENT All brokers specified in the manual partition assignment for partition 1 are fenced or in controlled shutdown.");
+        insta::assert_snapshot!(outcomes(&mut fixture, vec![grow_to("alone", 10_002)], false), @"alone POLICY_VIOLATION Excessively large number of partitions per request.");
+        fixture.fence(1);
+        fixture.fence(2);
+        insta::assert_snapshot!(outcomes(&mut fixture, vec![grow_to("alone", 2)], false), @"alone INVALID_REPLICATION_FACTOR Unable to replicate the partition 1 time(s): All brokers are currently fenced.");
     }
 }

@@ -4,7 +4,7 @@
 //! the order in which openraft asked for them. Contiguity is checked here, since openraft's own stores do not.
 
 use crate::raft::admission::VoterSet;
-use crate::raft::types::{self, Entry, LogId, Vote};
+use crate::raft::types::{self, LogEntry, LogId, Vote};
 use protocol::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -18,20 +18,20 @@ pub const FORMAT: u8 = 1;
 
 /// One step of the history.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Frame {
+pub enum LogFrame {
     /// The first frame of each segment.
     Opened {
         /// [`FORMAT`].
         format: u8,
         /// Whose log this is.
-        identity: Identity,
+        identity: LogOwner,
         /// What all segments before this one added up to.
-        standing: Standing,
+        standing: LogSummary,
     },
     /// A vote was cast, or a leader accepted.
     Vote(Vote),
     /// An entry was appended.
-    Entry(Entry),
+    Entry(LogEntry),
     /// Entries after this one were dropped; none stands before the first.
     Truncated(Option<LogId>),
     /// Entries up to this one, inclusive, are not needed any more.
@@ -42,7 +42,7 @@ pub enum Frame {
 
 /// Whose log it is: a log never changes hands.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Identity {
+pub struct LogOwner {
     /// `cluster.id`.
     pub cluster_id: String,
     /// `node.id`.
@@ -51,7 +51,7 @@ pub struct Identity {
 
 /// What is left of the segments before one, once they are gone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Standing {
+pub struct LogSummary {
     /// The last vote.
     pub vote: Option<Vote>,
     /// The last entry known as committed.
@@ -64,7 +64,7 @@ pub struct Standing {
 
 /// A frame that cannot follow what came before it.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Inconsistency {
+pub enum LogInconsistency {
     /// An entry that is not the next one.
     #[error("entry {got} follows {last:?}")]
     Gap {
@@ -83,18 +83,18 @@ pub enum Inconsistency {
     },
     /// A segment that does not continue the one before it.
     #[error("a segment continues {expected:?}, but the one before it ends with {found:?}")]
-    Unconnected {
+    HeaderMismatch {
         /// What the segment says came before it.
-        expected: Box<Standing>,
+        expected: Box<LogSummary>,
         /// What came before it.
-        found: Box<Standing>,
+        found: Box<LogSummary>,
     },
     /// A segment that begins with something else than its opening.
     #[error("a segment does not begin with its opening")]
-    Unopened,
+    MissingHeader,
     /// A log of another node or another cluster.
     #[error("the log is that of node {} of cluster {}", .0.node_id, .0.cluster_id)]
-    OtherOwner(Identity),
+    WrongOwner(LogOwner),
     /// A format that this version does not know.
     #[error("the log has format {0}, and only {FORMAT} is known")]
     UnknownFormat(u8),
@@ -110,22 +110,22 @@ pub enum Inconsistency {
 
 /// What the frames so far add up to.
 #[derive(Clone, Debug)]
-pub struct Contents {
-    identity: Identity,
-    opened: bool,
+pub struct LogContents {
+    identity: LogOwner,
+    has_header: bool,
     vote: Option<Vote>,
     committed: Option<LogId>,
     purged: Option<LogId>,
     /// The entry before the first of `entries`. Past `purged` only while a log is read whose oldest segments are gone.
     base: Option<LogId>,
-    entries: VecDeque<Entry>,
+    entries: VecDeque<LogEntry>,
 }
 
-impl Contents {
+impl LogContents {
     /// An empty log of this node.
-    pub fn new(identity: Identity) -> Self {
+    pub fn new(identity: LogOwner) -> Self {
         let (vote, committed, purged, base) = (None, None, None, None);
-        Self { identity, opened: false, vote, committed, purged, base, entries: VecDeque::new() }
+        Self { identity, has_header: false, vote, committed, purged, base, entries: VecDeque::new() }
     }
 
     /// The last vote.
@@ -163,16 +163,16 @@ impl Contents {
     }
 
     /// What a segment that begins here says in its first frame.
-    pub fn opening(&self) -> Frame {
-        Frame::Opened { format: FORMAT, identity: self.identity.clone(), standing: self.standing() }
+    pub fn segment_header(&self) -> LogFrame {
+        LogFrame::Opened { format: FORMAT, identity: self.identity.clone(), standing: self.summary() }
     }
 
-    fn standing(&self) -> Standing {
-        Standing { vote: self.vote, committed: self.committed, purged: self.purged, last: self.last() }
+    fn summary(&self) -> LogSummary {
+        LogSummary { vote: self.vote, committed: self.committed, purged: self.purged, last: self.last() }
     }
 
     /// The entries with these indices, in order; those that are not there are left out.
-    pub fn entries(&self, range: impl RangeBounds<u64>) -> impl Iterator<Item = &Entry> {
+    pub fn entries(&self, range: impl RangeBounds<u64>) -> impl Iterator<Item = &LogEntry> {
         let first = self.entries.front().map_or(0, |entry| entry.log_id.index);
         let place = |index: u64| index.saturating_sub(first).min(self.entries.len() as u64) as usize;
         let begin = match range.start_bound() {
@@ -192,25 +192,25 @@ impl Contents {
     ///
     /// # Errors
     /// When it cannot follow; nothing has changed then.
-    pub fn apply(&mut self, frame: Frame) -> Result<(), Inconsistency> {
-        if !self.opened && !matches!(frame, Frame::Opened { .. }) {
-            return Err(Inconsistency::Unopened);
+    pub fn apply(&mut self, frame: LogFrame) -> Result<(), LogInconsistency> {
+        if !self.has_header && !matches!(frame, LogFrame::Opened { .. }) {
+            return Err(LogInconsistency::MissingHeader);
         }
         match frame {
-            Frame::Opened { format, identity, standing } => return self.open(format, identity, standing),
-            Frame::Vote(vote) => self.vote = Some(vote),
-            Frame::Entry(entry) => {
+            LogFrame::Opened { format, identity, standing: summary } => return self.open(format, identity, summary),
+            LogFrame::Vote(vote) => self.vote = Some(vote),
+            LogFrame::Entry(entry) => {
                 let last = self.last();
                 let follows = last.is_none_or(|last| last.committed_leader_id() <= entry.log_id.committed_leader_id());
                 if entry.log_id.index != last.map_or(0, |last| last.index + 1) || !follows {
-                    return Err(Inconsistency::Gap { last, got: entry.log_id });
+                    return Err(LogInconsistency::Gap { last, got: entry.log_id });
                 }
                 self.entries.push_back(entry);
             }
-            Frame::Truncated(after) => {
+            LogFrame::Truncated(after) => {
                 if let Some(committed) = self.committed.filter(|committed| after.is_none_or(|after| after < *committed))
                 {
-                    return Err(Inconsistency::TruncatesCommitted { after, committed });
+                    return Err(LogInconsistency::TruncatesCommitted { after, committed });
                 }
                 let next = after.map_or(0, |after| after.index + 1);
                 while self.entries.back().is_some_and(|entry| entry.log_id.index >= next) {
@@ -220,34 +220,34 @@ impl Contents {
                     self.base = after;
                 }
             }
-            Frame::Purged(upto) => {
+            LogFrame::Purged(upto) => {
                 while self.entries.front().is_some_and(|entry| entry.log_id.index <= upto.index) {
                     self.entries.pop_front();
                 }
                 self.purged = self.purged.max(Some(upto));
                 self.base = self.base.max(Some(upto));
             }
-            Frame::Committed(committed) => self.committed = self.committed.max(committed),
+            LogFrame::Committed(committed) => self.committed = self.committed.max(committed),
         }
         Ok(())
     }
 
-    fn open(&mut self, format: u8, identity: Identity, standing: Standing) -> Result<(), Inconsistency> {
+    fn open(&mut self, format: u8, identity: LogOwner, summary: LogSummary) -> Result<(), LogInconsistency> {
         if format != FORMAT {
-            return Err(Inconsistency::UnknownFormat(format));
+            return Err(LogInconsistency::UnknownFormat(format));
         }
         if identity != self.identity {
-            return Err(Inconsistency::OtherOwner(identity));
+            return Err(LogInconsistency::WrongOwner(identity));
         }
-        if self.opened {
-            let found = self.standing();
-            if found != standing {
-                return Err(Inconsistency::Unconnected { expected: Box::new(standing), found: Box::new(found) });
+        if self.has_header {
+            let found = self.summary();
+            if found != summary {
+                return Err(LogInconsistency::HeaderMismatch { expected: Box::new(summary), found: Box::new(found) });
             }
             return Ok(());
         }
-        self.opened = true;
-        let Standing { vote, committed, purged, last } = standing;
+        self.has_header = true;
+        let LogSummary { vote, committed, purged, last } = summary;
         (self.vote, self.committed, self.purged, self.base) = (vote, committed, purged, last);
         Ok(())
     }
@@ -256,10 +256,10 @@ impl Contents {
     ///
     /// # Errors
     /// [`Inconsistency::Missing`].
-    pub fn complete(&self) -> Result<(), Inconsistency> {
+    pub fn check_complete(&self) -> Result<(), LogInconsistency> {
         match self.base {
             Some(needed) if self.purged.is_none_or(|purged| purged.index < needed.index) => {
-                Err(Inconsistency::Missing { needed, purged: self.purged })
+                Err(LogInconsistency::Missing { needed, purged: self.purged })
             }
             _ => Ok(()),
         }
@@ -272,35 +272,35 @@ mod tests {
     use crate::raft::types::log_id;
     use openraft::EntryPayload;
 
-    fn entry(term: u64, index: u64) -> Frame {
-        Frame::Entry(Entry { log_id: log_id(term, index), payload: EntryPayload::Blank })
+    fn entry(term: u64, index: u64) -> LogFrame {
+        LogFrame::Entry(LogEntry { log_id: log_id(term, index), payload: EntryPayload::Blank })
     }
 
-    fn owner(node_id: i32) -> Identity {
-        Identity { cluster_id: "c".into(), node_id: BrokerId(node_id) }
+    fn owner(node_id: i32) -> LogOwner {
+        LogOwner { cluster_id: "c".into(), node_id: BrokerId(node_id) }
     }
 
-    fn opening(last: Option<LogId>, purged: Option<LogId>) -> Frame {
-        let standing = Standing { vote: None, committed: purged, purged, last };
-        Frame::Opened { format: FORMAT, identity: owner(1), standing }
+    fn segment_header(last: Option<LogId>, purged: Option<LogId>) -> LogFrame {
+        let standing = LogSummary { vote: None, committed: purged, purged, last };
+        LogFrame::Opened { format: FORMAT, identity: owner(1), standing }
     }
 
-    fn contents(frames: impl IntoIterator<Item = Frame>) -> Contents {
-        let mut contents = Contents::new(owner(1));
+    fn contents(frames: impl IntoIterator<Item = LogFrame>) -> LogContents {
+        let mut contents = LogContents::new(owner(1));
         for frame in frames {
             contents.apply(frame).unwrap();
         }
         contents
     }
 
-    fn indices(contents: &Contents) -> Vec<u64> {
+    fn indices(contents: &LogContents) -> Vec<u64> {
         contents.entries(..).map(|entry| entry.log_id.index).collect()
     }
 
     #[test]
-    fn a_gap_is_refused() {
-        let mut log = contents([opening(None, None), entry(1, 0), entry(1, 1)]);
-        let gap = Inconsistency::Gap { last: Some(log_id(1, 1)), got: log_id(1, 3) };
+    fn log_rejects_non_contiguous_entry() {
+        let mut log = contents([segment_header(None, None), entry(1, 0), entry(1, 1)]);
+        let gap = LogInconsistency::Gap { last: Some(log_id(1, 1)), got: log_id(1, 3) };
         assert_eq!(log.apply(entry(1, 3)), Err(gap));
         assert!(log.apply(entry(1, 1)).is_err());
         assert!(log.apply(entry(0, 2)).is_err());
@@ -308,8 +308,14 @@ mod tests {
     }
 
     #[test]
-    fn a_range_is_read_as_far_as_it_is_there() {
-        let log = contents([opening(None, None), entry(1, 0), entry(1, 1), entry(1, 2), Frame::Purged(log_id(1, 0))]);
+    fn entries_clamps_range_to_retained_log() {
+        let log = contents([
+            segment_header(None, None),
+            entry(1, 0),
+            entry(1, 1),
+            entry(1, 2),
+            LogFrame::Purged(log_id(1, 0)),
+        ]);
         let read =
             |range: (Bound<u64>, Bound<u64>)| log.entries(range).map(|entry| entry.log_id.index).collect::<Vec<_>>();
         assert_eq!(read((Bound::Included(0), Bound::Excluded(2))), [1]);
@@ -319,69 +325,79 @@ mod tests {
     }
 
     #[test]
-    fn what_is_committed_is_never_truncated() {
+    fn log_rejects_truncation_of_committed_entries() {
         let mut log = contents([
-            opening(None, None),
+            segment_header(None, None),
             entry(1, 0),
             entry(1, 1),
             entry(1, 2),
-            Frame::Committed(Some(log_id(1, 1))),
+            LogFrame::Committed(Some(log_id(1, 1))),
         ]);
-        assert!(log.apply(Frame::Truncated(Some(log_id(1, 0)))).is_err());
-        assert!(log.apply(Frame::Truncated(None)).is_err());
-        assert_eq!(log.apply(Frame::Truncated(Some(log_id(1, 1)))), Ok(()));
+        assert!(log.apply(LogFrame::Truncated(Some(log_id(1, 0)))).is_err());
+        assert!(log.apply(LogFrame::Truncated(None)).is_err());
+        assert_eq!(log.apply(LogFrame::Truncated(Some(log_id(1, 1)))), Ok(()));
         assert_eq!(indices(&log), [0, 1]);
     }
 
     #[test]
-    fn a_truncated_log_goes_on_where_it_was_cut() {
-        let cut = [opening(None, None), entry(1, 0), entry(1, 1), entry(1, 2), Frame::Truncated(Some(log_id(1, 0)))];
-        let mut log = contents(cut);
+    fn append_resumes_at_truncation_point() {
+        let truncated = [
+            segment_header(None, None),
+            entry(1, 0),
+            entry(1, 1),
+            entry(1, 2),
+            LogFrame::Truncated(Some(log_id(1, 0))),
+        ];
+        let mut log = contents(truncated);
         assert_eq!(log.apply(entry(2, 1)), Ok(()));
         assert_eq!((indices(&log), log.last()), (vec![0, 1], Some(log_id(2, 1))));
     }
 
     #[test]
-    fn a_purge_past_the_end_moves_the_end() {
-        let mut log = contents([opening(None, None), entry(1, 0), Frame::Purged(log_id(3, 9))]);
+    fn purge_past_log_end_advances_log_end() {
+        let mut log = contents([segment_header(None, None), entry(1, 0), LogFrame::Purged(log_id(3, 9))]);
         assert_eq!((log.last(), log.purged()), (Some(log_id(3, 9)), Some(log_id(3, 9))));
         assert_eq!(log.apply(entry(3, 10)), Ok(()));
-        assert_eq!(log.complete(), Ok(()));
+        assert_eq!(log.check_complete(), Ok(()));
     }
 
     #[test]
-    fn segments_that_are_gone_must_have_been_purged() {
-        let log = contents([opening(Some(log_id(1, 4)), Some(log_id(1, 2))), entry(1, 5)]);
-        assert!(matches!(log.complete(), Err(Inconsistency::Missing { .. })));
-        let log = contents([opening(Some(log_id(1, 4)), Some(log_id(1, 2))), entry(1, 5), Frame::Purged(log_id(1, 4))]);
-        assert_eq!(log.complete(), Ok(()));
+    fn replay_fails_when_missing_segments_were_not_purged() {
+        let log = contents([segment_header(Some(log_id(1, 4)), Some(log_id(1, 2))), entry(1, 5)]);
+        assert!(matches!(log.check_complete(), Err(LogInconsistency::Missing { .. })));
+        let log = contents([
+            segment_header(Some(log_id(1, 4)), Some(log_id(1, 2))),
+            entry(1, 5),
+            LogFrame::Purged(log_id(1, 4)),
+        ]);
+        assert_eq!(log.check_complete(), Ok(()));
         assert_eq!(indices(&log), [5]);
     }
 
     #[test]
-    fn a_truncation_into_a_segment_that_is_gone_is_replayed() {
+    fn replay_applies_truncation_into_deleted_segment() {
         let log = contents([
-            opening(Some(log_id(1, 9)), Some(log_id(1, 2))),
-            Frame::Truncated(Some(log_id(1, 6))),
+            segment_header(Some(log_id(1, 9)), Some(log_id(1, 2))),
+            LogFrame::Truncated(Some(log_id(1, 6))),
             entry(2, 7),
-            Frame::Purged(log_id(2, 7)),
+            LogFrame::Purged(log_id(2, 7)),
             entry(2, 8),
         ]);
-        assert_eq!((log.complete(), indices(&log)), (Ok(()), vec![8]));
+        assert_eq!((log.check_complete(), indices(&log)), (Ok(()), vec![8]));
     }
 
     #[test]
-    fn a_segment_must_continue_the_one_before_it() {
-        let mut log = contents([opening(None, None), entry(1, 0)]);
-        assert!(matches!(log.apply(opening(None, None)), Err(Inconsistency::Unconnected { .. })));
-        let next = log.opening();
+    fn replay_rejects_header_that_mismatches_previous_segment() {
+        let mut log = contents([segment_header(None, None), entry(1, 0)]);
+        assert!(matches!(log.apply(segment_header(None, None)), Err(LogInconsistency::HeaderMismatch { .. })));
+        let next = log.segment_header();
         assert_eq!(log.apply(next), Ok(()));
     }
 
     #[test]
-    fn another_nodes_log_is_refused() {
-        let mut log = Contents::new(owner(2));
-        assert_eq!(log.apply(opening(None, None)), Err(Inconsistency::OtherOwner(owner(1))));
-        assert_eq!(log.apply(entry(1, 0)), Err(Inconsistency::Unopened));
+    fn replay_rejects_log_of_different_node() {
+        let mut log = LogContents::new(owner(2));
+        assert_eq!(log.apply(segment_header(None, None)), Err(LogInconsistency::WrongOwner(owner(1))));
+        assert_eq!(log.apply(entry(1, 0)), Err(LogInconsistency::MissingHeader));
     }
 }

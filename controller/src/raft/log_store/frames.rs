@@ -16,24 +16,24 @@ const HEADER_BYTES: usize = 20;
 
 /// A file taken apart.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Scan<'a> {
+pub struct FrameScan<'a> {
     /// The payloads of the frames before the first broken one.
     pub payloads: Vec<&'a [u8]>,
     /// How many bytes those frames take.
     pub valid_bytes: usize,
     /// What follows them.
-    pub end: End,
+    pub end: FileTail,
 }
 
 /// How a file ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum FileTail {
     /// With a whole frame.
-    Whole,
+    Intact,
     /// With bytes that had not been on the device.
     Torn,
     /// With bytes that had been on the device and are not what was written.
-    Damaged,
+    Corrupt,
 }
 
 /// Appends a frame. `durable_bytes` is how much of the file is known to be on the device.
@@ -53,25 +53,25 @@ pub fn write(into: &mut Vec<u8>, durable_bytes: u64, payload: &[u8]) {
 }
 
 /// Takes a file apart into its frames and judges its end.
-pub fn scan(file: &[u8]) -> Scan<'_> {
+pub fn scan(file: &[u8]) -> FrameScan<'_> {
     let mut payloads = Vec::new();
     let mut at = 0;
-    while let Some((_, payload)) = frame(&file[at..]) {
+    while let Some((_, payload)) = parse_frame(&file[at..]) {
         payloads.push(payload);
         at += HEADER_BYTES + payload.len();
     }
     let end = if at == file.len() {
-        End::Whole
-    } else if promised(&file[at..]) > at as u64 {
-        End::Damaged
+        FileTail::Intact
+    } else if max_durable_bytes(&file[at..]) > at as u64 {
+        FileTail::Corrupt
     } else {
-        End::Torn
+        FileTail::Torn
     };
-    Scan { payloads, valid_bytes: at, end }
+    FrameScan { payloads, valid_bytes: at, end }
 }
 
 /// The frame at the beginning of `bytes`: what it says is durable, and its payload.
-fn frame(bytes: &[u8]) -> Option<(u64, &[u8])> {
+fn parse_frame(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let (header, rest) = bytes.split_first_chunk::<HEADER_BYTES>()?;
     let word = |at: usize| u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
     let payload = rest.get(..word(4) as usize)?;
@@ -82,9 +82,9 @@ fn frame(bytes: &[u8]) -> Option<(u64, &[u8])> {
 }
 
 /// The most that any whole frame behind a broken one says was durable.
-fn promised(broken: &[u8]) -> u64 {
+fn max_durable_bytes(broken: &[u8]) -> u64 {
     let candidates = broken.windows(MAGIC.len()).enumerate().filter(|(_, window)| *window == MAGIC);
-    candidates.filter_map(|(at, _)| frame(&broken[at..])).map(|(durable, _)| durable).max().unwrap_or(0)
+    candidates.filter_map(|(at, _)| parse_frame(&broken[at..])).map(|(durable, _)| durable).max().unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -109,25 +109,25 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_written_is_read(payloads in payloads()) {
+        fn scan_returns_written_payloads(payloads in payloads()) {
             let (bytes, _) = file(&payloads, false);
             let scan = scan(&bytes);
             prop_assert_eq!(scan.payloads, payloads.iter().map(Vec::as_slice).collect::<Vec<_>>());
-            prop_assert_eq!((scan.valid_bytes, scan.end), (bytes.len(), End::Whole));
+            prop_assert_eq!((scan.valid_bytes, scan.end), (bytes.len(), FileTail::Intact));
         }
 
         #[test]
-        fn a_file_cut_anywhere_keeps_its_whole_frames(payloads in payloads(), at: prop::sample::Index) {
+        fn scan_keeps_complete_frames_of_truncated_file(payloads in payloads(), at: prop::sample::Index) {
             let (bytes, starts) = file(&payloads, false);
             let cut = at.index(bytes.len());
             let scan = scan(&bytes[..cut]);
             let whole = starts.iter().skip(1).chain([&bytes.len()]).filter(|end| **end <= cut).count();
             prop_assert_eq!(scan.payloads.len(), whole);
-            prop_assert_eq!(scan.end, if scan.valid_bytes == cut { End::Whole } else { End::Torn });
+            prop_assert_eq!(scan.end, if scan.valid_bytes == cut { FileTail::Intact } else { FileTail::Torn });
         }
 
         #[test]
-        fn a_flipped_bit_is_never_read(payloads in payloads(), at: prop::sample::Index, bit in 0..8u8, lazy: bool) {
+        fn scan_stops_at_frame_with_flipped_bit(payloads in payloads(), at: prop::sample::Index, bit in 0..8u8, lazy: bool) {
             let (mut bytes, starts) = file(&payloads, lazy);
             let position = at.index(bytes.len());
             bytes[position] ^= 1 << bit;
@@ -136,20 +136,20 @@ mod tests {
             prop_assert_eq!(scan.payloads.len(), broken);
             // With nothing behind it, or only what was written before it was synced, it cannot be told from a torn tail.
             let proven = !lazy && broken + 1 < payloads.len();
-            prop_assert_eq!(scan.end, if proven { End::Damaged } else { End::Torn });
+            prop_assert_eq!(scan.end, if proven { FileTail::Corrupt } else { FileTail::Torn });
         }
     }
 
     #[test]
-    fn an_empty_file_is_whole() {
-        assert_eq!(scan(&[]), Scan { payloads: vec![], valid_bytes: 0, end: End::Whole });
+    fn scan_reports_empty_file_as_intact() {
+        assert_eq!(scan(&[]), FrameScan { payloads: vec![], valid_bytes: 0, end: FileTail::Intact });
     }
 
     #[test]
-    fn zeroes_are_a_torn_tail() {
+    fn scan_reports_trailing_zeroes_as_torn_tail() {
         let (mut bytes, _) = file(&[b"kept".to_vec()], false);
         let valid = bytes.len();
         bytes.extend_from_slice(&[0; 512]);
-        assert_eq!(scan(&bytes), Scan { payloads: vec![b"kept"], valid_bytes: valid, end: End::Torn });
+        assert_eq!(scan(&bytes), FrameScan { payloads: vec![b"kept"], valid_bytes: valid, end: FileTail::Torn });
     }
 }

@@ -4,10 +4,10 @@
 //! the log, creates and removes segments; what the frames mean is [`Contents`]' business, when to sync the log store's.
 
 use super::{
-    contents::{Contents, Frame, Identity, Inconsistency},
-    frames::{self, End},
+    contents::{LogContents, LogFrame, LogInconsistency, LogOwner},
+    frames::{self, FileTail},
 };
-use runtime::disk::{Disk, File, Open};
+use runtime::disk::{Disk, File, OpenMode};
 use std::{collections::VecDeque, io};
 use thiserror::Error;
 
@@ -16,7 +16,7 @@ const NEWEST_SEGMENT: &str = "newest-segment";
 
 /// Why a log could not be opened. None of it is repaired by itself: that could lose what was promised.
 #[derive(Debug, Error)]
-pub enum OpenError {
+pub enum LogOpenError {
     /// The disk does not work.
     #[error("the disk of the metadata log")]
     Io(#[from] io::Error),
@@ -24,7 +24,7 @@ pub enum OpenError {
     #[error(
         "{file} is damaged at byte {position}; if other controllers run, move its directory away, else restore a backup"
     )]
-    Damaged {
+    Corrupt {
         /// The segment.
         file: String,
         /// Where its first broken frame begins.
@@ -34,7 +34,7 @@ pub enum OpenError {
     #[error(
         "the newest segment in {directory} is missing; if other controllers run, move the directory away, else restore a backup"
     )]
-    EndMissing {
+    NewestSegmentMissing {
         /// The log's directory.
         directory: String,
     },
@@ -53,20 +53,20 @@ pub enum OpenError {
         file: String,
         /// What does not fit.
         #[source]
-        inconsistency: Inconsistency,
+        inconsistency: LogInconsistency,
     },
 }
 
 /// A segment that is no longer written to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sealed {
+pub struct SealedSegment {
     ordinal: u64,
     last_index: Option<u64>,
 }
 
 /// The segment that is written to.
 #[derive(Debug)]
-pub struct Active {
+pub struct ActiveSegment {
     /// Its number.
     pub ordinal: u64,
     /// Its file.
@@ -80,23 +80,23 @@ pub struct Active {
 }
 
 /// A log just opened.
-pub struct Opened {
+pub struct RecoveredLog {
     /// What it says.
-    pub contents: Contents,
+    pub contents: LogContents,
     /// The segment to go on in.
-    pub active: Active,
+    pub active: ActiveSegment,
     /// Those before it, oldest first.
-    pub sealed: VecDeque<Sealed>,
+    pub sealed: VecDeque<SealedSegment>,
 }
 
 /// The directory that the segments are in.
 #[derive(Clone, Debug)]
-pub struct Directory {
+pub struct SegmentDirectory {
     disk: Disk,
     path: String,
 }
 
-impl Directory {
+impl SegmentDirectory {
     /// A directory of this disk, created if need be, its name made durable.
     ///
     /// # Errors
@@ -121,38 +121,38 @@ impl Directory {
     ///
     /// # Errors
     /// [`OpenError`].
-    pub async fn open(&self, identity: &Identity) -> Result<Opened, OpenError> {
+    pub async fn open(&self, identity: &LogOwner) -> Result<RecoveredLog, LogOpenError> {
         let (purged, ordinals) = self.ordinals()?;
         if ordinals.last().copied() < self.newest_at_least()? {
-            return Err(OpenError::EndMissing { directory: self.path.clone() });
+            return Err(LogOpenError::NewestSegmentMissing { directory: self.path.clone() });
         }
-        let mut contents = Contents::new(identity.clone());
+        let mut contents = LogContents::new(identity.clone());
         let mut sealed = VecDeque::new();
         let Some((last, earlier)) = ordinals.split_last() else {
-            let active = self.open_first(1, &mut contents).await?;
-            return Ok(Opened { contents, active, sealed });
+            let active = self.initialize_segment(1, &mut contents).await?;
+            return Ok(RecoveredLog { contents, active, sealed });
         };
         for ordinal in earlier {
-            let (segment, end, valid_bytes) = self.read(*ordinal, &mut contents)?;
-            if end != End::Whole || valid_bytes == 0 {
-                return Err(OpenError::Damaged { file: self.file(*ordinal), position: valid_bytes });
+            let (segment, end, valid_bytes) = self.replay(*ordinal, &mut contents)?;
+            if end != FileTail::Intact || valid_bytes == 0 {
+                return Err(LogOpenError::Corrupt { file: self.file(*ordinal), position: valid_bytes });
             }
             sealed.push_back(segment);
         }
-        let (segment, end, valid_bytes) = self.read(*last, &mut contents)?;
-        if end == End::Damaged {
-            return Err(OpenError::Damaged { file: self.file(*last), position: valid_bytes });
+        let (segment, end, valid_bytes) = self.replay(*last, &mut contents)?;
+        if end == FileTail::Corrupt {
+            return Err(LogOpenError::Corrupt { file: self.file(*last), position: valid_bytes });
         }
-        let inconsistent = |inconsistency| OpenError::Inconsistent { file: self.file(*last), inconsistency };
+        let inconsistent = |inconsistency| LogOpenError::Inconsistent { file: self.file(*last), inconsistency };
         if valid_bytes == 0 && earlier.is_empty() && !purged.is_empty() {
             // A segment is created only behind one that is there.
-            return Err(OpenError::Damaged { file: self.file(*last), position: 0 });
+            return Err(LogOpenError::Corrupt { file: self.file(*last), position: 0 });
         }
         let active = if valid_bytes == 0 {
-            self.open_first(*last, &mut contents).await?
+            self.initialize_segment(*last, &mut contents).await?
         } else {
-            let file = self.disk.open(&self.file(*last), Open::Existing)?;
-            if end == End::Torn {
+            let file = self.disk.open(&self.file(*last), OpenMode::Existing)?;
+            if end == FileTail::Torn {
                 runtime::reachable!("controller: the metadata log's torn tail is cut");
                 tracing::info!(file = self.file(*last), valid_bytes, length = file.len()?, "a torn tail is cut");
                 file.truncate(valid_bytes as u64)?;
@@ -160,13 +160,13 @@ impl Directory {
             file.sync().await?;
             self.sync().await?;
             let bytes = valid_bytes as u64;
-            let Sealed { ordinal, last_index } = segment;
-            Active { ordinal, file, written_bytes: bytes, durable_bytes: bytes, last_index }
+            let SealedSegment { ordinal, last_index } = segment;
+            ActiveSegment { ordinal, file, written_bytes: bytes, durable_bytes: bytes, last_index }
         };
-        contents.complete().map_err(inconsistent)?;
+        contents.check_complete().map_err(inconsistent)?;
         // Not before: with a segment missing between them, they are all that there is of their entries.
         self.remove(purged).await?;
-        Ok(Opened { contents, active, sealed })
+        Ok(RecoveredLog { contents, active, sealed })
     }
 
     /// Records that a segment exists, before anything is promised in it: no other segment shows that the newest one is gone.
@@ -200,32 +200,36 @@ impl Directory {
     }
 
     /// Applies a segment's frames; says how it ends and where its last whole frame does.
-    fn read(&self, ordinal: u64, contents: &mut Contents) -> Result<(Sealed, End, usize), OpenError> {
+    fn replay(
+        &self,
+        ordinal: u64,
+        contents: &mut LogContents,
+    ) -> Result<(SealedSegment, FileTail, usize), LogOpenError> {
         let bytes = self.disk.read(&self.file(ordinal))?;
         let scan = frames::scan(&bytes);
         let mut last_index = None;
         for (position, payload) in scan.payloads.iter().enumerate() {
-            let frame: Frame = postcard::from_bytes(payload)
-                .map_err(|error| OpenError::Unreadable { file: self.file(ordinal), reason: error.to_string() })?;
-            if let Frame::Entry(entry) = &frame {
+            let frame: LogFrame = postcard::from_bytes(payload)
+                .map_err(|error| LogOpenError::Unreadable { file: self.file(ordinal), reason: error.to_string() })?;
+            if let LogFrame::Entry(entry) = &frame {
                 last_index = last_index.max(Some(entry.log_id.index));
             }
             let result = match &frame {
-                Frame::Opened { .. } if position > 0 => Err(Inconsistency::Unopened),
-                Frame::Opened { .. } => contents.apply(frame),
-                _ if position == 0 => Err(Inconsistency::Unopened),
+                LogFrame::Opened { .. } if position > 0 => Err(LogInconsistency::MissingHeader),
+                LogFrame::Opened { .. } => contents.apply(frame),
+                _ if position == 0 => Err(LogInconsistency::MissingHeader),
                 _ => contents.apply(frame),
             };
-            result.map_err(|inconsistency| OpenError::Inconsistent { file: self.file(ordinal), inconsistency })?;
+            result.map_err(|inconsistency| LogOpenError::Inconsistent { file: self.file(ordinal), inconsistency })?;
         }
-        Ok((Sealed { ordinal, last_index }, scan.end, scan.valid_bytes))
+        Ok((SealedSegment { ordinal, last_index }, scan.end, scan.valid_bytes))
     }
 
     /// Begins a segment, and the log if it is the first.
-    async fn open_first(&self, ordinal: u64, contents: &mut Contents) -> io::Result<Active> {
-        let opening = contents.opening();
-        let active = self.begin(ordinal, &opening).await?;
-        contents.apply(opening).expect("an opening continues the contents that made it");
+    async fn initialize_segment(&self, ordinal: u64, contents: &mut LogContents) -> io::Result<ActiveSegment> {
+        let header = contents.segment_header();
+        let active = self.create_segment(ordinal, &header).await?;
+        contents.apply(header).expect("an opening continues the contents that made it");
         Ok(active)
     }
 
@@ -233,16 +237,16 @@ impl Directory {
     ///
     /// # Errors
     /// When the disk does not work.
-    pub async fn begin(&self, ordinal: u64, opening: &Frame) -> io::Result<Active> {
+    pub async fn create_segment(&self, ordinal: u64, header: &LogFrame) -> io::Result<ActiveSegment> {
         let mut bytes = Vec::new();
-        frames::write(&mut bytes, 0, &encode(opening));
-        let file = self.disk.open(&self.file(ordinal), Open::Create)?;
+        frames::write(&mut bytes, 0, &encode(header));
+        let file = self.disk.open(&self.file(ordinal), OpenMode::Create)?;
         file.truncate(0)?;
         file.append(&bytes)?;
         file.sync().await?;
         self.sync().await?;
         let length = bytes.len() as u64;
-        Ok(Active { ordinal, file, written_bytes: length, durable_bytes: length, last_index: None })
+        Ok(ActiveSegment { ordinal, file, written_bytes: length, durable_bytes: length, last_index: None })
     }
 
     /// Removes segments, oldest first, durably.
@@ -260,14 +264,14 @@ impl Directory {
     }
 }
 
-impl Active {
+impl ActiveSegment {
     /// This segment, now that it is no longer written to.
-    pub fn seal(&self) -> Sealed {
-        Sealed { ordinal: self.ordinal, last_index: self.last_index }
+    pub fn seal(&self) -> SealedSegment {
+        SealedSegment { ordinal: self.ordinal, last_index: self.last_index }
     }
 }
 
-impl Sealed {
+impl SealedSegment {
     /// Takes the segments from the front that hold no entry past `index`.
     pub fn take_purged(sealed: &mut VecDeque<Self>, index: u64) -> Vec<u64> {
         let count = sealed.iter().take_while(|segment| segment.last_index.is_none_or(|last| last <= index)).count();
@@ -276,6 +280,6 @@ impl Sealed {
 }
 
 /// A frame's payload.
-pub fn encode(frame: &Frame) -> Vec<u8> {
+pub fn encode(frame: &LogFrame) -> Vec<u8> {
     postcard::to_stdvec(frame).expect("a frame has no type that postcard cannot encode")
 }

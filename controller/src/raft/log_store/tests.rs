@@ -1,14 +1,14 @@
 //! The log store on simulated disks: what it said was durable is there after any crash, and nothing else is made up.
 
 use super::*;
-use crate::raft::types::{Batch, Encoded, log_id};
+use crate::raft::types::{EncodedBytes, MetadataBatch, log_id};
 use bytes::Bytes;
 use openraft::{EntryPayload, type_config::TypeConfigExt};
 use protocol::ids::{BrokerId, MetadataOffset};
 use runtime::{
     simulation::{
-        self, Crash,
-        disk::{self, Damage, Faults},
+        self, CrashKind,
+        disk::{self, DiskFaults, FileCorruption},
     },
     time,
 };
@@ -18,45 +18,45 @@ const PATH: &str = "__cluster_metadata-0";
 /// Small enough for several segments in each test.
 const SEGMENT_BYTES: u64 = 700;
 
-fn owner() -> Identity {
-    Identity { cluster_id: "c".into(), node_id: BrokerId(1) }
+fn owner() -> LogOwner {
+    LogOwner { cluster_id: "c".into(), node_id: BrokerId(1) }
 }
 
-fn entry(term: u64, index: u64) -> Entry {
-    let records = vec![Encoded(Bytes::from(vec![index as u8; 20 + (index % 5) as usize * 30]))];
-    let batch = Batch { term, first: MetadataOffset(index as i64), records };
-    Entry { log_id: log_id(term, index), payload: EntryPayload::Normal(batch) }
+fn entry(term: u64, index: u64) -> LogEntry {
+    let records = vec![EncodedBytes(Bytes::from(vec![index as u8; 20 + (index % 5) as usize * 30]))];
+    let batch = MetadataBatch { term, first: MetadataOffset(index as i64), records };
+    LogEntry { log_id: log_id(term, index), payload: EntryPayload::Normal(batch) }
 }
 
-async fn open(disk: &disk::Disk) -> Result<LogStore, OpenError> {
+async fn open(disk: &disk::SimDisk) -> Result<LogStore, LogOpenError> {
     LogStore::open(&Disk::simulated(disk.clone()), PATH, &owner(), SEGMENT_BYTES).await
 }
 
 /// Appends, and waits for the callback.
-async fn append(log: &mut LogStore, entries: Vec<Entry>) -> io::Result<()> {
-    let (sender, receiver) = Types::oneshot();
+async fn append(log: &mut LogStore, entries: Vec<LogEntry>) -> io::Result<()> {
+    let (sender, receiver) = RaftTypes::oneshot();
     log.append(entries, IOFlushed::signal(sender)).await?;
     receiver.await.map_err(io::Error::other)?
 }
 
 /// What a log says, for comparison.
 #[derive(Clone, Debug, Default, PartialEq)]
-struct Said {
+struct LogView {
     vote: Option<Vote>,
     purged: Option<LogId>,
     entries: BTreeMap<u64, String>,
     last: Option<LogId>,
 }
 
-impl Said {
-    async fn by(log: &mut LogStore) -> Self {
+impl LogView {
+    async fn read_from(log: &mut LogStore) -> Self {
         let entries = log.try_get_log_entries(..).await.unwrap();
         let entries = entries.iter().map(|entry| (entry.log_id.index, format!("{entry:?}"))).collect();
         let LogState { last_purged_log_id, last_log_id } = log.get_log_state().await.unwrap();
         Self { vote: log.read_vote().await.unwrap(), purged: last_purged_log_id, entries, last: last_log_id }
     }
 
-    fn push(&mut self, entry: &Entry) {
+    fn push(&mut self, entry: &LogEntry) {
         self.entries.insert(entry.log_id.index, format!("{entry:?}"));
         self.last = Some(entry.log_id);
     }
@@ -69,7 +69,7 @@ impl Said {
 /// One thing that openraft asks of a log.
 #[derive(Clone, Debug)]
 enum Step {
-    Append(Vec<Entry>),
+    Append(Vec<LogEntry>),
     Vote(Vote),
     Truncate(Option<LogId>),
     Purge(LogId),
@@ -106,7 +106,7 @@ fn steps(seed: u64, count: usize) -> Vec<Step> {
                 Step::Committed(Some(log[committed as usize - 1]))
             }
             _ => {
-                let entries: Vec<Entry> = (next..=next + draw(4)).map(|index| entry(term, index)).collect();
+                let entries: Vec<LogEntry> = (next..=next + draw(4)).map(|index| entry(term, index)).collect();
                 log.extend(entries.iter().map(|entry| entry.log_id));
                 Step::Append(entries)
             }
@@ -116,31 +116,31 @@ fn steps(seed: u64, count: usize) -> Vec<Step> {
 }
 
 /// What a log may say after some steps: after each frame of the last one, too.
-fn outcomes(said: &Said, step: &Step) -> Vec<Said> {
-    let mut said = said.clone();
+fn outcomes(view: &LogView, step: &Step) -> Vec<LogView> {
+    let mut view = view.clone();
     match step {
         Step::Append(entries) => {
-            let after = |entry: &Entry| {
-                said.push(entry);
-                said.clone()
+            let after = |entry: &LogEntry| {
+                view.push(entry);
+                view.clone()
             };
             return entries.iter().map(after).collect();
         }
-        Step::Vote(vote) => said.vote = Some(*vote),
+        Step::Vote(vote) => view.vote = Some(*vote),
         Step::Truncate(after) => {
-            said.entries.retain(|index, _| after.is_some_and(|after| *index <= after.index));
-            said.last = *after;
+            view.entries.retain(|index, _| after.is_some_and(|after| *index <= after.index));
+            view.last = *after;
         }
         Step::Purge(upto) => {
-            said.entries.retain(|index, _| *index > upto.index);
-            said.purged = Some(*upto);
+            view.entries.retain(|index, _| *index > upto.index);
+            view.purged = Some(*upto);
         }
         Step::Committed(_) => {}
     }
-    vec![said]
+    vec![view]
 }
 
-async fn take(log: &mut LogStore, step: Step) -> io::Result<()> {
+async fn apply_step(log: &mut LogStore, step: Step) -> io::Result<()> {
     match step {
         Step::Append(entries) => append(log, entries).await,
         Step::Vote(vote) => log.save_vote(&vote).await,
@@ -153,55 +153,55 @@ async fn take(log: &mut LogStore, step: Step) -> io::Result<()> {
 /// Runs all steps, breaks the power while step `victim` is on its way, and checks what is left.
 async fn crash_during(seed: u64, victim: usize) {
     let steps = steps(seed, 60);
-    let disk = disk::Disk::new(seed);
+    let disk = disk::SimDisk::new(seed);
     let node = simulation::add_node("controller", [10, 0, 0, 1].into());
     let progress = Arc::new(Lock::new(1, (0, false)));
-    let (program_disk, program_steps, told) = (disk.clone(), steps.clone(), progress.clone());
+    let (program_disk, program_steps, shared_progress) = (disk.clone(), steps.clone(), progress.clone());
     simulation::start(node, async move {
         let mut log = open(&program_disk).await.unwrap();
         for (at, step) in program_steps.into_iter().enumerate() {
-            *told.lock() = (at, false);
+            *shared_progress.lock() = (at, false);
             if at == victim {
-                *told.lock() = (at, true);
+                *shared_progress.lock() = (at, true);
             }
-            take(&mut log, step).await.unwrap();
+            apply_step(&mut log, step).await.unwrap();
         }
     });
     while simulation::is_running(node) && !progress.lock().1 {
         time::sleep(Duration::from_micros(20)).await;
     }
     time::sleep(Duration::from_micros(simulation::prf(seed, &[u64::MAX]) % 4_000)).await;
-    simulation::crash(node, Crash::Power);
+    simulation::crash(node, CrashKind::Power);
     disk.power_loss();
-    let (begun, _) = *progress.lock();
+    let (started, _) = *progress.lock();
 
-    let mut said = Said::default();
-    for step in &steps[..begun] {
-        said = outcomes(&said, step).pop().unwrap_or(said);
+    let mut view = LogView::default();
+    for step in &steps[..started] {
+        view = outcomes(&view, step).pop().unwrap_or(view);
     }
-    let mut possible = outcomes(&said, &steps[begun]);
-    possible.insert(0, said);
+    let mut possible = outcomes(&view, &steps[started]);
+    possible.insert(0, view);
     let mut log = open(&disk).await.unwrap();
-    let left = Said::by(&mut log).await;
-    assert!(possible.contains(&left), "after step {begun} ({:?}) the log says {left:?}", steps[begun]);
+    let recovered = LogView::read_from(&mut log).await;
+    assert!(possible.contains(&recovered), "after step {started} ({:?}) the log says {recovered:?}", steps[started]);
 
     // It goes on from there, and a second reading says the same.
-    let next = left.next();
+    let next = recovered.next();
     append(&mut log, vec![entry(1_000, next), entry(1_000, next + 1)]).await.unwrap();
-    let before = Said::by(&mut log).await;
+    let before = LogView::read_from(&mut log).await;
     drop(log);
     disk.power_loss();
-    assert_eq!(Said::by(&mut open(&disk).await.unwrap()).await, before);
+    assert_eq!(LogView::read_from(&mut open(&disk).await.unwrap()).await, before);
 }
 
 fn run<F: Future<Output = ()> + 'static>(seed: u64, scenario: impl FnOnce() -> F + Send + 'static) {
-    if let Err(failure) = simulation::run(seed, simulation::Options::default(), scenario).result {
+    if let Err(failure) = simulation::run(seed, simulation::SimOptions::default(), scenario).result {
         panic!("seed {seed}: {failure}");
     }
 }
 
 #[test]
-fn what_was_durable_survives_a_power_loss_at_any_step() {
+fn durable_writes_survive_power_loss_at_any_step() {
     for victim in 0..60 {
         for seed in [1, 2] {
             run(seed * 1_000 + victim as u64, move || crash_during(seed * 1_000 + victim as u64, victim));
@@ -210,9 +210,9 @@ fn what_was_durable_survives_a_power_loss_at_any_step() {
 }
 
 #[test]
-fn a_process_that_dies_loses_nothing_it_wrote() {
+fn unsynced_writes_survive_process_crash() {
     run(1, || async {
-        let disk = disk::Disk::new(1);
+        let disk = disk::SimDisk::new(1);
         let mut log = open(&disk).await.unwrap();
         log.append((0..5).map(|index| entry(1, index)), IOFlushed::noop()).await.unwrap();
         log.save_committed(Some(log_id(1, 3))).await.unwrap();
@@ -228,37 +228,37 @@ fn a_process_that_dies_loses_nothing_it_wrote() {
 }
 
 #[test]
-fn appends_share_a_sync_and_are_readable_before_it() {
+fn appends_share_sync_and_are_readable_before_it() {
     run(1, || async {
-        let disk = disk::Disk::new(1);
-        disk.set_faults(Faults { slow_sync: 0, ..Faults::default() });
+        let disk = disk::SimDisk::new(1);
+        disk.set_faults(DiskFaults { slow_sync: 0, ..DiskFaults::default() });
         let mut log = LogStore::open(&Disk::simulated(disk), PATH, &owner(), 1 << 20).await.unwrap();
-        let begun = time::now();
+        let started = time::now();
         let mut flushed = Vec::new();
         for index in 0..100 {
-            let (sender, receiver) = Types::oneshot();
+            let (sender, receiver) = RaftTypes::oneshot();
             log.append([entry(1, index)], IOFlushed::signal(sender)).await.unwrap();
             flushed.push(receiver);
         }
         assert_eq!(log.try_get_log_entries(..).await.unwrap().len(), 100);
-        assert_eq!(time::now(), begun, "an append does not wait for the device");
+        assert_eq!(time::now(), started, "an append does not wait for the device");
         for receiver in flushed {
             receiver.await.unwrap().unwrap();
         }
-        let taken = time::now() - begun;
-        assert!(taken < Duration::from_millis(10), "two syncs of at most 3 ms each, not a hundred: {taken:?}");
+        let elapsed = time::now() - started;
+        assert!(elapsed < Duration::from_millis(10), "two syncs of at most 3 ms each, not a hundred: {elapsed:?}");
     });
 }
 
 #[test]
-fn a_failed_sync_ends_the_log() {
+fn log_rejects_writes_after_failed_sync() {
     run(1, || async {
-        let disk = disk::Disk::new(1);
+        let disk = disk::SimDisk::new(1);
         let mut log = open(&disk).await.unwrap();
         append(&mut log, vec![entry(1, 0)]).await.unwrap();
-        disk.set_faults(Faults { sync_error: 1000, ..Faults::default() });
+        disk.set_faults(DiskFaults { sync_error: 1000, ..DiskFaults::default() });
         assert!(append(&mut log, vec![entry(1, 1)]).await.is_err());
-        disk.set_faults(Faults::default());
+        disk.set_faults(DiskFaults::default());
         assert!(append(&mut log, vec![entry(1, 2)]).await.is_err());
         assert!(log.save_vote(&Vote::new(2, BrokerId(1))).await.is_err());
         drop(log);
@@ -269,10 +269,10 @@ fn a_failed_sync_ends_the_log() {
 }
 
 #[test]
-fn damage_to_what_was_durable_is_found_and_not_repaired() {
+fn open_fails_when_synced_data_is_corrupt() {
     run(1, || async {
         for (key, file, position) in [(1, 0, 100), (2, 1, 300), (3, -1, 40)] {
-            let disk = disk::Disk::new(key);
+            let disk = disk::SimDisk::new(key);
             let mut log = open(&disk).await.unwrap();
             // The last segment holds more than its opening.
             for index in 0..23 {
@@ -281,17 +281,17 @@ fn damage_to_what_was_durable_is_found_and_not_repaired() {
             drop(log);
             let segments: Vec<String> = disk.files().into_iter().filter(|name| name.ends_with(".raft")).collect();
             let file = if file < 0 { &segments[segments.len() - 1] } else { &segments[file as usize] };
-            assert!(disk.damage(file, Damage::FlipBit { position, bit: 3 }));
-            assert!(matches!(open(&disk).await, Err(OpenError::Damaged { .. })), "{file} at {position}");
+            assert!(disk.corrupt(file, FileCorruption::FlipBit { position, bit: 3 }));
+            assert!(matches!(open(&disk).await, Err(LogOpenError::Corrupt { .. })), "{file} at {position}");
         }
     });
 }
 
 #[test]
-fn a_missing_segment_is_found_and_costs_no_other() {
+fn open_fails_and_deletes_nothing_when_segment_is_missing() {
     run(1, || async {
         for missing in 0..4 {
-            let disk = disk::Disk::new(1);
+            let disk = disk::SimDisk::new(1);
             let mut log = open(&disk).await.unwrap();
             while disk.files().iter().filter(|name| name.ends_with(".raft")).count() < 5 {
                 let next = log.get_log_state().await.unwrap().last_log_id.map_or(0, |last| last.index + 1);
@@ -299,23 +299,23 @@ fn a_missing_segment_is_found_and_costs_no_other() {
             }
             drop(log);
             let segments: Vec<String> = disk.files().into_iter().filter(|name| name.ends_with(".raft")).collect();
-            assert!(disk.damage(&segments[missing], Damage::Remove));
-            let left = disk.files();
-            assert!(matches!(open(&disk).await, Err(OpenError::Inconsistent { .. })), "{missing}");
-            assert_eq!(disk.files(), left, "{missing}");
+            assert!(disk.corrupt(&segments[missing], FileCorruption::Remove));
+            let remaining = disk.files();
+            assert!(matches!(open(&disk).await, Err(LogOpenError::Inconsistent { .. })), "{missing}");
+            assert_eq!(disk.files(), remaining, "{missing}");
             // Nor does an interrupted start of the last segment make a new log of it.
-            assert!(disk.damage(&segments[4], Damage::LoseTail { length: 3 }));
+            assert!(disk.corrupt(&segments[4], FileCorruption::LoseTail { length: 3 }));
             assert!(open(&disk).await.is_err(), "{missing}");
-            assert_eq!(disk.files(), left, "{missing}");
+            assert_eq!(disk.files(), remaining, "{missing}");
         }
     });
 }
 
 #[test]
-fn log_without_its_newest_or_only_segment_does_not_open() {
+fn open_fails_when_newest_or_only_segment_is_missing() {
     run(1, || async {
         for entries in [0, 20] {
-            let disk = disk::Disk::new(1);
+            let disk = disk::SimDisk::new(1);
             let mut log = open(&disk).await.unwrap();
             for index in 0..entries {
                 append(&mut log, vec![entry(1, index)]).await.unwrap();
@@ -323,16 +323,16 @@ fn log_without_its_newest_or_only_segment_does_not_open() {
             drop(log);
             Disk::simulated(disk.clone()).write_atomically(&format!("{PATH}/snapshot"), b"any").await.unwrap();
             let newest = disk.files().into_iter().rfind(|name| name.ends_with(".raft")).unwrap();
-            assert!(disk.damage(&newest, Damage::Remove));
-            assert!(matches!(open(&disk).await, Err(OpenError::EndMissing { .. })), "{entries}");
+            assert!(disk.corrupt(&newest, FileCorruption::Remove));
+            assert!(matches!(open(&disk).await, Err(LogOpenError::NewestSegmentMissing { .. })), "{entries}");
         }
     });
 }
 
 #[test]
-fn a_purge_removes_files() {
+fn purge_deletes_segment_files() {
     run(1, || async {
-        let disk = disk::Disk::new(1);
+        let disk = disk::SimDisk::new(1);
         let mut log = open(&disk).await.unwrap();
         for index in 0..40 {
             append(&mut log, vec![entry(1, index)]).await.unwrap();
@@ -348,26 +348,26 @@ fn a_purge_removes_files() {
 }
 
 #[test]
-fn another_nodes_directory_is_refused() {
+fn open_rejects_log_of_different_cluster() {
     run(1, || async {
-        let disk = disk::Disk::new(1);
+        let disk = disk::SimDisk::new(1);
         drop(open(&disk).await.unwrap());
-        let other = Identity { cluster_id: "other".into(), ..owner() };
+        let other = LogOwner { cluster_id: "other".into(), ..owner() };
         let opened = LogStore::open(&Disk::simulated(disk), PATH, &other, SEGMENT_BYTES).await;
-        assert!(matches!(opened, Err(OpenError::Inconsistent { .. })));
+        assert!(matches!(opened, Err(LogOpenError::Inconsistent { .. })));
     });
 }
 
 #[test]
-fn a_message_to_a_follower_has_a_bounded_size() {
+fn replication_read_is_limited_by_size() {
     run(1, || async {
-        let disk = disk::Disk::new(1);
+        let disk = disk::SimDisk::new(1);
         let mut log = LogStore::open(&Disk::simulated(disk), PATH, &owner(), 1 << 30).await.unwrap();
         let big = |index| {
-            let records = vec![Encoded(Bytes::from(vec![0; 700_000]))];
-            Entry {
+            let records = vec![EncodedBytes(Bytes::from(vec![0; 700_000]))];
+            LogEntry {
                 log_id: log_id(1, index),
-                payload: EntryPayload::Normal(Batch { term: 1, first: MetadataOffset(0), records }),
+                payload: EntryPayload::Normal(MetadataBatch { term: 1, first: MetadataOffset(0), records }),
             }
         };
         append(&mut log, (0..4).map(big).collect()).await.unwrap();

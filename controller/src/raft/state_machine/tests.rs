@@ -1,7 +1,7 @@
 //! The state machine on a simulated disk: what it applies, what it refuses, and its snapshots.
 
 use super::*;
-use crate::raft::types::{Encoded, Entry, log_id};
+use crate::raft::types::{EncodedBytes, LogEntry, log_id};
 use futures_util::stream;
 use protocol::ids::TopicId;
 use runtime::{
@@ -13,12 +13,12 @@ use uuid::Uuid;
 const DIRECTORY: &str = "__cluster_metadata-0";
 
 fn run<F: Future<Output = ()> + 'static>(scenario: impl FnOnce() -> F + Send + 'static) {
-    if let Err(failure) = simulation::run(1, simulation::Options::default(), scenario).result {
+    if let Err(failure) = simulation::run(1, simulation::SimOptions::default(), scenario).result {
         panic!("{failure}");
     }
 }
 
-fn machine(disk: &disk::Disk) -> StateMachine {
+fn machine(disk: &disk::SimDisk) -> StateMachine {
     let disk = Disk::simulated(disk.clone());
     disk.create_directory(DIRECTORY).unwrap();
     StateMachine::open(&disk, DIRECTORY, 0, metadata::image::METADATA_VERSION_RANGE).unwrap()
@@ -28,22 +28,22 @@ fn topic(number: u128) -> Record {
     Record::Topic { name: format!("topic-{number}"), topic_id: TopicId(Uuid::from_u128(number)) }
 }
 
-fn entry(index: u64, term: u64, batch: Option<(u64, i64, Vec<Record>)>) -> Entry {
+fn entry(index: u64, term: u64, batch: Option<(u64, i64, Vec<Record>)>) -> LogEntry {
     let payload = batch.map_or(EntryPayload::Blank, |(term, first, records)| {
-        let records = records.iter().map(|record| Encoded(record.encode())).collect();
-        EntryPayload::Normal(Batch { term, first: MetadataOffset(first), records })
+        let records = records.iter().map(|record| EncodedBytes(record.encode())).collect();
+        EntryPayload::Normal(MetadataBatch { term, first: MetadataOffset(first), records })
     });
-    Entry { log_id: log_id(term, index), payload }
+    LogEntry { log_id: log_id(term, index), payload }
 }
 
-async fn apply(machine: &mut StateMachine, entries: Vec<Entry>) {
+async fn apply(machine: &mut StateMachine, entries: Vec<LogEntry>) {
     machine.apply(stream::iter(entries.into_iter().map(|entry| Ok((entry, None))))).await.unwrap();
 }
 
 #[test]
-fn offsets_count_records_and_not_entries() {
+fn offsets_count_records_not_entries() {
     run(|| async {
-        let mut machine = machine(&disk::Disk::new(1));
+        let mut machine = machine(&disk::SimDisk::new(1));
         let two = entry(1, 1, Some((1, 0, vec![topic(1), topic(2)])));
         apply(&mut machine, vec![entry(0, 1, None), two, entry(2, 1, None), entry(3, 1, Some((1, 2, vec![topic(3)])))])
             .await;
@@ -54,9 +54,9 @@ fn offsets_count_records_and_not_entries() {
 }
 
 #[test]
-fn a_decision_of_another_term_or_for_another_offset_changes_nothing() {
+fn apply_skips_batch_with_stale_term_or_offset() {
     run(|| async {
-        let mut machine = machine(&disk::Disk::new(1));
+        let mut machine = machine(&disk::SimDisk::new(1));
         apply(&mut machine, vec![entry(0, 1, Some((1, 0, vec![topic(1)])))]).await;
         let image = machine.applied().image();
         let other_term = entry(1, 2, Some((1, 1, vec![topic(2)])));
@@ -68,9 +68,9 @@ fn a_decision_of_another_term_or_for_another_offset_changes_nothing() {
 }
 
 #[test]
-fn a_follower_of_the_log_is_woken_by_what_is_applied() {
+fn apply_wakes_end_offset_watchers() {
     run(|| async {
-        let mut machine = machine(&disk::Disk::new(1));
+        let mut machine = machine(&disk::SimDisk::new(1));
         let mut end = machine.applied().watch_end();
         let (sender, receiver) = oneshot::channel();
         runtime::task::spawn(async move {
@@ -83,14 +83,14 @@ fn a_follower_of_the_log_is_woken_by_what_is_applied() {
 }
 
 #[test]
-fn a_snapshot_and_the_log_after_it_are_the_whole_log() {
+fn snapshot_plus_log_suffix_equals_full_replay() {
     run(|| async {
-        let all: Vec<Entry> =
+        let all: Vec<LogEntry> =
             (0..10).map(|index| entry(index, 1, Some((1, index as i64, vec![topic(u128::from(index))])))).collect();
-        let mut whole = machine(&disk::Disk::new(1));
+        let mut whole = machine(&disk::SimDisk::new(1));
         apply(&mut whole, all.clone()).await;
 
-        let disk = disk::Disk::new(2);
+        let disk = disk::SimDisk::new(2);
         let mut first = machine(&disk);
         Disk::simulated(disk.clone()).sync_directory("").await.unwrap();
         apply(&mut first, all[..6].to_vec()).await;
@@ -107,7 +107,7 @@ fn a_snapshot_and_the_log_after_it_are_the_whole_log() {
         assert_eq!(restarted.applied().image(), whole.applied().image());
 
         // Received from a leader.
-        let mut follower = machine(&disk::Disk::new(3));
+        let mut follower = machine(&disk::SimDisk::new(3));
         apply(&mut follower, all[..2].to_vec()).await;
         follower.install_snapshot(&taken.meta, taken.snapshot.clone()).await.unwrap();
         apply(&mut follower, all[6..].to_vec()).await;
@@ -117,9 +117,9 @@ fn a_snapshot_and_the_log_after_it_are_the_whole_log() {
 }
 
 #[test]
-fn an_older_snapshot_never_replaces_a_newer_one() {
+fn older_snapshot_never_replaces_newer_snapshot() {
     run(|| async {
-        let disk = disk::Disk::new(1);
+        let disk = disk::SimDisk::new(1);
         let mut machine = machine(&disk);
         apply(&mut machine, vec![entry(0, 1, Some((1, 0, vec![topic(1)])))]).await;
         let mut slow = machine.get_snapshot_builder().await;
@@ -132,14 +132,14 @@ fn an_older_snapshot_never_replaces_a_newer_one() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_refused() {
+fn snapshot_read_fails_when_file_is_corrupt() {
     run(|| async {
-        let disk = disk::Disk::new(1);
+        let disk = disk::SimDisk::new(1);
         let mut machine = machine(&disk);
         apply(&mut machine, vec![entry(0, 1, Some((1, 0, vec![topic(1)])))]).await;
         machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
         let file = format!("{DIRECTORY}/snapshot");
-        assert!(disk.damage(&file, disk::Damage::FlipBit { position: 60, bit: 1 }));
+        assert!(disk.corrupt(&file, disk::FileCorruption::FlipBit { position: 60, bit: 1 }));
         assert!(machine.get_current_snapshot().await.is_err());
         assert!(
             StateMachine::open(&Disk::simulated(disk), DIRECTORY, 0, metadata::image::METADATA_VERSION_RANGE).is_err()
@@ -149,9 +149,9 @@ fn a_damaged_snapshot_is_refused() {
 
 #[test]
 #[should_panic(expected = "entries are applied in order")]
-fn an_entry_is_applied_once() {
+fn apply_panics_on_duplicate_entry() {
     run(|| async {
-        let mut machine = machine(&disk::Disk::new(1));
+        let mut machine = machine(&disk::SimDisk::new(1));
         apply(&mut machine, vec![entry(0, 1, None), entry(0, 1, None)]).await;
     });
 }

@@ -7,7 +7,7 @@ mod cluster;
 mod configs;
 mod partitions;
 
-use super::Handlers;
+use super::ControllerApis;
 use crate::{
     control::{ControlRequest, ControlResponse},
     server::context::{Principal, RequestContext},
@@ -36,12 +36,12 @@ pub(super) fn principal(request: &EnvelopeRequest) -> Principal {
 /// Unwraps, decides, wraps. `NOT_CONTROLLER` is the envelope's own error, so that the broker looks for the active controller
 /// and the client never sees it.
 pub(super) async fn handle(
-    handlers: &Handlers,
+    handlers: &ControllerApis,
     context: &RequestContext,
     request: EnvelopeRequest,
     authorized: Result<(), ErrorCode>,
 ) -> EnvelopeResponse {
-    let answer = async {
+    let result = async {
         let head = parse_request_head(request.request_data, Plane::Client).map_err(invalid)?;
         match head.api_key {
             api::CREATE_TOPICS => create_topics(handlers, context, &head, authorized).await,
@@ -63,7 +63,7 @@ pub(super) async fn handle(
             }
         }
     };
-    match answer.await {
+    match result.await {
         Ok(response) => EnvelopeResponse::default().with_response_data(Some(response)),
         Err(code) => EnvelopeResponse::default().with_error_code(code.code()),
     }
@@ -85,7 +85,7 @@ fn wrap<T: Encodable + HeaderVersion>(head: &RequestHead, response: &T) -> Resul
 /// Decides within the client's own deadline, past which the client is told that it timed out. The outer error is the
 /// envelope's, the inner one the client's.
 async fn decide(
-    handlers: &Handlers,
+    handlers: &ControllerApis,
     context: &RequestContext,
     authorized: Result<(), ErrorCode>,
     timeout_ms: i32,
@@ -99,7 +99,7 @@ async fn decide(
     let (mut slice_deadline, mut merged) = (context.deadline, None::<ControlResponse>);
     // One slice at a time, so that the requests of others are decided in between.
     for slice in request.into_slices(&handlers.properties) {
-        match (handlers.decisions.decide(slice, deadline.min(slice_deadline)).await, &mut merged) {
+        match (handlers.controller.decide(slice, deadline.min(slice_deadline)).await, &mut merged) {
             (Ok(response), Some(merged)) => merged.append(response),
             (Ok(response), None) => merged = Some(response),
             (Err(ErrorCode::NotController), None) => return Err(ErrorCode::NotController),
@@ -113,7 +113,7 @@ async fn decide(
 }
 
 async fn create_topics(
-    handlers: &Handlers,
+    handlers: &ControllerApis,
     context: &RequestContext,
     head: &RequestHead,
     authorized: Result<(), ErrorCode>,
@@ -121,38 +121,38 @@ async fn create_topics(
     let request: CreateTopicsRequest = decode_body(head).map_err(invalid)?;
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let timeout_ms = request.timeout_ms;
-    let topic_ids = names.iter().map(|_| fresh_topic_id()).collect();
+    let topic_ids = names.iter().map(|_| random_topic_id()).collect();
     let request = ControlRequest::CreateTopics { request, topic_ids, placement_seed: rand::next() };
     let response = match decide(handlers, context, authorized, timeout_ms, request).await? {
         Ok(ControlResponse::CreateTopics(response)) => response,
         other => {
-            let code = super::refusal(other).code();
-            let refused = |name| CreatableTopicResult::default().with_name(name).with_error_code(code);
-            CreateTopicsResponse::default().with_topics(names.into_iter().map(refused).collect())
+            let code = super::error_of(other).code();
+            let failed = |name| CreatableTopicResult::default().with_name(name).with_error_code(code);
+            CreateTopicsResponse::default().with_topics(names.into_iter().map(failed).collect())
         }
     };
     wrap(head, &response.with_throttle_time_ms(context.throttle_time_ms()))
 }
 
 async fn delete_topics(
-    handlers: &Handlers,
+    handlers: &ControllerApis,
     context: &RequestContext,
     head: &RequestHead,
     authorized: Result<(), ErrorCode>,
 ) -> Result<Bytes, ErrorCode> {
     let request: DeleteTopicsRequest = decode_body(head).map_err(invalid)?;
-    let asked = request.clone();
+    let original = request.clone();
     let control = ControlRequest::DeleteTopics { request, version: head.api_version };
-    let response = match decide(handlers, context, authorized, asked.timeout_ms, control).await? {
+    let response = match decide(handlers, context, authorized, original.timeout_ms, control).await? {
         Ok(ControlResponse::DeleteTopics(response)) => response,
         other => {
-            let code = super::refusal(other).code();
-            let refused = DeletableTopicResult::default().with_error_code(code);
-            let by_name = asked.topic_names.into_iter().map(|name| refused.clone().with_name(Some(name)));
-            let by_either = asked
+            let code = super::error_of(other).code();
+            let failed = DeletableTopicResult::default().with_error_code(code);
+            let by_name = original.topic_names.into_iter().map(|name| failed.clone().with_name(Some(name)));
+            let by_either = original
                 .topics
                 .into_iter()
-                .map(|topic| refused.clone().with_name(topic.name).with_topic_id(topic.topic_id));
+                .map(|topic| failed.clone().with_name(topic.name).with_topic_id(topic.topic_id));
             DeleteTopicsResponse::default().with_responses(by_name.chain(by_either).collect())
         }
     };
@@ -161,7 +161,7 @@ async fn delete_topics(
 
 /// A random identity. Like Kafka's own (`Uuid.randomUuid`), its text never begins with a dash, which command lines would
 /// take for an option.
-fn fresh_topic_id() -> TopicId {
+fn random_topic_id() -> TopicId {
     loop {
         let id = TopicId(rand::uuid());
         if !id.to_string().starts_with('-') {

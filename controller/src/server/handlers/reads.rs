@@ -1,6 +1,6 @@
 //! Requests that decide nothing: answered from what is committed and applied on this node.
 
-use super::Handlers;
+use super::ControllerApis;
 use crate::server::context::RequestContext;
 use metadata::{image::METADATA_VERSION, record::FeatureRange};
 use protocol::{
@@ -28,7 +28,7 @@ const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 
 /// ApiVersions (18): what this plane speaks, and the finalized features.
 pub(super) fn api_versions(
-    handlers: &Handlers,
+    handlers: &ControllerApis,
     context: &RequestContext,
     request: &ApiVersionsRequest,
 ) -> ApiVersionsResponse {
@@ -47,7 +47,7 @@ pub(super) fn api_versions(
 /// DescribeCluster (60) about controllers: who they are, and which is active. Any controller answers. Asked for brokers:
 /// `MISMATCHED_ENDPOINT_TYPE`; for anything else: `UNSUPPORTED_ENDPOINT_TYPE` (`AuthHelper.computeDescribeClusterResponse`).
 pub(super) fn describe_cluster(
-    handlers: &Handlers,
+    handlers: &ControllerApis,
     context: &RequestContext,
     request: &DescribeClusterRequest,
     authorized: Result<(), ErrorCode>,
@@ -55,21 +55,21 @@ pub(super) fn describe_cluster(
     let response = DescribeClusterResponse::default()
         .with_throttle_time_ms(context.throttle_time_ms())
         .with_cluster_authorized_operations(OPERATIONS_UNKNOWN);
-    let refuse = |code: ErrorCode, message: &'static str| {
+    let reject = |code: ErrorCode, message: &'static str| {
         let message = StrBytes::from_static_str(message);
         response.clone().with_error_code(code.code()).with_error_message(Some(message))
     };
     if let Err(code) = authorized {
-        return refuse(code, code.message());
+        return reject(code, code.message());
     }
     match request.endpoint_type {
         CONTROLLERS => {}
         BROKERS => {
             let message =
                 "The request was sent to an endpoint of type CONTROLLER, but we wanted an endpoint of type BROKER";
-            return refuse(ErrorCode::MismatchedEndpointType, message);
+            return reject(ErrorCode::MismatchedEndpointType, message);
         }
-        _ => return refuse(ErrorCode::UnsupportedEndpointType, "Unsupported endpoint type"),
+        _ => return reject(ErrorCode::UnsupportedEndpointType, "Unsupported endpoint type"),
     }
     let controllers = handlers.quorum.voters.iter().filter_map(|(id, address)| {
         let (host, port) = address.rsplit_once(':')?;
@@ -89,7 +89,7 @@ pub(super) fn describe_cluster(
 /// or another leader. A broker gets records only if it has a prefix of this controller's history; the leader answers any other one
 /// with `OFFSET_OUT_OF_RANGE`.
 pub(super) async fn metadata_fetch(
-    handlers: &Handlers,
+    handlers: &ControllerApis,
     context: &RequestContext,
     request: &MetadataFetchRequest,
     authorized: Result<(), ErrorCode>,
@@ -102,7 +102,7 @@ pub(super) async fn metadata_fetch(
         first: request.from,
         records: Vec::new(),
     };
-    if let Err(code) = authorized.and_then(|()| handlers.same_cluster(&request.cluster_id)) {
+    if let Err(code) = authorized.and_then(|()| handlers.check_cluster_id(&request.cluster_id)) {
         return empty(code, None);
     }
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
@@ -114,38 +114,38 @@ pub(super) async fn metadata_fetch(
     let leader = leadership.current().leader;
     let is_prefix = || has_prefix(handlers, MetadataPosition { offset: from, term_id: request.term_id });
     // Only a commit proves that no other leader has written what the broker has.
-    if !is_prefix() && leadership.current().leads {
+    if !is_prefix() && leadership.current().is_leader {
         let barrier = time::timeout_at(context.deadline, handlers.raft.barrier()).await;
         if matches!(barrier, Ok(Ok(_))) && !is_prefix() {
             return empty(ErrorCode::OffsetOutOfRange, leader);
         }
     }
-    let news = async {
+    let update = async {
         // Both watches were made before the first look, so nothing is missed between looking and waiting.
         while (applied.end() <= from || !is_prefix()) && leadership.current().leader == leader {
             runtime::select! {
-                told = end.changed() => if told.is_err() { return },
-                told = leadership.changed() => if !told { return },
+                changed = end.changed() => if changed.is_err() { return },
+                changed = leadership.changed() => if !changed { return },
             }
         }
     };
     // No news in time is an answer too.
-    let _ = time::timeout_at(until, news).await;
+    let _ = time::timeout_at(until, update).await;
     if !is_prefix() {
         return MetadataFetchResponse { end: applied.end(), ..empty(ErrorCode::None, leadership.current().leader) };
     }
-    let part = applied.read(from, bytes_max);
+    let slice = applied.read(from, bytes_max);
     MetadataFetchResponse {
         error_code: ErrorCode::None.code(),
         leader_id: leadership.current().leader.unwrap_or(BrokerId::NONE),
-        end: part.end,
-        snapshot: part.snapshot,
-        first: part.first,
-        records: part.records,
+        end: slice.end,
+        snapshot: slice.snapshot,
+        first: slice.first,
+        records: slice.records,
     }
 }
 
-fn has_prefix(handlers: &Handlers, position: MetadataPosition) -> bool {
+fn has_prefix(handlers: &ControllerApis, position: MetadataPosition) -> bool {
     let is_prefix = handlers.raft.applied().image().history().contains(position);
     if !is_prefix && runtime::mutant!("S48") {
         runtime::mutant_diverged!("S48");

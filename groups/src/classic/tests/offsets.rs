@@ -2,116 +2,121 @@
 
 use super::*;
 
-fn claim(member: &str, generation: i32) -> CommitClaim {
-    CommitClaim { member: member.into(), instance: None, generation: Generation(generation), is_transactional: false }
+fn committer(member: &str, generation: i32) -> ClassicCommitter {
+    ClassicCommitter {
+        member: member.into(),
+        instance: None,
+        generation: Generation(generation),
+        is_transactional: false,
+    }
 }
 
-fn in_transaction(claim: CommitClaim) -> CommitClaim {
-    CommitClaim { is_transactional: true, ..claim }
+fn in_transaction(committer: ClassicCommitter) -> ClassicCommitter {
+    ClassicCommitter { is_transactional: true, ..committer }
 }
 
 #[test]
-fn a_member_of_this_generation_commits_and_nobody_else() {
-    let (mut story, ids) = Story::stable(&["ann"]);
+fn commit_requires_member_of_current_generation() {
+    let (mut fixture, ids) = Fixture::stable(&["ann"]);
     let ann = &*ids[0];
-    let now = story.at();
-    let mut commit = |claim: CommitClaim| {
-        let plain = story.group.offset_commit(&claim, now);
-        let transactional = story.group.offset_commit(&in_transaction(claim), now);
+    let now = fixture.at();
+    let mut commit = |committer: ClassicCommitter| {
+        let plain = fixture.group.offset_commit(&committer, now);
+        let transactional = fixture.group.offset_commit(&in_transaction(committer), now);
         (plain, transactional)
     };
     let both = |error| (Err(error), Err(error));
-    assert_eq!(commit(claim(ann, 1)), (Ok(()), Ok(())));
-    assert_eq!(commit(claim(ann, 0)), both(ErrorCode::IllegalGeneration));
-    assert_eq!(commit(claim(ann, 2)), both(ErrorCode::IllegalGeneration));
-    assert_eq!(commit(claim(ann, -1)), both(ErrorCode::IllegalGeneration));
-    assert_eq!(commit(claim("nobody", 1)), both(ErrorCode::UnknownMemberId));
-    assert_eq!(commit(claim("", 1)), both(ErrorCode::UnknownMemberId));
-    let named = CommitClaim { instance: Some("i".into()), ..claim(ann, 1) };
-    assert_eq!(commit(named), both(ErrorCode::UnknownMemberId));
+    assert_eq!(commit(committer(ann, 1)), (Ok(()), Ok(())));
+    assert_eq!(commit(committer(ann, 0)), both(ErrorCode::IllegalGeneration));
+    assert_eq!(commit(committer(ann, 2)), both(ErrorCode::IllegalGeneration));
+    assert_eq!(commit(committer(ann, -1)), both(ErrorCode::IllegalGeneration));
+    assert_eq!(commit(committer("nobody", 1)), both(ErrorCode::UnknownMemberId));
+    assert_eq!(commit(committer("", 1)), both(ErrorCode::UnknownMemberId));
+    let with_instance = ClassicCommitter { instance: Some("i".into()), ..committer(ann, 1) };
+    assert_eq!(commit(with_instance), both(ErrorCode::UnknownMemberId));
     // Who commits in a transaction need not say who it is: old versions cannot.
-    assert_eq!(commit(claim("", -1)), (Err(ErrorCode::UnknownMemberId), Ok(())));
+    assert_eq!(commit(committer("", -1)), (Err(ErrorCode::UnknownMemberId), Ok(())));
 }
 
 #[test]
-fn whoever_assigns_its_partitions_by_itself_commits_while_the_group_is_empty() {
-    let story = Story::new();
-    assert_eq!(story.group.check_offset_commit(&claim("", -1)), Ok(()));
-    assert_eq!(story.group.check_offset_commit(&claim("whoever", -1)), Ok(()));
-    assert_eq!(story.group.check_offset_commit(&claim("whoever", 0)), Err(ErrorCode::UnknownMemberId));
-    assert!(story.group.is_simple());
+fn commit_without_generation_succeeds_when_group_is_empty() {
+    let fixture = Fixture::new();
+    assert_eq!(fixture.group.check_offset_commit(&committer("", -1)), Ok(()));
+    assert_eq!(fixture.group.check_offset_commit(&committer("whoever", -1)), Ok(()));
+    assert_eq!(fixture.group.check_offset_commit(&committer("whoever", 0)), Err(ErrorCode::UnknownMemberId));
+    assert!(fixture.group.is_simple());
 }
 
 #[test]
-fn a_fenced_member_does_not_commit() {
-    let (mut story, ids) = Story::new().stabilized(vec![restarted("i")]);
-    story.join(restarted("i"));
-    let fenced = CommitClaim { instance: Some("i".into()), ..claim(&ids[0], 1) };
-    assert_eq!(story.group.check_offset_commit(&fenced), Err(ErrorCode::FencedInstanceId));
+fn commit_is_rejected_for_fenced_static_member() {
+    let (mut fixture, ids) = Fixture::new().stabilized(vec![static_member("i")]);
+    fixture.join(static_member("i"));
+    let fenced = ClassicCommitter { instance: Some("i".into()), ..committer(&ids[0], 1) };
+    assert_eq!(fixture.group.check_offset_commit(&fenced), Err(ErrorCode::FencedInstanceId));
 }
 
 #[test]
-fn commits_go_on_until_the_next_generation_and_wait_for_its_assignment() {
-    let (mut story, ids) = Story::stable(&["ann", "bob"]);
-    story.join(consumer(&ids[0]));
-    assert_eq!(story.group.check_offset_commit(&claim(&ids[1], 1)), Ok(()), "before it joins again");
-    story.join(consumer(&ids[1]));
-    assert_eq!(story.group.check_offset_commit(&claim(&ids[1], 1)), Err(ErrorCode::IllegalGeneration));
-    assert_eq!(story.group.check_offset_commit(&claim(&ids[1], 2)), Err(ErrorCode::RebalanceInProgress));
-    assert_eq!(story.group.check_offset_commit(&in_transaction(claim(&ids[1], 2))), Ok(()));
+fn commit_succeeds_in_join_phase_and_fails_in_completing_rebalance() {
+    let (mut fixture, ids) = Fixture::stable(&["ann", "bob"]);
+    fixture.join(consumer(&ids[0]));
+    assert_eq!(fixture.group.check_offset_commit(&committer(&ids[1], 1)), Ok(()), "before it joins again");
+    fixture.join(consumer(&ids[1]));
+    assert_eq!(fixture.group.check_offset_commit(&committer(&ids[1], 1)), Err(ErrorCode::IllegalGeneration));
+    assert_eq!(fixture.group.check_offset_commit(&committer(&ids[1], 2)), Err(ErrorCode::RebalanceInProgress));
+    assert_eq!(fixture.group.check_offset_commit(&in_transaction(committer(&ids[1], 2))), Ok(()));
 }
 
 #[test]
-fn a_commit_is_a_sign_of_life_unless_it_is_in_a_transaction() {
+fn commit_renews_session_unless_transactional() {
     for (is_transactional, size) in [(false, 1), (true, 0)] {
-        let (mut story, ids) = Story::stable(&["ann"]);
-        story.pass(SESSION - 1);
-        let claim = CommitClaim { is_transactional, ..claim(&ids[0], 1) };
-        let now = story.at();
-        assert_eq!(story.group.offset_commit(&claim, now), Ok(()));
-        story.pass(1);
-        assert_eq!(story.group.size(), size);
+        let (mut fixture, ids) = Fixture::stable(&["ann"]);
+        fixture.advance(SESSION - 1);
+        let committer = ClassicCommitter { is_transactional, ..committer(&ids[0], 1) };
+        let now = fixture.at();
+        assert_eq!(fixture.group.offset_commit(&committer, now), Ok(()));
+        fixture.advance(1);
+        assert_eq!(fixture.group.size(), size);
     }
 }
 
 #[test]
-fn offsets_of_a_topic_are_kept_while_a_consumer_is_subscribed_to_it() {
-    let (mut story, ids) = Story::stable(&["ann"]);
-    assert!(story.group.is_subscribed("orders"));
-    assert!(!story.group.is_subscribed("bills"));
-    assert_eq!(story.group.check_offset_delete(), Ok(()));
-    assert_eq!(story.group.offset_expiration(), Some(OffsetExpiration::SinceCommit));
-    story.join(consumer(&ids[0]));
-    assert_eq!(story.group.offset_expiration(), None, "not while the members are not settled");
-    story.pass(1_000);
-    story.leave(&ids[0]);
-    assert!(!story.group.is_subscribed("orders"));
-    assert_eq!(story.group.offset_expiration(), Some(OffsetExpiration::Since(story.wall())));
+fn offsets_are_retained_while_topic_is_subscribed() {
+    let (mut fixture, ids) = Fixture::stable(&["ann"]);
+    assert!(fixture.group.is_subscribed("orders"));
+    assert!(!fixture.group.is_subscribed("bills"));
+    assert_eq!(fixture.group.check_offset_delete(), Ok(()));
+    assert_eq!(fixture.group.offset_expiration(), Some(OffsetExpiration::SinceCommit));
+    fixture.join(consumer(&ids[0]));
+    assert_eq!(fixture.group.offset_expiration(), None, "not while the members are not settled");
+    fixture.advance(1_000);
+    fixture.leave(&ids[0]);
+    assert!(!fixture.group.is_subscribed("orders"));
+    assert_eq!(fixture.group.offset_expiration(), Some(OffsetExpiration::Since(fixture.wall())));
 }
 
 #[test]
-fn consumers_that_cannot_be_read_may_be_subscribed_to_anything() {
-    let odd = JoinRequest { protocols: vec![("range".to_owned(), "?".into())], ..newcomer("ann") };
-    let (story, _) = Story::new().stabilized(vec![odd]);
-    assert!(story.group.is_subscribed("whatever"));
-    assert_eq!(story.group.offset_expiration(), None);
+fn malformed_subscription_counts_as_subscribed_to_all_topics() {
+    let malformed = JoinRequest { protocols: vec![("range".to_owned(), "?".into())], ..new_member("ann") };
+    let (fixture, _) = Fixture::new().stabilized(vec![malformed]);
+    assert!(fixture.group.is_subscribed("whatever"));
+    assert_eq!(fixture.group.offset_expiration(), None);
 }
 
 #[test]
-fn what_is_no_consumer_is_subscribed_to_nothing_and_its_offsets_are_not_deleted_while_it_is_there() {
-    let worker = JoinRequest { protocol_type: "connect".to_owned(), ..newcomer("ann") };
-    let (mut story, ids) = Story::new().stabilized(vec![worker]);
-    assert!(!story.group.is_subscribed("orders"));
-    assert_eq!(story.group.check_offset_delete(), Err(ErrorCode::NonEmptyGroup));
-    assert_eq!(story.group.offset_expiration(), None);
-    story.leave(&ids[0]);
-    assert_eq!(story.group.check_offset_delete(), Ok(()));
+fn offset_delete_is_rejected_while_group_has_non_consumer_members() {
+    let worker = JoinRequest { protocol_type: "connect".to_owned(), ..new_member("ann") };
+    let (mut fixture, ids) = Fixture::new().stabilized(vec![worker]);
+    assert!(!fixture.group.is_subscribed("orders"));
+    assert_eq!(fixture.group.check_offset_delete(), Err(ErrorCode::NonEmptyGroup));
+    assert_eq!(fixture.group.offset_expiration(), None);
+    fixture.leave(&ids[0]);
+    assert_eq!(fixture.group.check_offset_delete(), Ok(()));
 }
 
 #[test]
-fn offsets_without_a_group_expire_by_themselves() {
-    let story = Story::new();
-    assert_eq!(story.group.offset_expiration(), Some(OffsetExpiration::SinceCommit));
-    assert!(!story.group.is_subscribed("orders"));
-    assert_eq!(story.group.check_offset_fetch(), Ok(()));
+fn offsets_of_simple_group_expire_from_commit_time() {
+    let fixture = Fixture::new();
+    assert_eq!(fixture.group.offset_expiration(), Some(OffsetExpiration::SinceCommit));
+    assert!(!fixture.group.is_subscribed("orders"));
+    assert_eq!(fixture.group.check_offset_fetch(), Ok(()));
 }

@@ -3,15 +3,15 @@
 use super::*;
 
 /// Two members that have joined generation 1 and not asked for their assignments; the first leads.
-fn completing() -> (Story, Vec<MemberId>) {
-    let mut story = Story::new();
-    let tickets = [story.join(newcomer("ann")), story.join(newcomer("bob"))];
-    story.pass(2 * DELAY);
-    let ids = tickets.map(|ticket| story.joined(ticket).member).to_vec();
-    (story, ids)
+fn completing() -> (Fixture, Vec<MemberId>) {
+    let mut fixture = Fixture::new();
+    let tickets = [fixture.join(new_member("ann")), fixture.join(new_member("bob"))];
+    fixture.advance(2 * DELAY);
+    let ids = tickets.map(|ticket| fixture.joined(ticket).member).to_vec();
+    (fixture, ids)
 }
 
-fn asking(member: &MemberId) -> SyncRequest {
+fn sync_request(member: &MemberId) -> SyncRequest {
     SyncRequest {
         member: member.clone(),
         instance: None,
@@ -23,241 +23,246 @@ fn asking(member: &MemberId) -> SyncRequest {
 }
 
 #[test]
-fn a_follower_waits_for_the_leader_and_what_it_gives_is_recorded() {
-    let (mut story, ids) = completing();
-    let bob = story.sync(&ids[1]);
-    assert!(story.waits(bob));
-    assert!(story.records.is_empty());
-    let ann = story.sync(&ids[0]);
-    assert_eq!(story.synced(ann).assignment, share(&ids[0], Generation(1)));
-    assert_eq!(story.synced(bob).assignment, share(&ids[1], Generation(1)));
-    let told = story.synced(bob);
-    assert_eq!((told.protocol_type.as_deref(), told.protocol.as_deref()), (Some("consumer"), Some("range")));
-    assert_eq!(story.records.len(), 1);
-    let value = story.recorded();
+fn follower_sync_waits_for_leader_and_assignment_is_recorded() {
+    let (mut fixture, ids) = completing();
+    let bob = fixture.sync(&ids[1]);
+    assert!(fixture.is_pending(bob));
+    assert!(fixture.records.is_empty());
+    let ann = fixture.sync(&ids[0]);
+    assert_eq!(fixture.synced(ann).assignment, assignment_for(&ids[0], Generation(1)));
+    assert_eq!(fixture.synced(bob).assignment, assignment_for(&ids[1], Generation(1)));
+    let response = fixture.synced(bob);
+    assert_eq!((response.protocol_type.as_deref(), response.protocol.as_deref()), (Some("consumer"), Some("range")));
+    assert_eq!(fixture.records.len(), 1);
+    let value = fixture.recorded();
     assert_eq!((value.generation, value.leader.as_ref()), (Generation(1), Some(&ids[0])));
-    assert_eq!(value.members[1].assignment, share(&ids[1], Generation(1)));
+    assert_eq!(value.members[1].assignment, assignment_for(&ids[1], Generation(1)));
     assert_eq!(value.members[1].subscription, subscription(&["orders"]));
 }
 
 #[test]
-fn a_follower_that_asks_late_is_answered_at_once() {
-    let (mut story, ids) = completing();
-    story.sync(&ids[0]);
-    assert_eq!(story.group.state(), State::Stable);
-    let bob = story.sync(&ids[1]);
-    assert_eq!(story.synced(bob).assignment, share(&ids[1], Generation(1)));
-    assert_eq!(story.records.len(), 1);
+fn follower_sync_completes_immediately_when_group_is_stable() {
+    let (mut fixture, ids) = completing();
+    fixture.sync(&ids[0]);
+    assert_eq!(fixture.group.state(), ClassicGroupState::Stable);
+    let bob = fixture.sync(&ids[1]);
+    assert_eq!(fixture.synced(bob).assignment, assignment_for(&ids[1], Generation(1)));
+    assert_eq!(fixture.records.len(), 1);
 }
 
 #[test]
-fn whom_the_leader_forgets_has_nothing_and_whom_it_invents_is_nobody() {
-    let (mut story, ids) = completing();
+fn sync_gives_omitted_member_empty_assignment_and_ignores_non_members() {
+    let (mut fixture, ids) = completing();
     let assignments = vec![(ids[0].clone(), "all".into()), ("nobody".into(), "much".into())];
-    let ann = story.sync_as(SyncRequest { assignments, ..asking(&ids[0]) });
-    assert_eq!(story.synced(ann).assignment, Bytes::from("all"));
-    let bob = story.sync(&ids[1]);
-    assert_eq!(story.synced(bob).assignment, Bytes::new());
-    assert_eq!(story.recorded().members.len(), 2);
+    let ann = fixture.sync_as(SyncRequest { assignments, ..sync_request(&ids[0]) });
+    assert_eq!(fixture.synced(ann).assignment, Bytes::from("all"));
+    let bob = fixture.sync(&ids[1]);
+    assert_eq!(fixture.synced(bob).assignment, Bytes::new());
+    assert_eq!(fixture.recorded().members.len(), 2);
 }
 
 #[test]
-fn what_a_follower_assigns_is_ignored() {
-    let (mut story, ids) = completing();
-    let bob = story.sync_as(SyncRequest { assignments: vec![(ids[1].clone(), "all".into())], ..asking(&ids[1]) });
-    assert!(story.waits(bob));
-    story.sync(&ids[0]);
-    assert_eq!(story.synced(bob).assignment, share(&ids[1], Generation(1)));
+fn sync_ignores_assignments_from_follower() {
+    let (mut fixture, ids) = completing();
+    let bob =
+        fixture.sync_as(SyncRequest { assignments: vec![(ids[1].clone(), "all".into())], ..sync_request(&ids[1]) });
+    assert!(fixture.is_pending(bob));
+    fixture.sync(&ids[0]);
+    assert_eq!(fixture.synced(bob).assignment, assignment_for(&ids[1], Generation(1)));
 }
 
 #[test]
-fn each_thing_that_can_be_wrong_with_a_sync_has_its_code() {
-    let (mut story, ids) = completing();
+fn invalid_sync_returns_matching_error_code() {
+    let (mut fixture, ids) = completing();
     for (request, error) in [
-        (asking(&"nobody".into()), ErrorCode::UnknownMemberId),
-        (SyncRequest { instance: Some("i".into()), ..asking(&ids[1]) }, ErrorCode::UnknownMemberId),
-        (SyncRequest { generation: Generation(0), ..asking(&ids[1]) }, ErrorCode::IllegalGeneration),
-        (SyncRequest { generation: Generation(2), ..asking(&ids[1]) }, ErrorCode::IllegalGeneration),
+        (sync_request(&"nobody".into()), ErrorCode::UnknownMemberId),
+        (SyncRequest { instance: Some("i".into()), ..sync_request(&ids[1]) }, ErrorCode::UnknownMemberId),
+        (SyncRequest { generation: Generation(0), ..sync_request(&ids[1]) }, ErrorCode::IllegalGeneration),
+        (SyncRequest { generation: Generation(2), ..sync_request(&ids[1]) }, ErrorCode::IllegalGeneration),
         (
-            SyncRequest { protocol_type: Some("connect".to_owned()), ..asking(&ids[1]) },
+            SyncRequest { protocol_type: Some("connect".to_owned()), ..sync_request(&ids[1]) },
             ErrorCode::InconsistentGroupProtocol,
         ),
-        (SyncRequest { protocol: Some("sticky".to_owned()), ..asking(&ids[1]) }, ErrorCode::InconsistentGroupProtocol),
+        (
+            SyncRequest { protocol: Some("sticky".to_owned()), ..sync_request(&ids[1]) },
+            ErrorCode::InconsistentGroupProtocol,
+        ),
     ] {
-        let ticket = story.sync_as(request);
-        assert_eq!(story.refused_sync(ticket), error);
+        let ticket = fixture.sync_as(request);
+        assert_eq!(fixture.sync_error(ticket), error);
     }
-    let ticket = story.sync_as(SyncRequest { protocol_type: None, protocol: None, ..asking(&ids[1]) });
-    assert!(story.waits(ticket));
-    story.join(newcomer("eve"));
-    let ticket = story.sync_as(asking(&ids[0]));
-    assert_eq!(story.refused_sync(ticket), ErrorCode::RebalanceInProgress);
+    let ticket = fixture.sync_as(SyncRequest { protocol_type: None, protocol: None, ..sync_request(&ids[1]) });
+    assert!(fixture.is_pending(ticket));
+    fixture.join(new_member("eve"));
+    let ticket = fixture.sync_as(sync_request(&ids[0]));
+    assert_eq!(fixture.sync_error(ticket), ErrorCode::RebalanceInProgress);
 }
 
 #[test]
-fn who_waits_for_an_assignment_is_sent_back_when_another_comes() {
-    let (mut story, ids) = completing();
-    let bob = story.sync(&ids[1]);
-    story.join(newcomer("eve"));
-    assert_eq!(story.refused_sync(bob), ErrorCode::RebalanceInProgress);
-    assert_eq!(story.group.state(), State::PreparingRebalance);
+fn pending_sync_fails_when_new_member_joins() {
+    let (mut fixture, ids) = completing();
+    let bob = fixture.sync(&ids[1]);
+    fixture.join(new_member("eve"));
+    assert_eq!(fixture.sync_error(bob), ErrorCode::RebalanceInProgress);
+    assert_eq!(fixture.group.state(), ClassicGroupState::PreparingRebalance);
 }
 
 #[test]
-fn of_two_syncs_of_one_member_the_later_waits() {
-    let (mut story, ids) = completing();
-    let first = story.sync(&ids[1]);
-    let second = story.sync(&ids[1]);
-    assert_eq!(story.refused_sync(first), ErrorCode::RebalanceInProgress);
-    story.sync(&ids[0]);
-    assert_eq!(story.synced(second).assignment, share(&ids[1], Generation(1)));
+fn second_sync_replaces_pending_sync_of_same_member() {
+    let (mut fixture, ids) = completing();
+    let first = fixture.sync(&ids[1]);
+    let second = fixture.sync(&ids[1]);
+    assert_eq!(fixture.sync_error(first), ErrorCode::RebalanceInProgress);
+    fixture.sync(&ids[0]);
+    assert_eq!(fixture.synced(second).assignment, assignment_for(&ids[1], Generation(1)));
 }
 
 #[test]
-fn a_leader_that_does_not_sync_within_the_rebalance_timeout_is_removed() {
-    let (mut story, ids) = completing();
-    let bob = story.sync(&ids[1]);
-    story.pass_alive(REBALANCE - 1_000, &[&ids[0]]);
-    assert!(story.waits(bob));
-    story.pass_alive(1_000, &[]);
-    assert_eq!(story.refused_sync(bob), ErrorCode::RebalanceInProgress);
-    assert_eq!(story.heartbeat(&ids[0]), Err(ErrorCode::UnknownMemberId));
-    assert_eq!(story.group.leader(), Some(&ids[1]));
-    assert_eq!(story.group.state(), State::PreparingRebalance);
+fn leader_is_removed_when_it_misses_sync_deadline() {
+    let (mut fixture, ids) = completing();
+    let bob = fixture.sync(&ids[1]);
+    fixture.advance_with_heartbeats(REBALANCE - 1_000, &[&ids[0]]);
+    assert!(fixture.is_pending(bob));
+    fixture.advance_with_heartbeats(1_000, &[]);
+    assert_eq!(fixture.sync_error(bob), ErrorCode::RebalanceInProgress);
+    assert_eq!(fixture.heartbeat(&ids[0]), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(fixture.group.leader(), Some(&ids[1]));
+    assert_eq!(fixture.group.state(), ClassicGroupState::PreparingRebalance);
 }
 
 #[test]
-fn a_follower_of_a_stable_group_that_never_syncs_is_removed_too() {
-    let (mut story, ids) = completing();
-    story.sync(&ids[0]);
-    story.pass_alive(REBALANCE, &[&ids[0], &ids[1]]);
-    assert_eq!(story.heartbeat(&ids[1]), Err(ErrorCode::UnknownMemberId));
-    assert_eq!(story.heartbeat(&ids[0]), Err(ErrorCode::RebalanceInProgress));
+fn follower_of_stable_group_is_removed_when_it_misses_sync_deadline() {
+    let (mut fixture, ids) = completing();
+    fixture.sync(&ids[0]);
+    fixture.advance_with_heartbeats(REBALANCE, &[&ids[0], &ids[1]]);
+    assert_eq!(fixture.heartbeat(&ids[1]), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(fixture.heartbeat(&ids[0]), Err(ErrorCode::RebalanceInProgress));
 }
 
 #[test]
-fn once_all_have_synced_nobody_is_removed_for_it() {
-    let (mut story, ids) = Story::stable(&["ann", "bob"]);
-    story.pass_alive(2 * REBALANCE, &[&ids[0], &ids[1]]);
-    assert_eq!((story.group.state(), story.group.size()), (State::Stable, 2));
-    assert_eq!(story.group.next_deadline(), Some(MonotonicMillis(story.now + SESSION)));
+fn sync_deadline_is_cancelled_when_all_members_have_synced() {
+    let (mut fixture, ids) = Fixture::stable(&["ann", "bob"]);
+    fixture.advance_with_heartbeats(2 * REBALANCE, &[&ids[0], &ids[1]]);
+    assert_eq!((fixture.group.state(), fixture.group.size()), (ClassicGroupState::Stable, 2));
+    assert_eq!(fixture.group.next_deadline(), Some(MonotonicMillis(fixture.now + SESSION)));
 }
 
 #[test]
-fn a_member_that_leaves_is_not_waited_for_any_more() {
-    let (mut story, ids) = completing();
-    story.sync(&ids[0]);
-    story.leave(&ids[1]);
-    let ann = story.join(consumer(&ids[0]));
-    assert_eq!(story.joined(ann).generation, Generation(2));
+fn rebalance_does_not_wait_for_member_that_left_before_sync() {
+    let (mut fixture, ids) = completing();
+    fixture.sync(&ids[0]);
+    fixture.leave(&ids[1]);
+    let ann = fixture.join(consumer(&ids[0]));
+    assert_eq!(fixture.joined(ann).generation, Generation(2));
 }
 
 #[test]
-fn a_member_that_waits_for_its_assignment_does_not_expire() {
-    let (mut story, ids) = completing();
-    let bob = story.sync(&ids[1]);
-    story.pass_alive(3 * SESSION, &[&ids[0]]);
-    assert!(story.waits(bob));
-    story.sync(&ids[0]);
-    assert_eq!(story.group.size(), 2);
-    story.pass_alive(SESSION, &[&ids[0]]);
-    assert_eq!(story.heartbeat(&ids[1]), Err(ErrorCode::UnknownMemberId));
+fn session_does_not_expire_during_pending_sync() {
+    let (mut fixture, ids) = completing();
+    let bob = fixture.sync(&ids[1]);
+    fixture.advance_with_heartbeats(3 * SESSION, &[&ids[0]]);
+    assert!(fixture.is_pending(bob));
+    fixture.sync(&ids[0]);
+    assert_eq!(fixture.group.size(), 2);
+    fixture.advance_with_heartbeats(SESSION, &[&ids[0]]);
+    assert_eq!(fixture.heartbeat(&ids[1]), Err(ErrorCode::UnknownMemberId));
 }
 
 #[test]
-fn each_thing_that_can_be_wrong_with_a_heartbeat_has_its_code() {
-    let (mut story, ids) = Story::stable(&["ann"]);
-    let now = story.at();
-    let mut beat = |member: &MemberId, instance: Option<&str>, generation| {
+fn invalid_heartbeat_returns_matching_error_code() {
+    let (mut fixture, ids) = Fixture::stable(&["ann"]);
+    let now = fixture.at();
+    let mut heartbeat = |member: &MemberId, instance: Option<&str>, generation| {
         let instance = instance.map(InstanceId::from);
-        story.group.heartbeat(member, instance.as_ref(), Generation(generation), now)
+        fixture.group.heartbeat(member, instance.as_ref(), Generation(generation), now)
     };
-    assert_eq!(beat(&ids[0], None, 1), Ok(()));
-    assert_eq!(beat(&"nobody".into(), None, 1), Err(ErrorCode::UnknownMemberId));
-    assert_eq!(beat(&ids[0], Some("i"), 1), Err(ErrorCode::UnknownMemberId));
-    assert_eq!(beat(&ids[0], None, 0), Err(ErrorCode::IllegalGeneration));
-    assert_eq!(beat(&ids[0], None, 2), Err(ErrorCode::IllegalGeneration));
-    let mut story = Story::new();
-    let asked = story.join(JoinRequest { member_id_required: true, ..newcomer("bob") });
-    let pending = story.join_answer(asked).member.clone();
-    assert_eq!(story.heartbeat(&pending), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(heartbeat(&ids[0], None, 1), Ok(()));
+    assert_eq!(heartbeat(&"nobody".into(), None, 1), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(heartbeat(&ids[0], Some("i"), 1), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(heartbeat(&ids[0], None, 0), Err(ErrorCode::IllegalGeneration));
+    assert_eq!(heartbeat(&ids[0], None, 2), Err(ErrorCode::IllegalGeneration));
+    let mut fixture = Fixture::new();
+    let first_join = fixture.join(JoinRequest { member_id_required: true, ..new_member("bob") });
+    let pending = fixture.join_response(first_join).member.clone();
+    assert_eq!(fixture.heartbeat(&pending), Err(ErrorCode::UnknownMemberId));
 }
 
 #[test]
-fn a_wrong_heartbeat_is_no_sign_of_life() {
-    let (mut story, ids) = Story::stable(&["ann"]);
-    story.pass(SESSION - 1);
-    let now = story.at();
-    assert_eq!(story.group.heartbeat(&ids[0], None, Generation(7), now), Err(ErrorCode::IllegalGeneration));
-    story.pass(1);
-    assert_eq!(story.group.size(), 0);
+fn invalid_heartbeat_does_not_renew_session() {
+    let (mut fixture, ids) = Fixture::stable(&["ann"]);
+    fixture.advance(SESSION - 1);
+    let now = fixture.at();
+    assert_eq!(fixture.group.heartbeat(&ids[0], None, Generation(7), now), Err(ErrorCode::IllegalGeneration));
+    fixture.advance(1);
+    assert_eq!(fixture.group.size(), 0);
 }
 
 #[test]
-fn a_group_is_described_with_metadata_once_it_is_stable() {
-    let (mut story, ids) = completing();
-    let described = story.group.describe();
+fn describe_includes_metadata_only_when_group_is_stable() {
+    let (mut fixture, ids) = completing();
+    let described = fixture.group.describe();
     assert_eq!(
         (described.state.name(), &*described.protocol_type, &*described.protocol),
         ("CompletingRebalance", "consumer", "")
     );
     assert_eq!(described.members[0].metadata, Bytes::new());
-    story.sync_all(&ids);
-    let described = story.group.describe();
+    fixture.sync_all(&ids);
+    let described = fixture.group.describe();
     assert_eq!((described.state.name(), &*described.protocol), ("Stable", "range"));
     assert_eq!(
         described.members[1],
-        MemberDescription {
+        ClassicMemberDescription {
             member: ids[1].clone(),
             instance: None,
             client_id: "bob".to_owned(),
             client_host: "/127.0.0.1".to_owned(),
             metadata: subscription(&["orders"]),
-            assignment: share(&ids[1], Generation(1)),
+            assignment: assignment_for(&ids[1], Generation(1)),
         }
     );
-    let overview = story.group.overview();
-    assert_eq!((&*overview.group, &*overview.protocol_type, overview.state), ("g", "consumer", State::Stable));
+    let listing = fixture.group.listing();
+    assert_eq!((&*listing.group, &*listing.protocol_type, listing.state), ("g", "consumer", ClassicGroupState::Stable));
 }
 
 #[test]
-fn who_did_not_ask_for_an_assignment_owes_nothing_once_all_join_again() {
-    let (mut story, ids) = completing();
-    story.sync(&ids[0]);
-    story.pass_alive(REBALANCE / 2, &[&ids[0], &ids[1]]);
-    let eve = story.join(newcomer("eve"));
-    story.pass_alive(REBALANCE / 2, &[&ids[0], &ids[1]]);
-    assert!(story.waits(eve));
-    assert_eq!(story.group.size(), 3, "the wait for its sync ended with the generation");
+fn sync_deadline_is_cancelled_when_rebalance_starts() {
+    let (mut fixture, ids) = completing();
+    fixture.sync(&ids[0]);
+    fixture.advance_with_heartbeats(REBALANCE / 2, &[&ids[0], &ids[1]]);
+    let eve = fixture.join(new_member("eve"));
+    fixture.advance_with_heartbeats(REBALANCE / 2, &[&ids[0], &ids[1]]);
+    assert!(fixture.is_pending(eve));
+    assert_eq!(fixture.group.size(), 3, "the wait for its sync ended with the generation");
 }
 
 #[test]
-fn assignments_that_were_not_complete_are_void() {
-    let (mut story, ids) = Story::stable(&["ann", "bob"]);
-    let assigned =
-        |story: &Story| story.group.describe().members.iter().filter(|member| !member.assignment.is_empty()).count();
-    story.join(consumer(&ids[0]));
-    assert_eq!(assigned(&story), 2, "members keep what they have until all have joined");
-    story.join(consumer(&ids[1]));
-    story.join(newcomer("eve"));
-    assert_eq!(story.group.state(), State::PreparingRebalance);
-    assert_eq!(assigned(&story), 0);
+fn assignments_are_cleared_when_completing_rebalance_is_interrupted() {
+    let (mut fixture, ids) = Fixture::stable(&["ann", "bob"]);
+    let assigned = |fixture: &Fixture| {
+        fixture.group.describe().members.iter().filter(|member| !member.assignment.is_empty()).count()
+    };
+    fixture.join(consumer(&ids[0]));
+    assert_eq!(assigned(&fixture), 2, "members keep what they have until all have joined");
+    fixture.join(consumer(&ids[1]));
+    fixture.join(new_member("eve"));
+    assert_eq!(fixture.group.state(), ClassicGroupState::PreparingRebalance);
+    assert_eq!(assigned(&fixture), 0);
 }
 
 #[test]
-fn assignments_that_no_record_holds_are_refused_and_the_members_join_again() {
-    let mut story = Story::with(Config { record_bytes_max: 10_000, ..Config::default() });
-    let tickets = [story.join(newcomer("ann")), story.join(newcomer("bob"))];
-    story.pass(2 * DELAY);
-    let ids = tickets.map(|ticket| story.joined(ticket).member);
-    let bob = story.sync(&ids[1]);
+fn sync_fails_and_group_rebalances_when_assignments_exceed_record_limit() {
+    let mut fixture = Fixture::with(ClassicGroupConfig { record_bytes_max: 10_000, ..ClassicGroupConfig::default() });
+    let tickets = [fixture.join(new_member("ann")), fixture.join(new_member("bob"))];
+    fixture.advance(2 * DELAY);
+    let ids = tickets.map(|ticket| fixture.joined(ticket).member);
+    let bob = fixture.sync(&ids[1]);
     let assignments = ids.iter().map(|id| (id.clone(), vec![0; 5_000].into())).collect();
-    let ann = story.sync_as(SyncRequest { assignments, ..asking(&ids[0]) });
-    assert_eq!([ann, bob].map(|ticket| story.refused_sync(ticket)), [ErrorCode::UnknownServerError; 2]);
-    assert_eq!(story.group.state(), State::PreparingRebalance);
-    assert!(story.records.is_empty());
+    let ann = fixture.sync_as(SyncRequest { assignments, ..sync_request(&ids[0]) });
+    assert_eq!([ann, bob].map(|ticket| fixture.sync_error(ticket)), [ErrorCode::UnknownServerError; 2]);
+    assert_eq!(fixture.group.state(), ClassicGroupState::PreparingRebalance);
+    assert!(fixture.records.is_empty());
     for id in &ids {
-        story.join(consumer(id));
+        fixture.join(consumer(id));
     }
-    story.sync_all(&ids);
+    fixture.sync_all(&ids);
 }

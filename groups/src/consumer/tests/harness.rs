@@ -3,8 +3,8 @@
 
 use crate::assignors::Assignor;
 use crate::consumer::{
-    ConsumerGroup, ConsumerGroupConfig, Heartbeat, HeartbeatError, HeartbeatRequest, InvalidRegex, State, Surroundings,
-    Timeout, Topic, Topics,
+    ConsumerGroup, ConsumerGroupConfig, HeartbeatContext, HeartbeatError, HeartbeatRequest, HeartbeatResult,
+    InvalidRegex, MemberTimeout, ReplicatedGroupState, TopicSpec, Topics,
 };
 use crate::ids::{GroupId, InstanceId, MemberEpoch, MemberId, TopicName};
 use crate::record::{MemberState, Record, TopicPartitions};
@@ -16,14 +16,14 @@ use uuid::Uuid;
 
 /// The topics of a small cluster.
 #[derive(Clone, Debug, Default)]
-pub(super) struct World {
-    pub topics: BTreeMap<TopicName, Topic>,
+pub(super) struct TestCluster {
+    pub topics: BTreeMap<TopicName, TopicSpec>,
     pub version: i64,
     pub last_created_at: i64,
     next_id: u128,
 }
 
-impl World {
+impl TestCluster {
     /// Sets how many partitions a topic has: creates it, adds some, or with zero deletes it.
     pub fn set(&mut self, name: &str, partitions: usize) {
         self.version += 1;
@@ -35,7 +35,7 @@ impl World {
         } else {
             self.next_id += 1;
             self.last_created_at = self.version;
-            self.topics.insert(name, Topic { id: TopicId(Uuid::from_u128(self.next_id)), partitions });
+            self.topics.insert(name, TopicSpec { id: TopicId(Uuid::from_u128(self.next_id)), partitions });
         }
     }
 
@@ -44,8 +44,8 @@ impl World {
     }
 }
 
-impl Topics for World {
-    fn topic(&self, name: &TopicName) -> Option<Topic> {
+impl Topics for TestCluster {
+    fn topic(&self, name: &TopicName) -> Option<TopicSpec> {
         self.topics.get(name).copied()
     }
 
@@ -72,7 +72,7 @@ impl Topics for World {
 }
 
 /// All that a member has, to keep or to give back.
-pub(super) fn held(state: &State, member: &MemberId) -> BTreeSet<(TopicId, PartitionIndex)> {
+pub(super) fn owned_by(state: &ReplicatedGroupState, member: &MemberId) -> BTreeSet<(TopicId, PartitionIndex)> {
     let current = state.currents().get(member);
     let topics = current.into_iter().flat_map(|current| current.assigned.iter().chain(&current.pending_revocation));
     topics.flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition))).collect()
@@ -80,13 +80,13 @@ pub(super) fn held(state: &State, member: &MemberId) -> BTreeSet<(TopicId, Parti
 
 /// The story.
 #[derive(Debug)]
-pub(super) struct Story {
+pub(super) struct ConsumerFixture {
     pub group: ConsumerGroup,
     pub log: Vec<Record>,
-    pub world: World,
+    pub cluster: TestCluster,
     pub config: ConsumerGroupConfig,
     pub now: u64,
-    randoms: u128,
+    next_uuid: u128,
 }
 
 /// What a member asks.
@@ -116,89 +116,89 @@ pub(super) fn as_instance(request: HeartbeatRequest, instance: &str) -> Heartbea
     HeartbeatRequest { instance: Some(InstanceId::from(instance)), ..request }
 }
 
-impl Story {
+impl ConsumerFixture {
     pub fn new(topics: &[(&str, usize)]) -> Self {
-        let mut world = World::default();
+        let mut cluster = TestCluster::default();
         for (name, partitions) in topics {
-            world.set(name, *partitions);
+            cluster.set(name, *partitions);
         }
         Self {
             group: ConsumerGroup::new(GroupId::from("g")),
             log: Vec::new(),
-            world,
+            cluster,
             config: ConsumerGroupConfig::default(),
             now: 1_000_000,
-            randoms: 0,
+            next_uuid: 0,
         }
     }
 
     /// The same with an assignor that puts members in order.
     pub fn with_range(topics: &[(&str, usize)]) -> Self {
-        let mut story = Self::new(topics);
-        story.config.assignors = vec![Assignor::Range, Assignor::Uniform];
-        story
+        let mut fixture = Self::new(topics);
+        fixture.config.assignors = vec![Assignor::Range, Assignor::Uniform];
+        fixture
     }
 
     pub fn now(&self) -> MonotonicMillis {
         MonotonicMillis(self.now)
     }
 
-    pub fn state(&self) -> &State {
+    pub fn state(&self) -> &ReplicatedGroupState {
         self.group.state()
     }
 
     /// Decides without consequences.
-    pub fn decide(&mut self, request: &HeartbeatRequest) -> Result<Heartbeat, HeartbeatError> {
-        self.randoms += 1;
-        let around = Surroundings {
-            topics: &self.world,
+    pub fn dry_run(&mut self, request: &HeartbeatRequest) -> Result<HeartbeatResult, HeartbeatError> {
+        self.next_uuid += 1;
+        let context = HeartbeatContext {
+            topics: &self.cluster,
             config: &self.config,
             wall: WallMillis(i64::try_from(self.now).expect("it is early")),
-            random: Uuid::from_u128(self.randoms),
+            random: Uuid::from_u128(self.next_uuid),
         };
-        self.group.heartbeat(request, &around)
+        self.group.heartbeat(request, &context)
     }
 
     /// A member speaks; what it is told.
-    pub fn speak(&mut self, request: &HeartbeatRequest) -> Result<Heartbeat, HeartbeatError> {
-        let heartbeat = self.decide(request)?;
+    pub fn send(&mut self, request: &HeartbeatRequest) -> Result<HeartbeatResult, HeartbeatError> {
+        let heartbeat = self.dry_run(request)?;
         self.append(&heartbeat.records);
-        if let Some(heard) = &heartbeat.heard {
-            self.group.on_heard(heard, self.now(), &self.config);
+        if let Some(session) = &heartbeat.session {
+            self.group.refresh_session(session, self.now(), &self.config);
         }
         Ok(heartbeat)
     }
 
     /// A member speaks that nobody refuses; how it is told.
-    pub fn says(&mut self, request: &HeartbeatRequest) -> String {
-        let heartbeat = self.speak(request).expect("it is in order");
-        let answer = &heartbeat.answer;
-        match &answer.assignment {
-            Some(assignment) => format!("{} @{} {}", answer.member, answer.member_epoch, self.names(assignment)),
-            None => format!("{} @{}", answer.member, answer.member_epoch),
+    pub fn send_ok(&mut self, request: &HeartbeatRequest) -> String {
+        let heartbeat = self.send(request).expect("it is in order");
+        let response = &heartbeat.response;
+        match &response.assignment {
+            Some(assignment) => format!("{} @{} {}", response.member, response.member_epoch, self.names(assignment)),
+            None => format!("{} @{}", response.member, response.member_epoch),
         }
     }
 
     /// A member speaks whom somebody refuses; why.
-    pub fn refused(&mut self, request: &HeartbeatRequest) -> ErrorCode {
-        self.speak(request).expect_err("it is not in order").code()
+    pub fn send_err(&mut self, request: &HeartbeatRequest) -> ErrorCode {
+        self.send(request).expect_err("it is not in order").code()
     }
 
     /// Members speak that are to go on, each with what it owns.
-    pub fn goes_on(&mut self, member: &str, member_epoch: i32, owned: &[(&str, &[i32])]) -> String {
+    pub fn send_owned(&mut self, member: &str, member_epoch: i32, owned: &[(&str, &[i32])]) -> String {
         let owned = Some(self.partitions(owned));
-        self.says(&HeartbeatRequest { owned, ..request(member, member_epoch) })
+        self.send_ok(&HeartbeatRequest { owned, ..request(member, member_epoch) })
     }
 
     pub fn partitions(&self, partitions: &[(&str, &[i32])]) -> TopicPartitions {
         let set = |indexes: &[i32]| indexes.iter().map(|index| PartitionIndex(*index)).collect();
-        partitions.iter().map(|(topic, indexes)| (self.world.id(topic), set(indexes))).collect()
+        partitions.iter().map(|(topic, indexes)| (self.cluster.id(topic), set(indexes))).collect()
     }
 
     fn names(&self, partitions: &TopicPartitions) -> String {
         let mut text = String::from("[");
         for (topic, partitions) in partitions {
-            let name = self.world.name(*topic).map_or_else(|| "?".to_owned(), |name| name.to_string());
+            let name = self.cluster.name(*topic).map_or_else(|| "?".to_owned(), |name| name.to_string());
             for partition in partitions {
                 let space = if text.len() > 1 { " " } else { "" };
                 write!(text, "{space}{name}-{partition}").expect("a string takes all");
@@ -208,7 +208,7 @@ impl Story {
     }
 
     /// How the group stands.
-    pub fn shown(&self) -> String {
+    pub fn render(&self) -> String {
         let state = self.state();
         let mut text = format!("{} {}/{}\n", self.group.group_state(), state.target_epoch(), state.group_epoch());
         for member in state.members().keys() {
@@ -232,7 +232,7 @@ impl Story {
     #[track_caller]
     pub fn check(&self, expected: &str) {
         let expected: Vec<_> = expected.trim().lines().map(str::trim).collect();
-        assert_eq!(self.shown(), expected.join("\n"));
+        assert_eq!(self.render(), expected.join("\n"));
     }
 
     /// Appends and applies, and looks whether all is as it must be.
@@ -246,10 +246,10 @@ impl Story {
             Record::Member { member, value: None, .. } => Some(member.clone()),
             _ => None,
         });
-        self.look(&before, &removed.collect());
+        self.check_invariants(&before, &removed.collect());
     }
 
-    fn look(&self, before: &State, removed: &BTreeSet<MemberId>) {
+    fn check_invariants(&self, before: &ReplicatedGroupState, removed: &BTreeSet<MemberId>) {
         let state = self.state();
         for member in state.targets().keys() {
             assert!(state.members().contains_key(member), "{member} is to have something and is not there");
@@ -257,7 +257,7 @@ impl Story {
         let mut owners = BTreeMap::new();
         for member in state.currents().keys() {
             assert!(state.members().contains_key(member), "{member} has something and is not there");
-            for partition in held(state, member) {
+            for partition in owned_by(state, member) {
                 let other = owners.insert(partition, member.clone());
                 assert_eq!(other, None, "{partition:?} is held twice, by {member} too");
                 let owner = state.owner(partition.0, partition.1).expect("somebody holds it");
@@ -279,12 +279,12 @@ impl Story {
     }
 
     /// Time passes, in steps no longer than the next deadline; who was removed.
-    pub fn pass(&mut self, millis: u64) -> Vec<(MemberId, Timeout)> {
+    pub fn advance(&mut self, millis: u64) -> Vec<(MemberId, MemberTimeout)> {
         let end = self.now + millis;
         let mut removed = Vec::new();
         while let Some(deadline) = self.group.next_deadline().filter(|deadline| deadline.0 <= end) {
             self.now = self.now.max(deadline.0);
-            let expired = self.group.expire(self.now(), &self.world);
+            let expired = self.group.expire(self.now(), &self.cluster);
             assert!(!expired.members.is_empty(), "a deadline without anybody");
             self.append(&expired.records);
             removed.extend(expired.members);
@@ -294,8 +294,8 @@ impl Story {
     }
 
     /// The cluster changes; whether the group cares.
-    pub fn change(&mut self, topic: &str, partitions: usize) -> bool {
-        self.world.set(topic, partitions);
+    pub fn change_topic(&mut self, topic: &str, partitions: usize) -> bool {
+        self.cluster.set(topic, partitions);
         self.group.on_metadata_change(&BTreeSet::from([TopicName::from(topic)]))
     }
 

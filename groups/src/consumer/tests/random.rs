@@ -4,9 +4,9 @@
 //! the group says ([`super::harness`]); that no member reads what it does not hold; and in the end, when all members speak
 //! again, that everybody has what it is to have and every partition is read.
 
-use super::harness::{Story, as_instance, held, join, replay, request};
+use super::harness::{ConsumerFixture, as_instance, join, owned_by, replay, request};
 use super::reload::key;
-use crate::consumer::{GroupState, HeartbeatRequest, Topics};
+use crate::consumer::{ConsumerGroupState, HeartbeatRequest, Topics};
 use crate::ids::{MemberEpoch, MemberId, TopicName};
 use crate::record::{Record, TopicPartitions};
 use proptest::prelude::*;
@@ -25,9 +25,9 @@ struct Client {
     /// What it reads.
     owned: TopicPartitions,
     /// What it was told to read, while it is not done with giving back and taking.
-    told: Option<TopicPartitions>,
+    received: Option<TopicPartitions>,
     /// Whether it knows that the coordinator knows all about it.
-    heard: bool,
+    is_synced: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -44,10 +44,10 @@ enum Step {
     Finish { slot: usize },
     Resubscribe { slot: usize, subscription: Subscription },
     Leave { slot: usize },
-    LeaveForAWhile { slot: usize },
+    LeaveTemporarily { slot: usize },
     Crash { slot: usize },
     Forge { slot: usize, epoch: i32 },
-    Pass { millis: u64 },
+    Advance { millis: u64 },
     Topic { topic: usize, partitions: usize },
     Reload { kept: u64 },
 }
@@ -67,25 +67,25 @@ fn steps() -> impl Strategy<Value = Step> {
         12 => slot.clone().prop_map(|slot| Step::Finish { slot }),
         2 => (slot.clone(), subscriptions()).prop_map(|(slot, subscription)| Step::Resubscribe { slot, subscription }),
         1 => slot.clone().prop_map(|slot| Step::Leave { slot }),
-        1 => slot.clone().prop_map(|slot| Step::LeaveForAWhile { slot }),
+        1 => slot.clone().prop_map(|slot| Step::LeaveTemporarily { slot }),
         1 => slot.clone().prop_map(|slot| Step::Crash { slot }),
         1 => (slot, -2i32..9).prop_map(|(slot, epoch)| Step::Forge { slot, epoch }),
-        3 => (0u64..20_000).prop_map(|millis| Step::Pass { millis }),
+        3 => (0u64..20_000).prop_map(|millis| Step::Advance { millis }),
         2 => (0usize..4, 0usize..5).prop_map(|(topic, partitions)| Step::Topic { topic, partitions }),
         1 => any::<u64>().prop_map(|kept| Step::Reload { kept }),
     ]
 }
 
 struct Run {
-    story: Story,
+    fixture: ConsumerFixture,
     clients: Vec<Option<Client>>,
     starts: usize,
 }
 
 impl Run {
     fn new() -> Self {
-        let story = Story::new(&[("a1", 3), ("a2", 2), ("b1", 4)]);
-        Self { story, clients: vec![None; 5], starts: 0 }
+        let fixture = ConsumerFixture::new(&[("a1", 3), ("a2", 2), ("b1", 4)]);
+        Self { fixture, clients: vec![None; 5], starts: 0 }
     }
 
     fn start(&mut self, slot: usize, subscription: Subscription, is_static: bool) {
@@ -96,39 +96,40 @@ impl Run {
             subscription,
             epoch: 0,
             owned: TopicPartitions::new(),
-            told: None,
-            heard: false,
+            received: None,
+            is_synced: false,
         });
     }
 
-    fn ask(client: &Client) -> HeartbeatRequest {
+    fn next_request(client: &Client) -> HeartbeatRequest {
         let topics: Vec<_> = TOPICS
             .iter()
             .enumerate()
             .filter(|(i, _)| client.subscription.topics & (1 << i) != 0)
             .map(|(_, t)| *t)
             .collect();
-        let mut ask = if client.heard { request(&client.member, client.epoch) } else { join(&client.member, &topics) };
-        ask.member_epoch = MemberEpoch(client.epoch);
-        if !client.heard {
-            ask.regex = Some(client.subscription.regex.clone().unwrap_or_default());
-            ask.assignor = Some(if client.subscription.range { "range" } else { "uniform" }.to_owned());
+        let mut next_request =
+            if client.is_synced { request(&client.member, client.epoch) } else { join(&client.member, &topics) };
+        next_request.member_epoch = MemberEpoch(client.epoch);
+        if !client.is_synced {
+            next_request.regex = Some(client.subscription.regex.clone().unwrap_or_default());
+            next_request.assignor = Some(if client.subscription.range { "range" } else { "uniform" }.to_owned());
         }
         // While it gives back and takes it says nothing of what it owns.
-        ask.owned = client.told.is_none().then(|| client.owned.clone());
+        next_request.owned = client.received.is_none().then(|| client.owned.clone());
         match &client.instance {
-            Some(instance) => as_instance(ask, instance),
-            None => ask,
+            Some(instance) => as_instance(next_request, instance),
+            None => next_request,
         }
     }
 
     fn heartbeat(&mut self, slot: usize, lost: bool) {
         let Some(client) = &mut self.clients[slot] else { return };
-        let ask = Self::ask(client);
-        let answer = match self.story.speak(&ask) {
-            Ok(heartbeat) if !lost => heartbeat.answer,
+        let next_request = Self::next_request(client);
+        let response = match self.fixture.send(&next_request) {
+            Ok(heartbeat) if !lost => heartbeat.response,
             Ok(_) => {
-                client.heard = false;
+                client.is_synced = false;
                 return;
             }
             Err(error) => {
@@ -136,8 +137,8 @@ impl Run {
                     ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId | ErrorCode::GroupIdNotFound => {
                         client.epoch = 0;
                         client.owned.clear();
-                        client.told = None;
-                        client.heard = false;
+                        client.received = None;
+                        client.is_synced = false;
                     }
                     ErrorCode::UnreleasedInstanceId | ErrorCode::FencedInstanceId => self.clients[slot] = None,
                     other => panic!("{other:?} for {client:?}"),
@@ -146,53 +147,53 @@ impl Run {
             }
         };
         // Until all is said at once, an answer that was lost may have told of more.
-        client.heard |= ask.is_full();
-        client.epoch = answer.member_epoch.0;
-        if let Some(assignment) = answer.assignment {
+        client.is_synced |= next_request.is_full();
+        client.epoch = response.member_epoch.0;
+        if let Some(assignment) = response.assignment {
             // It stops to read what it is not to read when it is done, not at once.
-            client.told = Some(assignment);
+            client.received = Some(assignment);
         }
     }
 
     fn finish(&mut self, slot: usize) {
         let Some(client) = &mut self.clients[slot] else { return };
-        if let Some(told) = client.told.take() {
-            client.owned = told;
+        if let Some(received) = client.received.take() {
+            client.owned = received;
         }
     }
 
     fn leave(&mut self, slot: usize, member_epoch: i32) {
         let Some(client) = self.clients[slot].take() else { return };
-        let ask = request(&client.member, member_epoch);
+        let next_request = request(&client.member, member_epoch);
         // It may be gone already.
         let _ = match &client.instance {
-            Some(instance) => self.story.speak(&as_instance(ask, instance)),
+            Some(instance) => self.fixture.send(&as_instance(next_request, instance)),
             None if member_epoch == -2 => return,
-            None => self.story.speak(&ask),
+            None => self.fixture.send(&next_request),
         };
     }
 
     fn forge(&mut self, slot: usize, epoch: i32) {
         let Some(client) = &self.clients[slot] else { return };
-        let ask = request(&client.member, epoch);
+        let next_request = request(&client.member, epoch);
         // Whether or not that is taken, what is held twice is looked for.
         if epoch > 0 && epoch != client.epoch {
-            let _ = self.story.speak(&ask);
+            let _ = self.fixture.send(&next_request);
         }
     }
 
     /// Reads the group from a log in which some of what was overwritten is missing.
     fn reload(&mut self, kept: u64) {
-        let log = &self.story.log;
+        let log = &self.fixture.log;
         let is_last = |i: usize| !log[i + 1..].iter().any(|later| key(later) == key(&log[i]));
         let kept: Vec<Record> =
             (0..log.len()).filter(|i| is_last(*i) || kept >> (i % 64) & 1 == 1).map(|i| log[i].clone()).collect();
-        assert_eq!(replay(&kept).state(), self.story.state(), "compacted, the log says something else");
-        self.story.log = kept;
-        self.story.reload();
+        assert_eq!(replay(&kept).state(), self.fixture.state(), "compacted, the log says something else");
+        self.fixture.log = kept;
+        self.fixture.reload();
     }
 
-    fn take(&mut self, step: Step) {
+    fn take_step(&mut self, step: Step) {
         match step {
             Step::Start { slot, subscription, is_static } if self.clients[slot].is_none() => {
                 self.start(slot, subscription, is_static);
@@ -203,31 +204,31 @@ impl Run {
             Step::Resubscribe { slot, subscription } => {
                 if let Some(client) = &mut self.clients[slot] {
                     client.subscription = subscription;
-                    client.heard = false;
+                    client.is_synced = false;
                 }
             }
             Step::Leave { slot } => self.leave(slot, -1),
-            Step::LeaveForAWhile { slot } => self.leave(slot, -2),
+            Step::LeaveTemporarily { slot } => self.leave(slot, -2),
             Step::Crash { slot } => self.clients[slot] = None,
             Step::Forge { slot, epoch } => self.forge(slot, epoch),
-            Step::Pass { millis } => {
-                self.story.pass(millis);
+            Step::Advance { millis } => {
+                self.fixture.advance(millis);
             }
             Step::Topic { topic, partitions } => {
-                let now = self.story.world.topics.get(TOPICS[topic]).map_or(0, |topic| topic.partitions);
+                let now = self.fixture.cluster.topics.get(TOPICS[topic]).map_or(0, |topic| topic.partitions);
                 // Topics do not shrink.
                 if partitions == 0 || partitions > now {
-                    self.story.change(TOPICS[topic], partitions);
+                    self.fixture.change_topic(TOPICS[topic], partitions);
                 }
             }
             Step::Reload { kept } => self.reload(kept),
         }
-        self.look();
+        self.check_ownership();
     }
 
     /// Nobody reads what it does not hold, as long as it is a member.
-    fn look(&self) {
-        let state = self.story.state();
+    fn check_ownership(&self) {
+        let state = self.fixture.state();
         for client in self.clients.iter().flatten() {
             let member = &client.member;
             let is_taken_over = client.instance.is_some()
@@ -235,7 +236,7 @@ impl Run {
             if client.epoch == 0 || !state.members().contains_key(member) || is_taken_over {
                 continue;
             }
-            let holds = held(state, member);
+            let holds = owned_by(state, member);
             for (topic, partitions) in &client.owned {
                 for partition in partitions {
                     assert!(
@@ -248,28 +249,28 @@ impl Run {
     }
 
     /// All speak and nothing else happens.
-    fn settle(&mut self) {
+    fn converge(&mut self) {
         for _ in 0..40 {
             for slot in 0..self.clients.len() {
                 self.heartbeat(slot, false);
                 self.finish(slot);
             }
-            self.story.pass(5_000);
-            self.look();
+            self.fixture.advance(5_000);
+            self.check_ownership();
         }
     }
 
-    fn check_settled(&self) {
-        let state = self.story.state();
+    fn check_converged(&self) {
+        let state = self.fixture.state();
         let members: BTreeSet<_> = self.clients.iter().flatten().map(|client| client.member.clone()).collect();
         assert_eq!(state.members().keys().cloned().collect::<BTreeSet<_>>(), members);
         if members.is_empty() {
-            assert!(matches!(self.story.group.group_state(), GroupState::Empty | GroupState::Dead));
+            assert!(matches!(self.fixture.group.group_state(), ConsumerGroupState::Empty | ConsumerGroupState::Dead));
             return;
         }
-        assert_eq!(self.story.group.group_state(), GroupState::Stable, "{}", self.story.shown());
+        assert_eq!(self.fixture.group.group_state(), ConsumerGroupState::Stable, "{}", self.fixture.render());
         for topic in state.subscribed_topics() {
-            let Some(known) = self.story.world.topic(topic) else { continue };
+            let Some(known) = self.fixture.cluster.topic(topic) else { continue };
             for partition in 0..known.partitions {
                 let partition = i32::try_from(partition).expect("it is small").into();
                 assert!(state.owner(known.id, partition).is_some(), "nobody reads {topic}-{partition}");
@@ -280,15 +281,16 @@ impl Run {
             assert_eq!((client.epoch, &client.owned), (current.member_epoch.0, &current.assigned));
             assert_eq!(current.member_epoch.0, state.group_epoch().0);
         }
-        let named: BTreeSet<TopicName> = self.clients.iter().flatten().flat_map(|client| self.asked(client)).collect();
+        let named: BTreeSet<TopicName> =
+            self.clients.iter().flatten().flat_map(|client| self.subscription_of(client)).collect();
         let read: BTreeSet<TopicName> = state.subscribed_topics().cloned().collect();
         assert!(named.is_subset(&read), "{named:?} is asked for, {read:?} is read");
     }
 
     /// What a client wants, by the topics that there are.
-    fn asked(&self, client: &Client) -> BTreeSet<TopicName> {
+    fn subscription_of(&self, client: &Client) -> BTreeSet<TopicName> {
         let named = (0..4).filter(|i| client.subscription.topics & (1 << i) != 0).map(|i| TopicName::from(TOPICS[i]));
-        let matching = client.subscription.regex.as_ref().map(|regex| self.story.world.matching(regex));
+        let matching = client.subscription.regex.as_ref().map(|regex| self.fixture.cluster.matching(regex));
         named.chain(matching.into_iter().flatten().flatten()).collect()
     }
 }
@@ -297,12 +299,12 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 500, ..ProptestConfig::default() })]
 
     #[test]
-    fn whatever_happens_the_group_is_right_and_settles(steps in prop::collection::vec(steps(), 1..150)) {
+    fn group_keeps_invariants_and_converges_under_random_steps(steps in prop::collection::vec(steps(), 1..150)) {
         let mut run = Run::new();
         for step in steps {
-            run.take(step);
+            run.take_step(step);
         }
-        run.settle();
-        run.check_settled();
+        run.converge();
+        run.check_converged();
     }
 }

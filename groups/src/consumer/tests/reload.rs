@@ -1,32 +1,32 @@
 //! What is read from a log, whole or compacted.
 
-use super::harness::{Story, as_instance, join, replay, request};
-use crate::consumer::Timeout;
+use super::harness::{ConsumerFixture, as_instance, join, replay, request};
+use crate::consumer::MemberTimeout;
 use crate::ids::{GroupEpoch, GroupId, MemberEpoch};
 use crate::record::{CurrentAssignmentValue, MemberState, Record, TopicPartitions};
 use protocol::ids::PartitionIndex;
 
-fn busy() -> Story {
-    let mut story = Story::new(&[("t", 2)]);
-    story.says(&as_instance(join("a", &["t"]), "i"));
-    story.says(&join("b", &["t"]));
-    story.goes_on("a", 1, &[("t", &[0, 1])]);
-    story
+fn rebalancing() -> ConsumerFixture {
+    let mut fixture = ConsumerFixture::new(&[("t", 2)]);
+    fixture.send_ok(&as_instance(join("a", &["t"]), "i"));
+    fixture.send_ok(&join("b", &["t"]));
+    fixture.send_owned("a", 1, &[("t", &[0, 1])]);
+    fixture
 }
 
 #[test]
-fn all_clocks_start_anew() {
-    let mut story = busy();
-    story.pass(29_000);
-    story.reload();
-    assert_eq!(story.pass(29_999), []);
-    assert_eq!(story.pass(1), [("a".into(), Timeout::Revocation)]);
-    assert_eq!(story.pass(14_999), []);
-    assert_eq!(story.pass(1), [("b".into(), Timeout::Session)]);
+fn reload_restarts_all_timers() {
+    let mut fixture = rebalancing();
+    fixture.advance(29_000);
+    fixture.reload();
+    assert_eq!(fixture.advance(29_999), []);
+    assert_eq!(fixture.advance(1), [("a".into(), MemberTimeout::Revocation)]);
+    assert_eq!(fixture.advance(14_999), []);
+    assert_eq!(fixture.advance(1), [("b".into(), MemberTimeout::Session)]);
 }
 
 #[test]
-fn deletions_of_what_is_not_there_change_nothing() {
+fn replay_ignores_tombstones_for_absent_keys() {
     let group = || GroupId::from("g");
     let records = [
         Record::CurrentAssignment { group: group(), member: "a".into(), value: None },
@@ -38,16 +38,16 @@ fn deletions_of_what_is_not_there_change_nothing() {
         Record::ConsumerGroup { group: group(), value: None },
     ];
     assert!(replay(&records).is_absent());
-    let mut story = busy();
-    story.log.splice(0..0, records);
-    assert_eq!(replay(&story.log).state(), story.state());
+    let mut fixture = rebalancing();
+    fixture.log.splice(0..0, records);
+    assert_eq!(replay(&fixture.log).state(), fixture.state());
 }
 
 #[test]
-fn records_of_different_keys_may_come_in_any_order() {
-    let story = busy();
+fn replay_accepts_different_keys_in_any_order() {
+    let fixture = rebalancing();
     let mut last: Vec<&Record> = Vec::new();
-    for record in story.log.iter().rev() {
+    for record in fixture.log.iter().rev() {
         if !last.iter().any(|later| key(later) == key(record)) {
             last.push(record);
         }
@@ -56,7 +56,7 @@ fn records_of_different_keys_may_come_in_any_order() {
     for record in last {
         group.apply(record);
     }
-    assert_eq!(group.state(), story.state());
+    assert_eq!(group.state(), fixture.state());
 }
 
 /// A name for a record's key.
@@ -72,9 +72,9 @@ pub(super) fn key(record: &Record) -> String {
     }
 }
 
-fn current(story: &Story, member: &str, epoch: i32, partitions: &[i32]) -> Record {
+fn current(fixture: &ConsumerFixture, member: &str, epoch: i32, partitions: &[i32]) -> Record {
     let assigned: TopicPartitions =
-        if partitions.is_empty() { TopicPartitions::new() } else { story.partitions(&[("t", partitions)]) };
+        if partitions.is_empty() { TopicPartitions::new() } else { fixture.partitions(&[("t", partitions)]) };
     let value = CurrentAssignmentValue {
         member_epoch: MemberEpoch(epoch),
         previous_member_epoch: MemberEpoch(epoch - 1),
@@ -87,37 +87,38 @@ fn current(story: &Story, member: &str, epoch: i32, partitions: &[i32]) -> Recor
 
 /// KAFKA-19862: compaction took away that the first gave the partition up before the second got it.
 #[test]
-fn a_record_of_who_had_a_partition_does_not_take_it_from_who_has_it() {
-    let story = Story::new(&[("t", 2)]);
-    let records = [current(&story, "a", 1, &[0, 1]), current(&story, "b", 2, &[1]), current(&story, "a", 3, &[0])];
+fn record_of_previous_owner_does_not_release_partition_of_new_owner() {
+    let fixture = ConsumerFixture::new(&[("t", 2)]);
+    let records =
+        [current(&fixture, "a", 1, &[0, 1]), current(&fixture, "b", 2, &[1]), current(&fixture, "a", 3, &[0])];
     let group = replay(&records);
     let owner = |partition| {
-        let owner = group.state().owner(story.world.id("t"), PartitionIndex(partition)).expect("somebody has it");
+        let owner = group.state().owner(fixture.cluster.id("t"), PartitionIndex(partition)).expect("somebody has it");
         (owner.member.to_string(), owner.member_epoch.0)
     };
     assert_eq!((owner(0), owner(1)), (("a".to_owned(), 3), ("b".to_owned(), 2)));
 }
 
 #[test]
-fn the_end_of_who_had_an_instance_id_does_not_take_it_from_who_has_it() {
-    let story = busy();
+fn tombstone_of_previous_member_does_not_release_instance_id() {
+    let fixture = rebalancing();
     let member = |id: &str, value| Record::Member { group: "g".into(), member: id.into(), value };
-    let value = story.state().members()["a"].clone();
+    let value = fixture.state().members()["a"].clone();
     let group = replay(&[member("a", Some(value.clone())), member("c", Some(value)), member("a", None)]);
     assert_eq!(group.state().static_member(&"i".into()), Some(&"c".into()));
 }
 
 #[test]
 #[should_panic(expected = "a record of group h came to group g")]
-fn a_record_of_another_group_is_not_taken() {
+fn apply_panics_on_record_of_another_group() {
     replay(&[Record::TargetEpoch { group: GroupId::from("h"), value: Some(GroupEpoch(1)) }]);
 }
 
 #[test]
-fn a_decision_that_is_not_appended_changes_nothing() {
-    let mut story = busy();
-    let before = (story.state().clone(), story.group.next_deadline());
-    let _ = story.decide(&join("c", &["t"])).expect("it is in order");
-    let _ = story.decide(&request("b", -1)).expect("it is in order");
-    assert_eq!((story.state().clone(), story.group.next_deadline()), before);
+fn heartbeat_changes_nothing_until_records_are_applied() {
+    let mut fixture = rebalancing();
+    let before = (fixture.state().clone(), fixture.group.next_deadline());
+    let _ = fixture.dry_run(&join("c", &["t"])).expect("it is in order");
+    let _ = fixture.dry_run(&request("b", -1)).expect("it is in order");
+    assert_eq!((fixture.state().clone(), fixture.group.next_deadline()), before);
 }

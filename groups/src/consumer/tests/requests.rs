@@ -1,186 +1,186 @@
 //! Requests that make no sense, and members that are not who they say.
 
-use super::harness::{Story, as_instance, join, request};
-use crate::consumer::{HeartbeatRequest, Timeout};
+use super::harness::{ConsumerFixture, as_instance, join, request};
+use crate::consumer::{HeartbeatRequest, MemberTimeout};
 use crate::ids::{MemberEpoch, MemberId};
 use crate::record::TopicPartitions;
 use protocol::error_code::ErrorCode;
 use std::time::Duration;
 
 #[test]
-fn a_join_that_lacks_something_is_invalid() {
-    let mut story = Story::new(&[("t", 3)]);
-    let good = join("a", &["t"]);
-    let owned = Some(story.partitions(&[("t", &[0])]));
-    let poor = [
-        HeartbeatRequest { member: MemberId::default(), ..good.clone() },
-        HeartbeatRequest { rebalance_timeout_ms: None, ..good.clone() },
-        HeartbeatRequest { topics: None, ..good.clone() },
-        HeartbeatRequest { owned: None, ..good.clone() },
-        HeartbeatRequest { owned, ..good.clone() },
-        HeartbeatRequest { rack: Some(" ".to_owned()), ..good.clone() },
-        as_instance(good.clone(), ""),
+fn join_is_invalid_when_required_field_is_missing() {
+    let mut fixture = ConsumerFixture::new(&[("t", 3)]);
+    let valid = join("a", &["t"]);
+    let owned = Some(fixture.partitions(&[("t", &[0])]));
+    let invalid = [
+        HeartbeatRequest { member: MemberId::default(), ..valid.clone() },
+        HeartbeatRequest { rebalance_timeout_ms: None, ..valid.clone() },
+        HeartbeatRequest { topics: None, ..valid.clone() },
+        HeartbeatRequest { owned: None, ..valid.clone() },
+        HeartbeatRequest { owned, ..valid.clone() },
+        HeartbeatRequest { rack: Some(" ".to_owned()), ..valid.clone() },
+        as_instance(valid.clone(), ""),
     ];
-    for request in poor {
-        assert_eq!(story.refused(&request), ErrorCode::InvalidRequest, "{request:?}");
+    for request in invalid {
+        assert_eq!(fixture.send_err(&request), ErrorCode::InvalidRequest, "{request:?}");
     }
-    assert_eq!(story.says(&good), "a @1 [t-0 t-1 t-2]");
+    assert_eq!(fixture.send_ok(&valid), "a @1 [t-0 t-1 t-2]");
 }
 
 #[test]
-fn a_member_says_no_more_than_a_record_holds() {
-    let mut story = Story::new(&[("t", 3)]);
-    story.config.record_bytes_max = 10_000;
+fn join_is_invalid_when_metadata_exceeds_record_limit() {
+    let mut fixture = ConsumerFixture::new(&[("t", 3)]);
+    fixture.config.record_bytes_max = 10_000;
     let names: Vec<String> = (0..100).map(|at| format!("{at:0>100}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    assert_eq!(story.refused(&join("a", &names)), ErrorCode::InvalidRequest);
-    assert_eq!(story.says(&join("a", &names[..90])), "a @1 []");
+    assert_eq!(fixture.send_err(&join("a", &names)), ErrorCode::InvalidRequest);
+    assert_eq!(fixture.send_ok(&join("a", &names[..90])), "a @1 []");
 }
 
 #[test]
-fn an_epoch_below_minus_two_is_invalid() {
-    assert_eq!(Story::new(&[]).refused(&request("a", -3)), ErrorCode::InvalidRequest);
+fn heartbeat_is_invalid_with_epoch_below_minus_two() {
+    assert_eq!(ConsumerFixture::new(&[]).send_err(&request("a", -3)), ErrorCode::InvalidRequest);
 }
 
 #[test]
-fn who_leaves_for_a_while_needs_an_instance_id() {
-    assert_eq!(Story::new(&[]).refused(&request("a", -2)), ErrorCode::InvalidRequest);
+fn temporary_leave_requires_instance_id() {
+    assert_eq!(ConsumerFixture::new(&[]).send_err(&request("a", -2)), ErrorCode::InvalidRequest);
 }
 
 #[test]
-fn an_assignor_that_is_not_configured_is_unsupported() {
-    let mut story = Story::new(&[("t", 3)]);
-    story.config.assignors.pop();
+fn join_is_rejected_when_assignor_is_not_configured() {
+    let mut fixture = ConsumerFixture::new(&[("t", 3)]);
+    fixture.config.assignors.pop();
     for assignor in ["range", "sticky"] {
         let request = HeartbeatRequest { assignor: Some(assignor.to_owned()), ..join("a", &["t"]) };
-        assert_eq!(story.refused(&request), ErrorCode::UnsupportedAssignor);
+        assert_eq!(fixture.send_err(&request), ErrorCode::UnsupportedAssignor);
     }
 }
 
 #[test]
-fn a_member_without_an_id_is_given_one_in_version_0() {
-    let mut story = Story::new(&[("t", 1)]);
+fn coordinator_generates_member_id_in_version_0() {
+    let mut fixture = ConsumerFixture::new(&[("t", 1)]);
     let request = HeartbeatRequest { api_version: 0, member: MemberId::default(), ..join("", &["t"]) };
-    assert_eq!(story.says(&request), "00000000-0000-0000-0000-000000000001 @1 [t-0]");
+    assert_eq!(fixture.send_ok(&request), "00000000-0000-0000-0000-000000000001 @1 [t-0]");
 }
 
 #[test]
-fn who_does_not_join_must_be_there() {
-    let mut story = Story::new(&[("t", 3)]);
-    assert_eq!(story.refused(&request("a", 1)), ErrorCode::GroupIdNotFound);
-    assert_eq!(story.refused(&request("a", -1)), ErrorCode::GroupIdNotFound);
-    story.says(&join("a", &["t"]));
-    assert_eq!(story.refused(&request("b", 1)), ErrorCode::UnknownMemberId);
-    assert_eq!(story.refused(&request("b", -1)), ErrorCode::UnknownMemberId);
-    assert_eq!(story.refused(&as_instance(request("a", 1), "i")), ErrorCode::UnknownMemberId);
-    assert_eq!(story.refused(&as_instance(request("a", -1), "i")), ErrorCode::UnknownMemberId);
+fn heartbeat_is_rejected_for_unknown_group_or_member() {
+    let mut fixture = ConsumerFixture::new(&[("t", 3)]);
+    assert_eq!(fixture.send_err(&request("a", 1)), ErrorCode::GroupIdNotFound);
+    assert_eq!(fixture.send_err(&request("a", -1)), ErrorCode::GroupIdNotFound);
+    fixture.send_ok(&join("a", &["t"]));
+    assert_eq!(fixture.send_err(&request("b", 1)), ErrorCode::UnknownMemberId);
+    assert_eq!(fixture.send_err(&request("b", -1)), ErrorCode::UnknownMemberId);
+    assert_eq!(fixture.send_err(&as_instance(request("a", 1), "i")), ErrorCode::UnknownMemberId);
+    assert_eq!(fixture.send_err(&as_instance(request("a", -1), "i")), ErrorCode::UnknownMemberId);
 }
 
 #[test]
-fn a_full_group_takes_nobody_new() {
-    let mut story = Story::new(&[("t", 3)]);
-    story.config.size_max = 1;
-    story.says(&join("a", &["t"]));
-    assert_eq!(story.refused(&join("b", &["t"])), ErrorCode::GroupMaxSizeReached);
-    assert_eq!(story.says(&request("a", 1)), "a @1");
-    assert_eq!(story.says(&join("a", &["t"])), "a @1 [t-0 t-1 t-2]");
+fn full_group_rejects_only_new_members() {
+    let mut fixture = ConsumerFixture::new(&[("t", 3)]);
+    fixture.config.size_max = 1;
+    fixture.send_ok(&join("a", &["t"]));
+    assert_eq!(fixture.send_err(&join("b", &["t"])), ErrorCode::GroupMaxSizeReached);
+    assert_eq!(fixture.send_ok(&request("a", 1)), "a @1");
+    assert_eq!(fixture.send_ok(&join("a", &["t"])), "a @1 [t-0 t-1 t-2]");
 }
 
 #[test]
-fn an_epoch_from_the_future_is_fenced() {
-    let mut story = Story::new(&[("t", 3)]);
-    story.says(&join("a", &["t"]));
-    assert_eq!(story.refused(&request("a", 2)), ErrorCode::FencedMemberEpoch);
+fn heartbeat_is_fenced_when_epoch_is_ahead() {
+    let mut fixture = ConsumerFixture::new(&[("t", 3)]);
+    fixture.send_ok(&join("a", &["t"]));
+    assert_eq!(fixture.send_err(&request("a", 2)), ErrorCode::FencedMemberEpoch);
 }
 
 #[test]
-fn the_epoch_before_is_fine_if_nothing_else_is_owned() {
-    let mut story = Story::new(&[("t", 2)]);
-    story.says(&join("a", &["t"]));
-    story.says(&join("b", &["t"]));
-    assert_eq!(story.goes_on("a", 1, &[("t", &[0, 1])]), "a @1 [t-0]");
-    assert_eq!(story.goes_on("a", 1, &[("t", &[0])]), "a @2");
+fn previous_epoch_is_accepted_when_owned_partitions_are_assigned() {
+    let mut fixture = ConsumerFixture::new(&[("t", 2)]);
+    fixture.send_ok(&join("a", &["t"]));
+    fixture.send_ok(&join("b", &["t"]));
+    assert_eq!(fixture.send_owned("a", 1, &[("t", &[0, 1])]), "a @1 [t-0]");
+    assert_eq!(fixture.send_owned("a", 1, &[("t", &[0])]), "a @2");
 
     // The answer was lost: it speaks as before.
-    assert_eq!(story.goes_on("a", 1, &[("t", &[0])]), "a @2");
-    assert_eq!(story.goes_on("a", 1, &[]), "a @2");
-    let all = HeartbeatRequest { owned: Some(story.partitions(&[("t", &[0, 1])])), ..request("a", 1) };
-    assert_eq!(story.refused(&all), ErrorCode::FencedMemberEpoch);
-    assert_eq!(story.refused(&request("a", 1)), ErrorCode::FencedMemberEpoch, "it does not say what it owns");
+    assert_eq!(fixture.send_owned("a", 1, &[("t", &[0])]), "a @2");
+    assert_eq!(fixture.send_owned("a", 1, &[]), "a @2");
+    let all = HeartbeatRequest { owned: Some(fixture.partitions(&[("t", &[0, 1])])), ..request("a", 1) };
+    assert_eq!(fixture.send_err(&all), ErrorCode::FencedMemberEpoch);
+    assert_eq!(fixture.send_err(&request("a", 1)), ErrorCode::FencedMemberEpoch, "it does not say what it owns");
 }
 
 #[test]
-fn an_epoch_before_the_one_before_is_fenced() {
-    let mut story = Story::new(&[("t", 2)]);
-    story.says(&join("a", &["t"]));
+fn heartbeat_is_fenced_when_epoch_is_older_than_previous() {
+    let mut fixture = ConsumerFixture::new(&[("t", 2)]);
+    fixture.send_ok(&join("a", &["t"]));
     for epoch in 1..3 {
-        story.change("t", 2 + epoch as usize);
-        story.goes_on("a", epoch, &[("t", &[0, 1])]);
+        fixture.change_topic("t", 2 + epoch as usize);
+        fixture.send_owned("a", epoch, &[("t", &[0, 1])]);
     }
     let old = HeartbeatRequest { owned: Some(TopicPartitions::new()), ..request("a", 1) };
-    assert_eq!(story.refused(&old), ErrorCode::FencedMemberEpoch);
+    assert_eq!(fixture.send_err(&old), ErrorCode::FencedMemberEpoch);
 }
 
 #[test]
-fn who_joins_again_goes_on_where_it_was() {
-    let mut story = Story::new(&[("t", 2)]);
-    story.says(&join("a", &["t"]));
-    story.change("t", 3);
-    assert_eq!(story.says(&join("a", &["t"])), "a @2 [t-0 t-1 t-2]");
-    assert_eq!(story.says(&join("a", &["t"])), "a @2 [t-0 t-1 t-2]");
+fn rejoining_member_keeps_its_assignment() {
+    let mut fixture = ConsumerFixture::new(&[("t", 2)]);
+    fixture.send_ok(&join("a", &["t"]));
+    fixture.change_topic("t", 3);
+    assert_eq!(fixture.send_ok(&join("a", &["t"])), "a @2 [t-0 t-1 t-2]");
+    assert_eq!(fixture.send_ok(&join("a", &["t"])), "a @2 [t-0 t-1 t-2]");
 }
 
 #[test]
-fn the_answer_says_when_to_speak_again() {
-    let mut story = Story::new(&[("t", 1)]);
-    story.config.heartbeat_interval = Duration::from_millis(77);
-    let joined = story.speak(&join("a", &["t"])).expect("it is in order");
-    assert_eq!(joined.answer.heartbeat_interval, Duration::from_millis(77));
-    let left = story.speak(&request("a", -1)).expect("it is in order");
-    assert_eq!((left.answer.member_epoch, left.answer.heartbeat_interval), (MemberEpoch(-1), Duration::ZERO));
-    assert_eq!(left.heard, None);
+fn response_includes_heartbeat_interval() {
+    let mut fixture = ConsumerFixture::new(&[("t", 1)]);
+    fixture.config.heartbeat_interval = Duration::from_millis(77);
+    let joined = fixture.send(&join("a", &["t"])).expect("it is in order");
+    assert_eq!(joined.response.heartbeat_interval, Duration::from_millis(77));
+    let left = fixture.send(&request("a", -1)).expect("it is in order");
+    assert_eq!((left.response.member_epoch, left.response.heartbeat_interval), (MemberEpoch(-1), Duration::ZERO));
+    assert_eq!(left.session, None);
 }
 
 #[test]
-fn the_answer_has_the_assignment_if_it_changed_or_if_all_was_said() {
-    let mut story = Story::new(&[("t", 1)]);
-    assert_eq!(story.says(&join("a", &["t"])), "a @1 [t-0]");
-    assert_eq!(story.says(&request("a", 1)), "a @1");
+fn response_includes_assignment_when_changed_or_request_is_full() {
+    let mut fixture = ConsumerFixture::new(&[("t", 1)]);
+    assert_eq!(fixture.send_ok(&join("a", &["t"])), "a @1 [t-0]");
+    assert_eq!(fixture.send_ok(&request("a", 1)), "a @1");
     let full = HeartbeatRequest { member_epoch: MemberEpoch(1), ..join("a", &["t"]) };
-    assert_eq!(story.says(&full), "a @1 [t-0]");
-    story.change("t", 2);
-    assert_eq!(story.says(&request("a", 1)), "a @2 [t-0 t-1]");
+    assert_eq!(fixture.send_ok(&full), "a @1 [t-0]");
+    fixture.change_topic("t", 2);
+    assert_eq!(fixture.send_ok(&request("a", 1)), "a @2 [t-0 t-1]");
 }
 
 #[test]
-fn nothing_is_written_when_nothing_changes() {
-    let mut story = Story::new(&[("t", 1)]);
-    story.says(&join("a", &["t"]));
-    let heartbeat = story.decide(&request("a", 1)).expect("it is in order");
+fn heartbeat_writes_no_records_when_nothing_changes() {
+    let mut fixture = ConsumerFixture::new(&[("t", 1)]);
+    fixture.send_ok(&join("a", &["t"]));
+    let heartbeat = fixture.dry_run(&request("a", 1)).expect("it is in order");
     assert_eq!(heartbeat.records, []);
 }
 
 #[test]
-fn who_is_silent_for_too_long_is_removed() {
-    let mut story = Story::new(&[("t", 2)]);
-    story.says(&join("a", &["t"]));
-    story.pass(30_000);
-    story.says(&join("b", &["t"]));
-    assert_eq!(story.pass(14_999), []);
-    assert_eq!(story.pass(1), [("a".into(), Timeout::Session)]);
-    assert_eq!(story.goes_on("b", 2, &[]), "b @3 [t-0 t-1]");
-    assert_eq!(story.refused(&request("a", 1)), ErrorCode::UnknownMemberId);
+fn member_is_fenced_when_session_expires() {
+    let mut fixture = ConsumerFixture::new(&[("t", 2)]);
+    fixture.send_ok(&join("a", &["t"]));
+    fixture.advance(30_000);
+    fixture.send_ok(&join("b", &["t"]));
+    assert_eq!(fixture.advance(14_999), []);
+    assert_eq!(fixture.advance(1), [("a".into(), MemberTimeout::Session)]);
+    assert_eq!(fixture.send_owned("b", 2, &[]), "b @3 [t-0 t-1]");
+    assert_eq!(fixture.send_err(&request("a", 1)), ErrorCode::UnknownMemberId);
 }
 
 #[test]
-fn each_heartbeat_starts_the_session_again() {
-    let mut story = Story::new(&[("t", 2)]);
-    story.says(&join("a", &["t"]));
+fn heartbeat_restarts_session_timeout() {
+    let mut fixture = ConsumerFixture::new(&[("t", 2)]);
+    fixture.send_ok(&join("a", &["t"]));
     for _ in 0..3 {
-        assert_eq!(story.pass(44_999), []);
-        story.says(&request("a", 1));
+        assert_eq!(fixture.advance(44_999), []);
+        fixture.send_ok(&request("a", 1));
     }
-    assert_eq!(story.pass(45_000), [("a".into(), Timeout::Session)]);
-    story.check("Empty 1/2");
-    assert_eq!(story.group.next_deadline(), None);
+    assert_eq!(fixture.advance(45_000), [("a".into(), MemberTimeout::Session)]);
+    fixture.check("Empty 1/2");
+    assert_eq!(fixture.group.next_deadline(), None);
 }

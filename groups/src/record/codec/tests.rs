@@ -31,7 +31,7 @@ fn committed(expires_at: Option<i64>) -> Record {
 }
 
 #[test]
-fn an_offset_has_kafkas_bytes() {
+fn offset_record_encodes_to_same_bytes_as_kafka() {
     let (key, value) = committed(None).encode();
     assert_eq!(hex(&key), "000100016700066f726465727300000002");
     assert_eq!(hex(&value.expect("there is one")), "0003000000000000002a0000000700046e6f74650000018bcfe56800");
@@ -41,7 +41,7 @@ fn an_offset_has_kafkas_bytes() {
 }
 
 #[test]
-fn what_old_and_new_versions_wrote_is_read() {
+fn decode_accepts_known_versions_and_rejects_unknown_ones() {
     let key = unhex("0000 0001 67 0001 74 00000000");
     let read = |value: &str| Record::decode(&key, Some(&unhex(value)));
     let offset = |read| match read {
@@ -49,8 +49,8 @@ fn what_old_and_new_versions_wrote_is_read() {
         other => panic!("{other:?}"),
     };
     assert_eq!(offset(read("0000 0000000000000005 0000 0000000000000001")), (5, None, None));
-    let ends = read("0001 0000000000000005 0000 0000000000000001 0000000000000009");
-    assert_eq!(offset(ends), (5, None, Some(WallMillis(9))));
+    let expiring = read("0001 0000000000000005 0000 0000000000000001 0000000000000009");
+    assert_eq!(offset(expiring), (5, None, Some(WallMillis(9))));
     assert_eq!(offset(read("0002 0000000000000005 0000 0000000000000001")), (5, None, None));
     // Version 4 is flexible, and has a tagged field that is not known here.
     let newest = read("0004 0000000000000005 00000003 01 0000000000000001 01 00 02 abcd");
@@ -60,7 +60,7 @@ fn what_old_and_new_versions_wrote_is_read() {
 }
 
 #[test]
-fn a_length_that_is_a_lie_costs_nothing() {
+fn decode_rejects_array_length_beyond_input() {
     let key = unhex("0002 0001 67");
     let value = unhex("0003 0000 00000001 ffff ffff ffffffffffffffff 7fffffff");
     assert_eq!(Record::decode(&key, Some(&value)), Err(RecordError::TooShort));
@@ -99,10 +99,10 @@ fn classic_member() -> impl Strategy<Value = ClassicMemberValue> {
 
 fn member() -> impl Strategy<Value = MemberValue> {
     let classic = (any::<i32>(), proptest::collection::vec((names(), bytes()), 0..3))
-        .prop_map(|(session_timeout_ms, protocols)| ClassicMember { session_timeout_ms, protocols });
-    let said =
+        .prop_map(|(session_timeout_ms, protocols)| ClassicMemberMetadata { session_timeout_ms, protocols });
+    let fields =
         (proptest::option::of(names()), proptest::collection::vec(names(), 0..200), proptest::option::of(classic));
-    (said, any::<i32>(), names()).prop_map(|((optional, topics, classic), rebalance_timeout_ms, client_id)| {
+    (fields, any::<i32>(), names()).prop_map(|((optional, topics, classic), rebalance_timeout_ms, client_id)| {
         MemberValue {
             instance: optional.as_deref().map(Into::into),
             rack: optional.clone(),
@@ -143,40 +143,40 @@ fn record() -> impl Strategy<Value = Record> {
         resolved_at: WallMillis(9),
     });
     let group = crate::ids::GroupId::from("group");
-    let of = move || group.clone();
+    let group_id = move || group.clone();
     prop_oneof![
         Just(committed(None)),
         Just(committed(Some(5))),
         proptest::option::of(classic).prop_map({
-            let of = of.clone();
-            move |value| Record::ClassicGroup { group: of(), value }
+            let group_id = group_id.clone();
+            move |value| Record::ClassicGroup { group: group_id(), value }
         }),
         (any::<i32>(), any::<i64>()).prop_map({
-            let of = of.clone();
+            let group_id = group_id.clone();
             move |(epoch, metadata_hash)| Record::ConsumerGroup {
-                group: of(),
+                group: group_id(),
                 value: Some(ConsumerGroupValue { epoch: GroupEpoch(epoch), metadata_hash, empty_since: None }),
             }
         }),
-        Just(Record::PartitionMetadata { group: of() }),
+        Just(Record::PartitionMetadata { group: group_id() }),
         proptest::option::of(member()).prop_map({
-            let of = of.clone();
-            move |value| Record::Member { group: of(), member: "m".into(), value }
+            let group_id = group_id.clone();
+            move |value| Record::Member { group: group_id(), member: "m".into(), value }
         }),
         proptest::option::of(any::<i32>()).prop_map({
-            let of = of.clone();
-            move |epoch| Record::TargetEpoch { group: of(), value: epoch.map(GroupEpoch) }
+            let group_id = group_id.clone();
+            move |epoch| Record::TargetEpoch { group: group_id(), value: epoch.map(GroupEpoch) }
         }),
         proptest::option::of(partitions()).prop_map({
-            let of = of.clone();
-            move |value| Record::TargetAssignment { group: of(), member: "m".into(), value }
+            let group_id = group_id.clone();
+            move |value| Record::TargetAssignment { group: group_id(), member: "m".into(), value }
         }),
         proptest::option::of(current).prop_map({
-            let of = of.clone();
-            move |value| Record::CurrentAssignment { group: of(), member: "m".into(), value }
+            let group_id = group_id.clone();
+            move |value| Record::CurrentAssignment { group: group_id(), member: "m".into(), value }
         }),
         proptest::option::of(regex).prop_map(move |value| Record::RegularExpression {
-            group: of(),
+            group: group_id(),
             regex: "a.*".into(),
             value
         }),
@@ -185,20 +185,20 @@ fn record() -> impl Strategy<Value = Record> {
 
 proptest! {
     #[test]
-    fn a_record_is_read_as_it_was_written(record in record()) {
+    fn record_round_trips_through_encode_and_decode(record in record()) {
         let (key, value) = record.encode();
         prop_assert_eq!(Record::decode(&key, value.as_deref()), Ok(record));
     }
 
     #[test]
-    fn no_bytes_are_too_strange(version in 0_i16..18, key in proptest::collection::vec(any::<u8>(), 0..60), value in proptest::collection::vec(any::<u8>(), 0..90)) {
+    fn decode_never_panics_on_arbitrary_bytes(version in 0_i16..18, key in proptest::collection::vec(any::<u8>(), 0..60), value in proptest::collection::vec(any::<u8>(), 0..90)) {
         let mut bytes = version.to_be_bytes().to_vec();
         bytes.extend(&key);
         let _ = Record::decode(&bytes, Some(&value));
     }
 
     #[test]
-    fn what_is_cut_short_is_refused(record in record(), cut in 1_usize..40) {
+    fn truncated_value_never_decodes_to_original_record(record in record(), cut in 1_usize..40) {
         let (key, value) = record.encode();
         if let Some(value) = value.filter(|value| value.len() > 4) {
             let end = value.len().saturating_sub(cut).max(3);

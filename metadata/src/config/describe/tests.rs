@@ -1,7 +1,7 @@
 //! Claims about settings as they are told.
 
 use super::*;
-use crate::image::tests::Story;
+use crate::image::tests::Fixture;
 use crate::record::{ConfigResource, Record};
 
 fn set(resource: ConfigResource, name: &str, value: &str) -> Record {
@@ -9,14 +9,14 @@ fn set(resource: ConfigResource, name: &str, value: &str) -> Record {
 }
 
 #[test]
-fn every_public_topic_key_is_told_with_its_source() {
-    let image = Story::default().record(set(ConfigResource::Topic("orders".into()), "retention.ms", "1000")).0;
-    let told = topic(&image, &Properties::new().with("log.segment.bytes", "65536").expect("a good value"), "orders");
-    assert_eq!(told.len(), 34, "all but internal.segment.bytes, which nobody gave");
-    let lines = told
+fn topic_description_lists_every_public_key_with_source() {
+    let image = Fixture::default().record(set(ConfigResource::Topic("orders".into()), "retention.ms", "1000")).0;
+    let configs = topic(&image, &Properties::new().with("log.segment.bytes", "65536").expect("a good value"), "orders");
+    assert_eq!(configs.len(), 34, "all but internal.segment.bytes, which nobody gave");
+    let lines = configs
         .iter()
-        .filter(|setting| setting.source != ConfigSource::Default)
-        .map(|setting| format!("{} {:?} {:?} {:?}", setting.name, setting.value, setting.source, setting.synonyms));
+        .filter(|config| config.source != ConfigSource::Default)
+        .map(|config| format!("{} {:?} {:?} {:?}", config.name, config.value, config.source, config.synonyms));
     insta::assert_snapshot!(lines.collect::<Vec<_>>().join("\n"), @r#"
     retention.ms Some("1000") DynamicTopic [DescribedSynonym { name: "retention.ms", value: Some("1000"), source: DynamicTopic }, DescribedSynonym { name: "log.retention.hours", value: Some("168"), source: Default }]
     segment.bytes Some("65536") StaticBroker [DescribedSynonym { name: "log.segment.bytes", value: Some("65536"), source: StaticBroker }, DescribedSynonym { name: "log.segment.bytes", value: Some("1073741824"), source: Default }]
@@ -24,10 +24,10 @@ fn every_public_topic_key_is_told_with_its_source() {
 }
 
 #[test]
-fn a_broker_tells_all_its_settings_and_keeps_its_secrets() {
+fn broker_description_lists_configs_and_hides_sensitive_values() {
     let properties = Properties::new().with("ssl.key.password", "secret").expect("a good value");
-    let told = broker(&Image::default(), &properties, Some(BrokerId(1)));
-    let find = |name: &str| told.iter().find(|setting| setting.name == name).expect("every public key is told");
+    let configs = broker(&Image::default(), &properties, Some(BrokerId(1)));
+    let find = |name: &str| configs.iter().find(|config| config.name == name).expect("every public key is told");
     assert_eq!((find("ssl.key.password").sensitive, find("ssl.key.password").value.clone()), (true, None));
     assert_eq!(find("ssl.key.password").source, ConfigSource::StaticBroker);
     assert!(find("log.retention.hours").read_only);
@@ -36,26 +36,26 @@ fn a_broker_tells_all_its_settings_and_keeps_its_secrets() {
 }
 
 #[test]
-fn all_brokers_tell_only_what_was_set_for_all() {
-    let image = Story::default()
+fn cluster_default_description_lists_only_cluster_wide_overrides() {
+    let image = Fixture::default()
         .record(set(ConfigResource::Broker(None), "log.retention.ms", "5"))
         .record(set(ConfigResource::Broker(Some(BrokerId(1))), "log.retention.ms", "6"))
         .0;
-    let told = broker(&image, &Properties::new(), None);
-    let values: Vec<_> = told.iter().map(|setting| (setting.name, setting.value.as_deref())).collect();
+    let configs = broker(&image, &Properties::new(), None);
+    let values: Vec<_> = configs.iter().map(|config| (config.name, config.value.as_deref())).collect();
     assert_eq!(values, [("log.retention.ms", Some("5"))]);
 }
 
 #[test]
-fn a_setting_that_may_be_given_in_hours_tells_both() {
+fn broker_description_lists_synonyms_in_other_time_units() {
     let properties = Properties::new().with("log.retention.ms", "1000").expect("a good value");
-    let told = broker(&Image::default(), &properties, Some(BrokerId(1)));
+    let configs = broker(&Image::default(), &properties, Some(BrokerId(1)));
     let line = |name: &str| {
-        let setting = told.iter().find(|setting| setting.name == name).expect("every public key is told");
+        let config = configs.iter().find(|config| config.name == name).expect("every public key is told");
         let synonyms =
-            setting.synonyms.iter().map(|one| format!("{}={}", one.name, one.value.as_deref().unwrap_or("-")));
+            config.synonyms.iter().map(|one| format!("{}={}", one.name, one.value.as_deref().unwrap_or("-")));
         let synonyms: Vec<String> = synonyms.collect();
-        format!("{name} {:?} {:?} [{}]", setting.value, setting.source, synonyms.join(" "))
+        format!("{name} {:?} {:?} [{}]", config.value, config.source, synonyms.join(" "))
     };
     let lines = ["log.retention.ms", "log.retention.minutes", "log.retention.hours", "log.roll.ms"].map(line);
     insta::assert_snapshot!(lines.join("\n"), @r#"
@@ -67,43 +67,43 @@ fn a_setting_that_may_be_given_in_hours_tells_both() {
 }
 
 #[test]
-fn every_setting_says_what_it_is() {
-    let told = broker(&Image::default(), &Properties::new(), Some(BrokerId(1)));
-    assert!(told.len() > 300 && told.iter().all(|setting| setting.documentation.is_some()));
-    assert!(told.iter().all(|setting| !setting.name.ends_with("throttled.rate")), "told only where it was given");
+fn broker_description_documents_every_config() {
+    let configs = broker(&Image::default(), &Properties::new(), Some(BrokerId(1)));
+    assert!(configs.len() > 300 && configs.iter().all(|config| config.documentation.is_some()));
+    assert!(configs.iter().all(|config| !config.name.ends_with("throttled.rate")), "told only where it was given");
 }
 
 /// One setting: its value, then each synonym with the number of its source.
-fn with_synonyms(settings: &[Described], name: &str) -> String {
-    let setting = settings.iter().find(|setting| setting.name == name).expect("a known key");
+fn with_synonyms(configs: &[DescribedConfig], name: &str) -> String {
+    let config = configs.iter().find(|config| config.name == name).expect("a known key");
     let synonym = |synonym: &DescribedSynonym| {
         format!(" {}:{}={}", synonym.source.code(), synonym.name, synonym.value.as_deref().unwrap_or("null"))
     };
-    let synonyms: String = setting.synonyms.iter().map(synonym).collect();
-    format!("{}:{}{synonyms}", setting.source.code(), setting.value.as_deref().unwrap_or("null"))
+    let synonyms: String = config.synonyms.iter().map(synonym).collect();
+    format!("{}:{}{synonyms}", config.source.code(), config.value.as_deref().unwrap_or("null"))
 }
 
 #[test]
-fn group_setting_falls_back_to_the_broker_key_when_it_is_not_set() {
+fn group_config_falls_back_to_broker_key_when_unset() {
     let image =
-        Story::default().record(set(ConfigResource::Group("g".into()), "consumer.session.timeout.ms", "50000")).0;
+        Fixture::default().record(set(ConfigResource::Group("g".into()), "consumer.session.timeout.ms", "50000")).0;
     let properties = Properties::new().with("group.consumer.heartbeat.interval.ms", "6000").expect("a good value");
-    let settings = group(&image, &properties, "g");
+    let configs = group(&image, &properties, "g");
     assert_eq!(
-        with_synonyms(&settings, "consumer.session.timeout.ms"),
+        with_synonyms(&configs, "consumer.session.timeout.ms"),
         "8:50000 8:consumer.session.timeout.ms=50000 5:group.consumer.session.timeout.ms=45000"
     );
     assert_eq!(
-        with_synonyms(&settings, "consumer.heartbeat.interval.ms"),
+        with_synonyms(&configs, "consumer.heartbeat.interval.ms"),
         "4:6000 4:group.consumer.heartbeat.interval.ms=6000 5:group.consumer.heartbeat.interval.ms=5000"
     );
-    assert_eq!(with_synonyms(&settings, "share.auto.offset.reset"), "5:latest 5:share.auto.offset.reset=latest");
+    assert_eq!(with_synonyms(&configs, "share.auto.offset.reset"), "5:latest 5:share.auto.offset.reset=latest");
 }
 
 #[test]
-fn client_metrics_setting_has_a_synonym_only_when_it_is_set() {
-    let image = Story::default().record(set(ConfigResource::ClientMetrics("m".into()), "metrics", "*")).0;
-    let settings = client_metrics(&image, "m");
-    assert_eq!(with_synonyms(&settings, "metrics"), "7:* 7:metrics=*");
-    assert_eq!(with_synonyms(&settings, "interval.ms"), "5:300000");
+fn client_metrics_config_has_synonym_only_when_set() {
+    let image = Fixture::default().record(set(ConfigResource::ClientMetrics("m".into()), "metrics", "*")).0;
+    let configs = client_metrics(&image, "m");
+    assert_eq!(with_synonyms(&configs, "metrics"), "7:* 7:metrics=*");
+    assert_eq!(with_synonyms(&configs, "interval.ms"), "5:300000");
 }

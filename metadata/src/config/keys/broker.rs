@@ -5,7 +5,7 @@
 //! `ReplicationConfigs`, `GroupCoordinatorConfig`, `TransactionLogConfig`), or what the sentence says. Kafka's further limits on new
 //! values are in `config::limits`.
 
-use super::{COMPRESSION, Check::*, Key, Kind::*, TIMESTAMP, Treatment, keys};
+use super::{COMPRESSION, ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, TIMESTAMP, keys};
 
 keys! { KEYS
     public honoured "advertised.listeners", Text, None, Any,

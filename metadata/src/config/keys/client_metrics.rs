@@ -1,6 +1,6 @@
 //! Pure. The keys of a client metrics subscription (`ClientMetricsConfigs`, KIP-714). Brokers store them and collect no metrics.
 
-use super::{Check::*, Key, Kind::*, Treatment, keys};
+use super::{ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, keys};
 
 keys! { KEYS
     public ignored "interval.ms", Int, Some("300000"), Any, "";

@@ -1,6 +1,6 @@
 //! Pure. Group keys of Kafka 4.3.1 (`GroupConfig`; KIP-848 and later).
 
-use super::{Check::*, Key, Kind::*, Treatment, keys};
+use super::{ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, keys};
 
 keys! { KEYS
     public ignored "consumer.assignment.interval.ms", Int, Some("1000"), AtLeast(0), "";

@@ -1,6 +1,6 @@
 //! Pure. Broker keys that Kafka 4.1.0 knows and that have no effect here: a file that names them still works.
 
-use super::{Check::*, Key, Kind::*, Treatment, keys};
+use super::{ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, keys};
 
 keys! { KEYS
     public ignored "add.partitions.to.txn.retry.backoff.max.ms", Int, Some("100"), Any, "";

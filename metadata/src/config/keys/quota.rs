@@ -2,7 +2,7 @@
 //!
 //! `kafka-reassign-partitions --throttle` sets them. Internal here: they are told of only where they were given.
 
-use super::{Check::*, Key, Kind::*, Treatment, keys};
+use super::{ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, keys};
 
 keys! { KEYS
     internal honoured "follower.replication.throttled.rate", Long, Some("9223372036854775807"), AtLeast(0),

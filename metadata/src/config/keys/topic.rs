@@ -3,7 +3,7 @@
 //! Names, kinds and defaults are those of Kafka's `LogConfig`; the stand-ins, in order, those of
 //! `ServerTopicConfigSynonyms`.
 
-use super::{COMPRESSION, Check::*, Key, Kind::*, TIMESTAMP, Treatment, keys};
+use super::{COMPRESSION, ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, TIMESTAMP, keys};
 
 keys! { KEYS
     public honoured "cleanup.policy", List, Some("delete"), EachOf(&["compact", "delete"]),
@@ -76,7 +76,7 @@ keys! { KEYS
 
 /// How the value of a stand-in becomes the value of the topic key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Conversion {
+pub enum UnitConversion {
     /// As it is.
     Same,
     /// From minutes to milliseconds; a negative number stays.
@@ -87,27 +87,27 @@ pub enum Conversion {
 
 /// A broker key that stands in for a topic key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Synonym {
+pub struct ConfigSynonym {
     /// The broker key.
     pub name: &'static str,
     /// How its value is read.
-    pub conversion: Conversion,
+    pub conversion: UnitConversion,
 }
 
-const fn same(name: &'static str) -> Synonym {
-    Synonym { name, conversion: Conversion::Same }
+const fn same(name: &'static str) -> ConfigSynonym {
+    ConfigSynonym { name, conversion: UnitConversion::Same }
 }
 
-const fn minutes(name: &'static str) -> Synonym {
-    Synonym { name, conversion: Conversion::Minutes }
+const fn minutes(name: &'static str) -> ConfigSynonym {
+    ConfigSynonym { name, conversion: UnitConversion::Minutes }
 }
 
-const fn hours(name: &'static str) -> Synonym {
-    Synonym { name, conversion: Conversion::Hours }
+const fn hours(name: &'static str) -> ConfigSynonym {
+    ConfigSynonym { name, conversion: UnitConversion::Hours }
 }
 
 /// For each topic key, the broker keys that stand in for it, the first that is given winning.
-const SYNONYMS: &[(&str, &[Synonym])] = &[
+const SYNONYMS: &[(&str, &[ConfigSynonym])] = &[
     ("cleanup.policy", &[same("log.cleanup.policy")]),
     ("compression.gzip.level", &[same("compression.gzip.level")]),
     ("compression.lz4.level", &[same("compression.lz4.level")]),
@@ -140,15 +140,16 @@ const SYNONYMS: &[(&str, &[Synonym])] = &[
 ];
 
 /// The broker keys that stand in for a topic key, in order; none for a key that only topics have.
-pub fn synonyms(topic_key: &str) -> &'static [Synonym] {
+pub fn synonyms(topic_key: &str) -> &'static [ConfigSynonym] {
     SYNONYMS.iter().find(|(name, _)| *name == topic_key).map_or(&[], |(_, synonyms)| synonyms)
 }
 
 /// The broker keys that give the same setting in other units, the strongest first and this one among them
 /// (`DynamicBrokerConfig.brokerConfigSynonyms`).
-pub fn alternatives(broker_key: &'static str) -> Vec<&'static str> {
-    let of = |synonyms: &[Synonym]| synonyms.len() > 1 && synonyms.iter().any(|synonym| synonym.name == broker_key);
-    match SYNONYMS.iter().find(|(_, synonyms)| of(synonyms)) {
+pub fn broker_key_synonyms(broker_key: &'static str) -> Vec<&'static str> {
+    let contains_key =
+        |synonyms: &[ConfigSynonym]| synonyms.len() > 1 && synonyms.iter().any(|synonym| synonym.name == broker_key);
+    match SYNONYMS.iter().find(|(_, synonyms)| contains_key(synonyms)) {
         // The scheduler's interval only stands in for the other one.
         Some((_, synonyms)) if broker_key != "log.flush.scheduler.interval.ms" => {
             synonyms.iter().map(|synonym| synonym.name).collect()
@@ -158,7 +159,7 @@ pub fn alternatives(broker_key: &'static str) -> Vec<&'static str> {
 }
 
 /// The topic keys that a broker key stands in for.
-pub fn stands_in_for(broker_key: &str) -> impl Iterator<Item = &'static str> {
-    let of = move |synonyms: &[Synonym]| synonyms.iter().any(|synonym| synonym.name == broker_key);
-    SYNONYMS.iter().filter(move |(_, synonyms)| of(synonyms)).map(|(name, _)| *name)
+pub fn topic_keys_for(broker_key: &str) -> impl Iterator<Item = &'static str> {
+    let contains_key = move |synonyms: &[ConfigSynonym]| synonyms.iter().any(|synonym| synonym.name == broker_key);
+    SYNONYMS.iter().filter(move |(_, synonyms)| contains_key(synonyms)).map(|(name, _)| *name)
 }

@@ -3,17 +3,17 @@
 use super::*;
 
 /// Reads `key=value` pairs that are separated by spaces.
-fn settings(text: &str) -> BTreeMap<String, String> {
+fn configs(text: &str) -> BTreeMap<String, String> {
     let pairs = text.split_whitespace().map(|pair| pair.split_once('=').expect("key=value"));
     pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
 fn properties(text: &str) -> Properties {
-    settings(text).iter().fold(Properties::new(), |all, (name, value)| all.with(name, value).expect("a usable value"))
+    configs(text).iter().fold(Properties::new(), |all, (name, value)| all.with(name, value).expect("a usable value"))
 }
 
 /// Static settings that Kafka refuses, each with a part of the error message.
-const REFUSED: &[(&str, &str)] = &[
+const REJECTED: &[(&str, &str)] = &[
     ("log.segment.bytes=1048575", "log.segment.bytes: Value must be at least 1048576"),
     ("offsets.topic.segment.bytes=4096", "offsets.topic.segment.bytes: Value must be at least 1048576"),
     ("log.cleaner.threads=0", "log.cleaner.threads: Value must be at least 1"),
@@ -42,16 +42,16 @@ const REFUSED: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn static_check_refuses_settings_when_kafka_does() {
-    for (given, expected) in REFUSED {
-        let error = check_static(&properties(given)).expect_err(given).to_string();
-        assert!(error.contains(expected) && !error.contains('\n'), "{given}: {error}");
+fn static_check_rejects_configs_that_kafka_rejects() {
+    for (config, expected) in REJECTED {
+        let error = check_static(&properties(config)).expect_err(config).to_string();
+        assert!(error.contains(expected) && !error.contains('\n'), "{config}: {error}");
     }
 }
 
 #[test]
-fn static_check_accepts_settings_when_kafka_does() {
-    for given in [
+fn static_check_accepts_configs_that_kafka_accepts() {
+    for config in [
         "",
         "log.segment.bytes=1048576",
         "segment.bytes=1",
@@ -64,28 +64,28 @@ fn static_check_accepts_settings_when_kafka_does() {
         "max.connections.per.ip=1",
         "connections.max.idle.ms=-1",
     ] {
-        assert_eq!(check_static(&properties(given)), Ok(()), "{given}");
+        assert_eq!(check_static(&properties(config)), Ok(()), "{config}");
     }
 }
 
 #[test]
 fn checks_accept_everything_when_limits_are_relaxed() {
     let relaxed = "gregor.config.limits=relaxed";
-    for (given, _) in REFUSED {
-        assert_eq!(check_static(&properties(&format!("{relaxed} {given}"))), Ok(()), "{given}");
+    for (config, _) in REJECTED {
+        assert_eq!(check_static(&properties(&format!("{relaxed} {config}"))), Ok(()), "{config}");
     }
     let (controller, none) = (properties(relaxed), BTreeMap::new());
-    assert_eq!(check_topic_change(&controller, &none, &settings("segment.bytes=1024")), Ok(()));
-    assert_eq!(check_broker_change(&controller, &none, &settings("log.segment.bytes=1024")), Ok(()));
+    assert_eq!(check_topic_change(&controller, &none, &configs("segment.bytes=1024")), Ok(()));
+    assert_eq!(check_broker_change(&controller, &none, &configs("log.segment.bytes=1024")), Ok(()));
 }
 
 #[test]
-fn change_checks_ignore_a_violation_when_it_is_already_stored() {
+fn change_checks_ignore_violation_when_already_stored() {
     let controller = Properties::new();
-    let topic = |after: &str| check_topic_change(&controller, &settings("segment.bytes=1024"), &settings(after));
+    let topic = |after: &str| check_topic_change(&controller, &configs("segment.bytes=1024"), &configs(after));
     assert_eq!(topic("segment.bytes=1024 retention.ms=0"), Ok(()));
     assert!(topic("segment.bytes=2048").is_err());
-    let broker = |after: &str| check_broker_change(&controller, &settings("log.segment.bytes=1024"), &settings(after));
+    let broker = |after: &str| check_broker_change(&controller, &configs("log.segment.bytes=1024"), &configs(after));
     assert_eq!(broker("log.segment.bytes=1024 log.retention.ms=1"), Ok(()));
     assert!(broker("log.segment.bytes=1024 log.retention.ms=0").is_err());
     assert!(broker("log.segment.bytes=2048").is_err());

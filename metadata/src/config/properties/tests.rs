@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_key_that_nobody_set_has_its_default() {
+fn getters_return_default_when_key_is_unset() {
     let properties = Properties::new();
     assert_eq!(properties.int("num.partitions"), 1);
     assert_eq!(properties.unsigned("broker.session.timeout.ms"), 3000);
@@ -14,36 +14,36 @@ fn a_key_that_nobody_set_has_its_default() {
 }
 
 #[test]
-fn the_stronger_origin_wins_whatever_the_order() {
+fn higher_precedence_origin_wins_regardless_of_order() {
     let mut properties = Properties::new();
-    properties.set("num.partitions", "3", Origin::CommandLine).expect("a good value");
-    properties.set("num.partitions", "2", Origin::File).expect("a good value");
+    properties.set("num.partitions", "3", PropertyOrigin::CommandLine).expect("a good value");
+    properties.set("num.partitions", "2", PropertyOrigin::File).expect("a good value");
     assert_eq!(properties.int("num.partitions"), 3);
-    properties.set("num.partitions", "4", Origin::CommandLine).expect("a good value");
+    properties.set("num.partitions", "4", PropertyOrigin::CommandLine).expect("a good value");
     assert_eq!(properties.int("num.partitions"), 4);
 }
 
 #[test]
-fn a_bad_value_is_refused_and_changes_nothing() {
+fn set_rejects_invalid_value_without_changing_state() {
     let mut properties = Properties::new();
-    let error = properties.set("num.partitions", "0", Origin::File).expect_err("at least one");
+    let error = properties.set("num.partitions", "0", PropertyOrigin::File).expect_err("at least one");
     insta::assert_snapshot!(error, @"Invalid value 0 for configuration num.partitions: Value must be at least 1");
     assert_eq!(properties, Properties::new());
 }
 
 #[test]
-fn a_key_of_the_past_says_what_to_do() {
+fn set_rejects_removed_key_with_migration_advice() {
     let mut properties = Properties::new();
-    let error = properties.set("zookeeper.connect", "localhost:2181", Origin::File).expect_err("gone");
+    let error = properties.set("zookeeper.connect", "localhost:2181", PropertyOrigin::File).expect_err("gone");
     insta::assert_snapshot!(error, @"zookeeper.connect is no longer a setting: there is no ZooKeeper; delete it, and name the controllers in controller.quorum.voters");
 }
 
 #[test]
-fn an_unknown_key_is_taken_and_listed() {
+fn unknown_key_is_accepted_and_reported() {
     let mut properties = Properties::new();
     for name in ["jmx.port", "num.partiton", "super.users", "listener.name.internal.ssl.client.auth", "num.io.threads"]
     {
-        properties.set(name, "8", Origin::Environment).expect("never fatal");
+        properties.set(name, "8", PropertyOrigin::Environment).expect("never fatal");
     }
     let unknown = properties.unknown().into_iter().map(|key| (key.name, key.suggestion)).collect::<Vec<_>>();
     assert_eq!(unknown, [("jmx.port".into(), None), ("num.partiton".into(), Some("num.partitions"))]);
@@ -51,25 +51,25 @@ fn an_unknown_key_is_taken_and_listed() {
 }
 
 #[test]
-fn the_node_id_has_an_older_name() {
+fn node_id_falls_back_to_broker_id() {
     let old = Properties::new().with("broker.id", "4").expect("a good value");
     assert_eq!(old.node_id(), Some(BrokerId(4)));
     assert_eq!(old.with("node.id", "5").expect("a good value").node_id(), Some(BrokerId(5)));
 }
 
 #[test]
-fn message_names_the_variable_when_its_value_takes_effect() {
+fn message_names_variable_when_its_value_takes_effect() {
     let mut properties = Properties::new();
     properties.set_from_variable("log.dirs", "/a", "KAFKA_Log_Dirs").expect("a good value");
     properties.set_from_variable("node.id", "1", "KAFKA_NODE_ID").expect("a good value");
-    properties.set("node.id", "2", Origin::CommandLine).expect("a good value");
+    properties.set("node.id", "2", PropertyOrigin::CommandLine).expect("a good value");
     let named = properties.name_variables("node.id and 'log.dirs': change log.dirs.");
     assert_eq!(named, "KAFKA_Log_Dirs in the environment: node.id and 'log.dirs': change log.dirs.");
     assert_eq!(properties.name_variables("log.dir is wrong"), "log.dir is wrong");
 }
 
 #[test]
-fn set_accepts_a_value_when_spaces_follow_it() {
+fn set_trims_trailing_whitespace() {
     let properties = Properties::new().with("compression.type", "gzip ").expect("Kafka trims values");
     assert_eq!(properties.text("compression.type"), Some("gzip"));
 }

@@ -1,15 +1,15 @@
 //! Claims about the settings of a topic.
 
 use super::*;
-use crate::image::tests::Story;
+use crate::image::tests::Fixture;
 use crate::record::{ConfigResource, Record};
 
-fn settings(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
+fn configs(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
     pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
 #[test]
-fn a_topic_that_says_nothing_has_kafkas_defaults() {
+fn topic_has_kafka_defaults_without_overrides() {
     insta::assert_debug_snapshot!(TopicConfig::resolve(&Image::default(), &Properties::new(), "orders"), @"
     TopicConfig {
         cleanup_policy: CleanupPolicy {
@@ -55,13 +55,13 @@ fn a_topic_that_says_nothing_has_kafkas_defaults() {
 }
 
 #[test]
-fn what_a_topic_says_holds() {
+fn topic_overrides_take_effect() {
     let set = |name: &str, value: &str| Record::Config {
         resource: ConfigResource::Topic("orders".into()),
         name: name.into(),
         value: Some(value.into()),
     };
-    let image = Story::default()
+    let image = Fixture::default()
         .record(set("retention.ms", "-1"))
         .record(set("retention.bytes", "1000"))
         .record(set("cleanup.policy", "compact,delete"))
@@ -78,7 +78,7 @@ fn what_a_topic_says_holds() {
 }
 
 #[test]
-fn throttled_replicas_are_pairs_or_all() {
+fn throttled_replicas_parse_as_pairs_or_wildcard() {
     let named = |text: &str| {
         let replicas = throttled_replicas(text);
         [(0, 1), (1, 2), (1, 1)]
@@ -91,27 +91,27 @@ fn throttled_replicas_are_pairs_or_all() {
 }
 
 #[test]
-fn settings_that_a_topic_cannot_have_are_refused() {
-    let refusal = |pairs: &[(&str, &str)]| validate(&settings(pairs)).expect_err("refused").to_string();
-    let refusals = [
-        refusal(&[("retention.msec", "1")]),
-        refusal(&[("retention.ms", "one")]),
-        refusal(&[("min.compaction.lag.ms", "10"), ("max.compaction.lag.ms", "5")]),
-        refusal(&[("remote.storage.enable", "true")]),
+fn validation_rejects_invalid_topic_configs() {
+    let error = |pairs: &[(&str, &str)]| validate(&configs(pairs)).expect_err("refused").to_string();
+    let errors = [
+        error(&[("retention.msec", "1")]),
+        error(&[("retention.ms", "one")]),
+        error(&[("min.compaction.lag.ms", "10"), ("max.compaction.lag.ms", "5")]),
+        error(&[("remote.storage.enable", "true")]),
     ];
-    insta::assert_snapshot!(refusals.join("\n"), @"
+    insta::assert_snapshot!(errors.join("\n"), @"
     Unknown topic config name: retention.msec (did you mean retention.ms?)
     Invalid value one for configuration retention.ms: Not a number of type LONG
     conflict topic config setting min.compaction.lag.ms (10) > max.compaction.lag.ms (5)
     Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.
     ");
-    assert_eq!(validate(&settings(&[("retention.ms", "1"), ("remote.storage.enable", "false")])), Ok(()));
+    assert_eq!(validate(&configs(&[("retention.ms", "1"), ("remote.storage.enable", "false")])), Ok(()));
 }
 
 #[test]
-fn stored_segment_size_takes_effect_when_it_is_below_kafkas_minimum() {
+fn stored_segment_size_takes_effect_when_below_kafka_minimum() {
     let resource = ConfigResource::Topic("orders".into());
     let record = Record::Config { resource, name: "segment.bytes".into(), value: Some("1024".into()) };
-    let image = Story::default().record(record).0;
+    let image = Fixture::default().record(record).0;
     assert_eq!(TopicConfig::resolve(&image, &Properties::new(), "orders").segment_bytes, 1024);
 }

@@ -2,27 +2,27 @@
 
 use super::*;
 
-fn topic_key(name: &str) -> &'static Key {
-    keys::find(Scope::Topic, name).expect("a topic key")
+fn topic_key(name: &str) -> &'static ConfigKey {
+    keys::find(ConfigScope::Topic, name).expect("a topic key")
 }
 
-fn refusal(name: &str, value: &str) -> String {
+fn rejection(name: &str, value: &str) -> String {
     topic_key(name).check(value).expect_err("not a value for it").to_string()
 }
 
 #[test]
-fn a_bad_value_is_refused_in_kafkas_words_and_names_its_key() {
-    let refusals = [
-        refusal("retention.ms", "soon"),
-        refusal("retention.ms", "-2"),
-        refusal("max.message.bytes", "3000000000"),
-        refusal("preallocate", "maybe"),
-        refusal("compression.type", "brotli"),
-        refusal("cleanup.policy", "delete,burn"),
-        refusal("min.cleanable.dirty.ratio", "1.5"),
-        refusal("compression.lz4.level", "18"),
+fn check_rejects_invalid_value_with_kafka_error_message() {
+    let rejections = [
+        rejection("retention.ms", "soon"),
+        rejection("retention.ms", "-2"),
+        rejection("max.message.bytes", "3000000000"),
+        rejection("preallocate", "maybe"),
+        rejection("compression.type", "brotli"),
+        rejection("cleanup.policy", "delete,burn"),
+        rejection("min.cleanable.dirty.ratio", "1.5"),
+        rejection("compression.lz4.level", "18"),
     ];
-    insta::assert_snapshot!(refusals.join("\n"), @"
+    insta::assert_snapshot!(rejections.join("\n"), @"
     Invalid value soon for configuration retention.ms: Not a number of type LONG
     Invalid value -2 for configuration retention.ms: Value must be at least -1
     Invalid value 3000000000 for configuration max.message.bytes: Not a number of type INT
@@ -35,7 +35,7 @@ fn a_bad_value_is_refused_in_kafkas_words_and_names_its_key() {
 }
 
 #[test]
-fn values_that_kafka_takes_are_taken() {
+fn check_accepts_values_that_kafka_accepts() {
     for (name, value) in [
         ("retention.ms", "-1"),
         ("preallocate", "TRUE"),
@@ -54,8 +54,8 @@ fn values_that_kafka_takes_are_taken() {
 }
 
 #[test]
-fn a_policy_is_one_of_four_in_whichever_case() {
-    let key = keys::find(Scope::Broker, "group.consumer.migration.policy").expect("a broker key");
+fn migration_policy_accepts_four_values_ignoring_case() {
+    let key = keys::find(ConfigScope::Broker, "group.consumer.migration.policy").expect("a broker key");
     for value in ["bidirectional", "Upgrade", "DOWNGRADE", "disabled"] {
         assert_eq!(key.check(value), Ok(()), "{value}");
     }
@@ -64,16 +64,19 @@ fn a_policy_is_one_of_four_in_whichever_case() {
 }
 
 #[test]
-fn a_password_is_never_repeated() {
-    let key = Key { check: Check::OneOf(&["right"]), ..*keys::find(Scope::Broker, "ssl.key.password").expect("a key") };
+fn config_error_hides_password() {
+    let key = ConfigKey {
+        check: ConfigValidator::OneOf(&["right"]),
+        ..*keys::find(ConfigScope::Broker, "ssl.key.password").expect("a key")
+    };
     let error = key.check("secret").expect_err("not the right one");
     assert!(!error.to_string().contains("secret"), "{error}");
 }
 
 #[test]
-fn an_unknown_key_is_told_what_was_probably_meant() {
-    let error = known(Scope::Topic, "retention.mss").expect_err("no such key");
+fn unknown_key_error_suggests_similar_key() {
+    let error = lookup_key(ConfigScope::Topic, "retention.mss").expect_err("no such key");
     insta::assert_snapshot!(error, @"Unknown topic config name: retention.mss (did you mean retention.ms?)");
-    let error = known(Scope::Topic, "colour").expect_err("no such key");
+    let error = lookup_key(ConfigScope::Topic, "colour").expect_err("no such key");
     insta::assert_snapshot!(error, @"Unknown topic config name: colour");
 }

@@ -2,7 +2,7 @@
 //!
 //! Source: the message definitions of Apache Kafka 4.1, `clients/src/main/resources/common/message/*.json`.
 
-use super::{Field, Kind, Schema, array, bool, int8, int16, int32, string, structs, uuid};
+use super::{Field, FieldType, Schema, array, bool, int8, int16, int32, string, structs, uuid};
 
 /// CreateTopicsRequest, versions 2 to 7.
 pub const CREATE_TOPICS_REQUEST: Schema = Schema {
@@ -14,7 +14,7 @@ pub const CREATE_TOPICS_REQUEST: Schema = Schema {
                 string("name"),
                 int32("num_partitions"),
                 int16("replication_factor"),
-                structs("assignments", &[int32("partition_index"), array("broker_ids", &Kind::Int32)]),
+                structs("assignments", &[int32("partition_index"), array("broker_ids", &FieldType::Int32)]),
                 structs("configs", &[string("name"), string("value").nullable()]),
             ],
         ),
@@ -60,7 +60,7 @@ pub const DELETE_TOPICS_REQUEST: Schema = Schema {
     flexible_since: 4,
     fields: &[
         structs("topics", &[string("name").nullable(), uuid("topic_id")]).since(6),
-        array("topic_names", &Kind::String).until(5),
+        array("topic_names", &FieldType::String).until(5),
         int32("timeout_ms"),
     ],
 };
@@ -135,7 +135,11 @@ pub const DESCRIBE_CONFIGS_REQUEST: Schema = Schema {
     fields: &[
         structs(
             "resources",
-            &[int8("resource_type"), string("resource_name"), array("configuration_keys", &Kind::String).nullable()],
+            &[
+                int8("resource_type"),
+                string("resource_name"),
+                array("configuration_keys", &FieldType::String).nullable(),
+            ],
         ),
         bool("include_synonyms"),
         bool("include_documentation").since(3),
@@ -174,7 +178,7 @@ pub const DESCRIBE_CONFIGS_RESPONSE: Schema = Schema {
 
 /// ListConfigResourcesRequest, versions 0 to 1.
 pub const LIST_CONFIG_RESOURCES_REQUEST: Schema =
-    Schema { flexible_since: 0, fields: &[array("resource_types", &Kind::Int8).since(1)] };
+    Schema { flexible_since: 0, fields: &[array("resource_types", &FieldType::Int8).since(1)] };
 
 /// ListConfigResourcesResponse, versions 0 to 1.
 pub const LIST_CONFIG_RESOURCES_RESPONSE: Schema = Schema {

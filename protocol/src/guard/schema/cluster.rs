@@ -2,7 +2,7 @@
 //!
 //! Source: the message definitions of Apache Kafka 4.1, `clients/src/main/resources/common/message/*.json`.
 
-use super::{Kind, Schema, array, bool, int8, int16, int32, int64, one, string, structs, uuid};
+use super::{FieldType, Schema, array, bool, int8, int16, int32, int64, nested, string, structs, uuid};
 
 /// MetadataRequest, versions 0 to 13.
 pub const METADATA_REQUEST: Schema = Schema {
@@ -37,9 +37,9 @@ pub const METADATA_RESPONSE: Schema = Schema {
                         int32("partition_index"),
                         int32("leader_id"),
                         int32("leader_epoch").since(7),
-                        array("replica_nodes", &Kind::Int32),
-                        array("isr_nodes", &Kind::Int32),
-                        array("offline_replicas", &Kind::Int32).since(5),
+                        array("replica_nodes", &FieldType::Int32),
+                        array("isr_nodes", &FieldType::Int32),
+                        array("offline_replicas", &FieldType::Int32).since(5),
                     ],
                 ),
                 int32("topic_authorized_operations").since(8),
@@ -106,7 +106,7 @@ pub const DESCRIBE_TOPIC_PARTITIONS_REQUEST: Schema = Schema {
     fields: &[
         structs("topics", &[string("name")]),
         int32("response_partition_limit"),
-        one("cursor", &[string("topic_name"), int32("partition_index")]).nullable(),
+        nested("cursor", &[string("topic_name"), int32("partition_index")]).nullable(),
     ],
 };
 
@@ -129,16 +129,16 @@ pub const DESCRIBE_TOPIC_PARTITIONS_RESPONSE: Schema = Schema {
                         int32("partition_index"),
                         int32("leader_id"),
                         int32("leader_epoch"),
-                        array("replica_nodes", &Kind::Int32),
-                        array("isr_nodes", &Kind::Int32),
-                        array("eligible_leader_replicas", &Kind::Int32).nullable(),
-                        array("last_known_elr", &Kind::Int32).nullable(),
-                        array("offline_replicas", &Kind::Int32),
+                        array("replica_nodes", &FieldType::Int32),
+                        array("isr_nodes", &FieldType::Int32),
+                        array("eligible_leader_replicas", &FieldType::Int32).nullable(),
+                        array("last_known_elr", &FieldType::Int32).nullable(),
+                        array("offline_replicas", &FieldType::Int32),
                     ],
                 ),
                 int32("topic_authorized_operations"),
             ],
         ),
-        one("next_cursor", &[string("topic_name"), int32("partition_index")]).nullable(),
+        nested("next_cursor", &[string("topic_name"), int32("partition_index")]).nullable(),
     ],
 };

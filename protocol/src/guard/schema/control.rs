@@ -2,7 +2,7 @@
 //!
 //! Source: the message definitions of Apache Kafka 4.1, `clients/src/main/resources/common/message/*.json`.
 
-use super::{Kind, Schema, array, bool, bytes, int8, int16, int32, int64, string, structs, uint16, uuid};
+use super::{FieldType, Schema, array, bool, bytes, int8, int16, int32, int64, string, structs, uint16, uuid};
 
 /// AlterPartitionRequest, versions 2 to 3.
 pub const ALTER_PARTITION_REQUEST: Schema = Schema {
@@ -19,7 +19,7 @@ pub const ALTER_PARTITION_REQUEST: Schema = Schema {
                     &[
                         int32("partition_index"),
                         int32("leader_epoch"),
-                        array("new_isr", &Kind::Int32).until(2),
+                        array("new_isr", &FieldType::Int32).until(2),
                         structs("new_isr_with_epochs", &[int32("broker_id"), int64("broker_epoch")]).since(3),
                         int8("leader_recovery_state"),
                         int32("partition_epoch"),
@@ -47,7 +47,7 @@ pub const ALTER_PARTITION_RESPONSE: Schema = Schema {
                         int16("error_code"),
                         int32("leader_id"),
                         int32("leader_epoch"),
-                        array("isr", &Kind::Int32),
+                        array("isr", &FieldType::Int32),
                         int8("leader_recovery_state"),
                         int32("partition_epoch"),
                     ],
@@ -78,7 +78,7 @@ pub const BROKER_REGISTRATION_REQUEST: Schema = Schema {
         structs("features", &[string("name"), int16("min_supported_version"), int16("max_supported_version")]),
         string("rack").nullable(),
         bool("is_migrating_zk_broker").since(1),
-        array("log_dirs", &Kind::Uuid).since(2),
+        array("log_dirs", &FieldType::Uuid).since(2),
         int64("previous_broker_epoch").since(3),
     ],
 };
@@ -96,7 +96,7 @@ pub const BROKER_HEARTBEAT_REQUEST: Schema = Schema {
         int64("current_metadata_offset"),
         bool("want_fence"),
         bool("want_shut_down"),
-        array("offline_log_dirs", &Kind::Uuid).since(1).tagged(0),
+        array("offline_log_dirs", &FieldType::Uuid).since(1).tagged(0),
     ],
 };
 

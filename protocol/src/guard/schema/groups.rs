@@ -2,13 +2,17 @@
 //!
 //! Source: the message definitions of Apache Kafka 4.1, `clients/src/main/resources/common/message/*.json`.
 
-use super::{Field, Kind, NEVER, Schema};
-use super::{array, bool, bytes, int8, int16, int32, int64, one, string, structs, uuid};
+use super::{Field, FieldType, NEVER, Schema};
+use super::{array, bool, bytes, int8, int16, int32, int64, nested, string, structs, uuid};
 
 /// FindCoordinatorRequest, versions 0 to 6.
 pub const FIND_COORDINATOR_REQUEST: Schema = Schema {
     flexible_since: 3,
-    fields: &[string("key").until(3), int8("key_type").since(1), array("coordinator_keys", &Kind::String).since(4)],
+    fields: &[
+        string("key").until(3),
+        int8("key_type").since(1),
+        array("coordinator_keys", &FieldType::String).since(4),
+    ],
 };
 
 /// FindCoordinatorResponse, versions 0 to 6.
@@ -185,7 +189,7 @@ pub const OFFSET_FETCH_REQUEST: Schema = Schema {
     flexible_since: 6,
     fields: &[
         string("group_id").until(7),
-        structs("topics", &[string("name").until(7), array("partition_indexes", &Kind::Int32).until(7)])
+        structs("topics", &[string("name").until(7), array("partition_indexes", &FieldType::Int32).until(7)])
             .until(7)
             .nullable_since(2),
         structs(
@@ -194,7 +198,7 @@ pub const OFFSET_FETCH_REQUEST: Schema = Schema {
                 string("group_id").since(8),
                 string("member_id").since(9).nullable(),
                 int32("member_epoch").since(9),
-                structs("topics", &[string("name").since(8), array("partition_indexes", &Kind::Int32).since(8)])
+                structs("topics", &[string("name").since(8), array("partition_indexes", &FieldType::Int32).since(8)])
                     .since(8)
                     .nullable(),
             ],
@@ -260,7 +264,7 @@ pub const OFFSET_FETCH_RESPONSE: Schema = Schema {
 /// DescribeGroupsRequest, versions 0 to 6.
 pub const DESCRIBE_GROUPS_REQUEST: Schema = Schema {
     flexible_since: 5,
-    fields: &[array("groups", &Kind::String), bool("include_authorized_operations").since(3)],
+    fields: &[array("groups", &FieldType::String), bool("include_authorized_operations").since(3)],
 };
 
 /// DescribeGroupsResponse, versions 0 to 6.
@@ -297,7 +301,7 @@ pub const DESCRIBE_GROUPS_RESPONSE: Schema = Schema {
 /// ListGroupsRequest, versions 0 to 5.
 pub const LIST_GROUPS_REQUEST: Schema = Schema {
     flexible_since: 3,
-    fields: &[array("states_filter", &Kind::String).since(4), array("types_filter", &Kind::String).since(5)],
+    fields: &[array("states_filter", &FieldType::String).since(4), array("types_filter", &FieldType::String).since(5)],
 };
 
 /// ListGroupsResponse, versions 0 to 5.
@@ -319,7 +323,8 @@ pub const LIST_GROUPS_RESPONSE: Schema = Schema {
 };
 
 /// DeleteGroupsRequest, versions 0 to 2.
-pub const DELETE_GROUPS_REQUEST: Schema = Schema { flexible_since: 2, fields: &[array("groups_names", &Kind::String)] };
+pub const DELETE_GROUPS_REQUEST: Schema =
+    Schema { flexible_since: 2, fields: &[array("groups_names", &FieldType::String)] };
 
 /// DeleteGroupsResponse, versions 0 to 2.
 pub const DELETE_GROUPS_RESPONSE: Schema = Schema {
@@ -356,14 +361,14 @@ pub const CONSUMER_GROUP_HEARTBEAT_REQUEST: Schema = Schema {
         string("instance_id").nullable(),
         string("rack_id").nullable(),
         int32("rebalance_timeout_ms"),
-        array("subscribed_topic_names", &Kind::String).nullable(),
+        array("subscribed_topic_names", &FieldType::String).nullable(),
         string("subscribed_topic_regex").since(1).nullable(),
         string("server_assignor").nullable(),
         structs("topic_partitions", TOPIC_PARTITIONS).nullable(),
     ],
 };
 
-const TOPIC_PARTITIONS: &[Field] = &[uuid("topic_id"), array("partitions", &Kind::Int32)];
+const TOPIC_PARTITIONS: &[Field] = &[uuid("topic_id"), array("partitions", &FieldType::Int32)];
 
 /// ConsumerGroupHeartbeatResponse, versions 0 to 1.
 pub const CONSUMER_GROUP_HEARTBEAT_RESPONSE: Schema = Schema {
@@ -375,16 +380,18 @@ pub const CONSUMER_GROUP_HEARTBEAT_RESPONSE: Schema = Schema {
         string("member_id").nullable(),
         int32("member_epoch"),
         int32("heartbeat_interval_ms"),
-        one("assignment", &[structs("topic_partitions", TOPIC_PARTITIONS)]).nullable(),
+        nested("assignment", &[structs("topic_partitions", TOPIC_PARTITIONS)]).nullable(),
     ],
 };
 
 /// ConsumerGroupDescribeRequest, versions 0 to 1.
-pub const CONSUMER_GROUP_DESCRIBE_REQUEST: Schema =
-    Schema { flexible_since: 0, fields: &[array("group_ids", &Kind::String), bool("include_authorized_operations")] };
+pub const CONSUMER_GROUP_DESCRIBE_REQUEST: Schema = Schema {
+    flexible_since: 0,
+    fields: &[array("group_ids", &FieldType::String), bool("include_authorized_operations")],
+};
 
 const ASSIGNMENT: &[Field] =
-    &[structs("topic_partitions", &[uuid("topic_id"), string("topic_name"), array("partitions", &Kind::Int32)])];
+    &[structs("topic_partitions", &[uuid("topic_id"), string("topic_name"), array("partitions", &FieldType::Int32)])];
 
 /// ConsumerGroupDescribeResponse, versions 0 to 1.
 pub const CONSUMER_GROUP_DESCRIBE_RESPONSE: Schema = Schema {
@@ -410,10 +417,10 @@ pub const CONSUMER_GROUP_DESCRIBE_RESPONSE: Schema = Schema {
                         int32("member_epoch"),
                         string("client_id"),
                         string("client_host"),
-                        array("subscribed_topic_names", &Kind::String),
+                        array("subscribed_topic_names", &FieldType::String),
                         string("subscribed_topic_regex").nullable(),
-                        one("assignment", ASSIGNMENT),
-                        one("target_assignment", ASSIGNMENT),
+                        nested("assignment", ASSIGNMENT),
+                        nested("target_assignment", ASSIGNMENT),
                         int8("member_type").since(1),
                     ],
                 ),

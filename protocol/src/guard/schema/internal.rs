@@ -1,6 +1,6 @@
 //! Pure. The calls among gregor's own nodes: see [`crate::internal`].
 
-use super::{Kind, Schema, array, bytes, int8, int16, int32, int64, one, string, structs, uuid};
+use super::{FieldType, Schema, array, bytes, int8, int16, int32, int64, nested, string, structs, uuid};
 
 /// RaftRequest, versions 0 and 1.
 pub const RAFT_REQUEST: Schema = Schema {
@@ -31,9 +31,9 @@ pub const METADATA_FETCH_RESPONSE: Schema = Schema {
         int16("error_code"),
         int32("leader_id"),
         int64("end"),
-        one("snapshot", &[int64("offset"), bytes("image")]).nullable(),
+        nested("snapshot", &[int64("offset"), bytes("image")]).nullable(),
         int64("first"),
-        array("records", &Kind::Bytes),
+        array("records", &FieldType::Bytes),
     ],
 };
 

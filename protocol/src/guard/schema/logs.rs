@@ -2,7 +2,7 @@
 //!
 //! Source: the message definitions of Apache Kafka 4.1, `clients/src/main/resources/common/message/*.json`.
 
-use super::{Kind, Schema, array, bool, int16, int32, int64, string, structs};
+use super::{FieldType, Schema, array, bool, int16, int32, int64, string, structs};
 
 /// DeleteRecordsRequest, versions 0 to 2.
 pub const DELETE_RECORDS_REQUEST: Schema = Schema {
@@ -33,7 +33,7 @@ pub const ALTER_REPLICA_LOG_DIRS_REQUEST: Schema = Schema {
     flexible_since: 2,
     fields: &[structs(
         "dirs",
-        &[string("path"), structs("topics", &[string("name"), array("partitions", &Kind::Int32)])],
+        &[string("path"), structs("topics", &[string("name"), array("partitions", &FieldType::Int32)])],
     )],
 };
 
@@ -52,7 +52,7 @@ pub const ALTER_REPLICA_LOG_DIRS_RESPONSE: Schema = Schema {
 /// DescribeLogDirsRequest, versions 1 to 4.
 pub const DESCRIBE_LOG_DIRS_REQUEST: Schema = Schema {
     flexible_since: 2,
-    fields: &[structs("topics", &[string("topic"), array("partitions", &Kind::Int32)]).nullable()],
+    fields: &[structs("topics", &[string("topic"), array("partitions", &FieldType::Int32)]).nullable()],
 };
 
 /// DescribeLogDirsResponse, versions 1 to 4.
@@ -91,7 +91,7 @@ pub const DESCRIBE_LOG_DIRS_RESPONSE: Schema = Schema {
 /// DescribeProducersRequest, version 0.
 pub const DESCRIBE_PRODUCERS_REQUEST: Schema = Schema {
     flexible_since: 0,
-    fields: &[structs("topics", &[string("name"), array("partition_indexes", &Kind::Int32)])],
+    fields: &[structs("topics", &[string("name"), array("partition_indexes", &FieldType::Int32)])],
 };
 
 /// DescribeProducersResponse, version 0.

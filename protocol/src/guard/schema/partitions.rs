@@ -2,7 +2,7 @@
 //!
 //! Source: the message definitions of Apache Kafka 4.1, `clients/src/main/resources/common/message/*.json`.
 
-use super::{Kind, Schema, array, bool, int8, int16, int32, string, structs};
+use super::{FieldType, Schema, array, bool, int8, int16, int32, string, structs};
 
 /// CreatePartitionsRequest, versions 0 to 3.
 pub const CREATE_PARTITIONS_REQUEST: Schema = Schema {
@@ -10,7 +10,11 @@ pub const CREATE_PARTITIONS_REQUEST: Schema = Schema {
     fields: &[
         structs(
             "topics",
-            &[string("name"), int32("count"), structs("assignments", &[array("broker_ids", &Kind::Int32)]).nullable()],
+            &[
+                string("name"),
+                int32("count"),
+                structs("assignments", &[array("broker_ids", &FieldType::Int32)]).nullable(),
+            ],
         ),
         int32("timeout_ms"),
         bool("validate_only"),
@@ -31,7 +35,7 @@ pub const ELECT_LEADERS_REQUEST: Schema = Schema {
     flexible_since: 2,
     fields: &[
         int8("election_type").since(1),
-        structs("topic_partitions", &[string("topic"), array("partitions", &Kind::Int32)]).nullable(),
+        structs("topic_partitions", &[string("topic"), array("partitions", &FieldType::Int32)]).nullable(),
         int32("timeout_ms"),
     ],
 };
@@ -65,7 +69,7 @@ pub const ALTER_PARTITION_REASSIGNMENTS_REQUEST: Schema = Schema {
             "topics",
             &[
                 string("name"),
-                structs("partitions", &[int32("partition_index"), array("replicas", &Kind::Int32).nullable()]),
+                structs("partitions", &[int32("partition_index"), array("replicas", &FieldType::Int32).nullable()]),
             ],
         ),
     ],
@@ -97,7 +101,7 @@ pub const LIST_PARTITION_REASSIGNMENTS_REQUEST: Schema = Schema {
     flexible_since: 0,
     fields: &[
         int32("timeout_ms"),
-        structs("topics", &[string("name"), array("partition_indexes", &Kind::Int32)]).nullable(),
+        structs("topics", &[string("name"), array("partition_indexes", &FieldType::Int32)]).nullable(),
     ],
 };
 
@@ -116,9 +120,9 @@ pub const LIST_PARTITION_REASSIGNMENTS_RESPONSE: Schema = Schema {
                     "partitions",
                     &[
                         int32("partition_index"),
-                        array("replicas", &Kind::Int32),
-                        array("adding_replicas", &Kind::Int32),
-                        array("removing_replicas", &Kind::Int32),
+                        array("replicas", &FieldType::Int32),
+                        array("adding_replicas", &FieldType::Int32),
+                        array("removing_replicas", &FieldType::Int32),
                     ],
                 ),
             ],

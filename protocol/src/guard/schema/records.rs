@@ -2,7 +2,7 @@
 //!
 //! Source: the message definitions of Apache Kafka 4.1, `clients/src/main/resources/common/message/*.json`.
 
-use super::{Kind, Schema, array, int8, int16, int32, int64, one, records, string, structs, uuid};
+use super::{FieldType, Schema, array, int8, int16, int32, int64, nested, records, string, structs, uuid};
 
 /// ProduceRequest, versions 3 to 13.
 pub const PRODUCE_REQUEST: Schema = Schema {
@@ -45,7 +45,7 @@ pub const PRODUCE_RESPONSE: Schema = Schema {
                         )
                         .since(8),
                         string("error_message").since(8).nullable(),
-                        one("current_leader", &[int32("leader_id"), int32("leader_epoch")]).since(10).tagged(0),
+                        nested("current_leader", &[int32("leader_id"), int32("leader_epoch")]).since(10).tagged(0),
                     ],
                 ),
             ],
@@ -63,7 +63,7 @@ pub const FETCH_REQUEST: Schema = Schema {
     fields: &[
         string("cluster_id").since(12).nullable().tagged(0),
         int32("replica_id").until(14),
-        one("replica_state", &[int32("replica_id"), int64("replica_epoch")]).since(15).tagged(1),
+        nested("replica_state", &[int32("replica_id"), int64("replica_epoch")]).since(15).tagged(1),
         int32("max_wait_ms"),
         int32("min_bytes"),
         int32("max_bytes"),
@@ -92,7 +92,7 @@ pub const FETCH_REQUEST: Schema = Schema {
         ),
         structs(
             "forgotten_topics_data",
-            &[string("topic").until(12), uuid("topic_id").since(13), array("partitions", &Kind::Int32)],
+            &[string("topic").until(12), uuid("topic_id").since(13), array("partitions", &FieldType::Int32)],
         )
         .since(7),
         string("rack_id").since(11),
@@ -119,9 +119,9 @@ pub const FETCH_RESPONSE: Schema = Schema {
                         int64("high_watermark"),
                         int64("last_stable_offset"),
                         int64("log_start_offset").since(5),
-                        one("diverging_epoch", &[int32("epoch"), int64("end_offset")]).since(12).tagged(0),
-                        one("current_leader", &[int32("leader_id"), int32("leader_epoch")]).since(12).tagged(1),
-                        one("snapshot_id", &[int64("end_offset"), int32("epoch")]).since(12).tagged(2),
+                        nested("diverging_epoch", &[int32("epoch"), int64("end_offset")]).since(12).tagged(0),
+                        nested("current_leader", &[int32("leader_id"), int32("leader_epoch")]).since(12).tagged(1),
+                        nested("snapshot_id", &[int64("end_offset"), int32("epoch")]).since(12).tagged(2),
                         structs("aborted_transactions", &[int64("producer_id"), int64("first_offset")]).nullable(),
                         int32("preferred_read_replica").since(11),
                         records("records").nullable(),

@@ -13,43 +13,43 @@ pub const SECTOR: usize = 512;
 enum Undo {
     /// These bytes stood at `position`. `doomed`: a failed sync has dropped the new ones, which can only be read until
     /// the power goes.
-    Overwrite { order: u64, position: usize, old: Vec<u8>, doomed: bool },
+    Overwrite { order: u64, position: usize, old: Vec<u8>, dropped: bool },
     /// The file was cut to `to`; these bytes followed.
     Truncate { order: u64, to: usize, old: Vec<u8> },
 }
 
 /// A sync that has begun and not ended.
 #[derive(Clone, Copy, Debug)]
-struct Running {
+struct RunningSync {
     order: u64,
     until: usize,
 }
 
 /// A sync in progress, as its caller holds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SyncBegun(u64);
+pub struct SyncToken(u64);
 
 /// One file.
 #[derive(Clone, Debug, Default)]
-pub struct Contents {
+pub struct FileContents {
     /// Names the file in draws.
     pub key: u64,
     /// Whether a sync has failed since it was opened, and nobody was there to be told.
-    pub failed_unheard: bool,
+    pub has_unreported_error: bool,
     /// When it was last written to, by the wall clock of its node.
     pub modified: i64,
     written: Vec<u8>,
     /// Everything before is on the platter, but for what `undo` says.
     synced: usize,
     undo: Vec<Undo>,
-    running: Vec<Running>,
+    running: Vec<RunningSync>,
     /// Counts changes and syncs.
     order: u64,
     /// Appended ranges that a failed sync has dropped: readable until the power goes, and then zeroes.
-    doomed: Vec<Range<usize>>,
+    dropped: Vec<Range<usize>>,
 }
 
-impl Contents {
+impl FileContents {
     /// An empty file.
     pub fn new(key: u64) -> Self {
         Self { key, ..Self::default() }
@@ -69,14 +69,14 @@ impl Contents {
         let overlap = end.min(self.written.len());
         if position < overlap {
             // What a running sync is about to make durable counts as durable here: the overwrite may or may not be in it.
-            let claimed = self.running.iter().map(|sync| sync.until).fold(self.synced, usize::max);
-            let kept = overlap.min(claimed);
+            let covered = self.running.iter().map(|sync| sync.until).fold(self.synced, usize::max);
+            let kept = overlap.min(covered);
             if position < kept {
                 let (order, old) = (self.next_order(), self.written[position..kept].to_vec());
-                self.undo.push(Undo::Overwrite { order, position, old, doomed: false });
+                self.undo.push(Undo::Overwrite { order, position, old, dropped: false });
             }
             self.written[position..overlap].copy_from_slice(&data[..overlap - position]);
-            self.doomed = self.doomed.drain(..).flat_map(|range| without(range, position..overlap)).collect();
+            self.dropped = self.dropped.drain(..).flat_map(|range| without(range, position..overlap)).collect();
         }
         self.written.extend_from_slice(&data[overlap.max(position) - position..]);
     }
@@ -97,34 +97,34 @@ impl Contents {
             sync.until = sync.until.min(length);
         }
         self.written.truncate(length);
-        self.doomed = self.doomed.drain(..).flat_map(|range| without(range, length..usize::MAX)).collect();
+        self.dropped = self.dropped.drain(..).flat_map(|range| without(range, length..usize::MAX)).collect();
     }
 
     /// A sync covers what was written before it began.
-    pub fn begin_sync(&mut self) -> SyncBegun {
+    pub fn begin_sync(&mut self) -> SyncToken {
         let order = self.next_order();
-        self.running.push(Running { order, until: self.written.len() });
-        SyncBegun(order)
+        self.running.push(RunningSync { order, until: self.written.len() });
+        SyncToken(order)
     }
 
     /// The sync ends. A failed one drops what it covered: as in Linux the pages become clean and stay readable, the
     /// error is told once, and the bytes never reach the platter. Nothing happens if a power loss came between.
-    pub fn end_sync(&mut self, begun: SyncBegun, succeeded: bool) {
-        let Some(at) = self.running.iter().position(|sync| sync.order == begun.0) else { return };
-        let Running { order: mark, until } = self.running.swap_remove(at);
+    pub fn end_sync(&mut self, token: SyncToken, succeeded: bool) {
+        let Some(at) = self.running.iter().position(|sync| sync.order == token.0) else { return };
+        let RunningSync { order: sync_order, until } = self.running.swap_remove(at);
         if succeeded {
             self.synced = self.synced.max(until);
             self.undo.retain(|undo| match undo {
-                Undo::Overwrite { order, doomed, .. } => *order > mark || *doomed,
-                Undo::Truncate { order, .. } => *order > mark,
+                Undo::Overwrite { order, dropped, .. } => *order > sync_order || *dropped,
+                Undo::Truncate { order, .. } => *order > sync_order,
             });
         } else {
             if self.synced < until {
-                self.doomed.push(self.synced..until);
+                self.dropped.push(self.synced..until);
             }
             for undo in &mut self.undo {
                 match undo {
-                    Undo::Overwrite { order, doomed, .. } if *order < mark => *doomed = true,
+                    Undo::Overwrite { order, dropped, .. } if *order < sync_order => *dropped = true,
                     Undo::Overwrite { .. } | Undo::Truncate { .. } => {}
                 }
             }
@@ -137,7 +137,7 @@ impl Contents {
         copy.written.truncate(copy.synced);
         copy.roll_back(|_| false, || false);
         copy.written.truncate(copy.synced);
-        copy.zero_doomed();
+        copy.zero_dropped();
         copy.written
     }
 
@@ -145,10 +145,10 @@ impl Contents {
     /// overwrites drawn sectors; of the bytes appended since, if no truncation came undone, a drawn length with drawn
     /// sectors zeroed (the size reached the platter, the sector did not).
     pub fn power_loss(&mut self, mut draw: impl FnMut() -> u64) {
-        let cuts = self.undo.iter().filter(|undo| matches!(undo, Undo::Truncate { .. })).count();
-        let kept_cuts = if cuts == 0 { 0 } else { draw() as usize % (cuts + 1) };
-        let came_undone = self.roll_back(|cut| cut < kept_cuts, || draw().is_multiple_of(2));
-        if !came_undone && self.written.len() > self.synced {
+        let truncations = self.undo.iter().filter(|undo| matches!(undo, Undo::Truncate { .. })).count();
+        let kept_truncations = if truncations == 0 { 0 } else { draw() as usize % (truncations + 1) };
+        let reverted = self.roll_back(|truncation| truncation < kept_truncations, || draw().is_multiple_of(2));
+        if !reverted && self.written.len() > self.synced {
             let first = self.synced / SECTOR;
             let kept = draw() as usize % (self.written.len().div_ceil(SECTOR) - first + 1);
             let end = ((first + kept) * SECTOR).clamp(self.synced, self.written.len());
@@ -162,7 +162,7 @@ impl Contents {
         } else {
             self.written.truncate(self.synced);
         }
-        self.zero_doomed();
+        self.zero_dropped();
         self.synced = self.written.len();
         self.running.clear();
     }
@@ -199,27 +199,31 @@ impl Contents {
 
     /// Walks the undo log backwards. `cut_is_kept` says of each truncation, counted from the oldest, whether it stays;
     /// `sector_is_kept` is asked for each sector of each overwrite. Answers whether a truncation came undone.
-    fn roll_back(&mut self, cut_is_kept: impl Fn(usize) -> bool, mut sector_is_kept: impl FnMut() -> bool) -> bool {
-        let mut cut = self.undo.iter().filter(|undo| matches!(undo, Undo::Truncate { .. })).count();
-        let (mut came_undone, mut ceiling) = (false, usize::MAX);
+    fn roll_back(
+        &mut self,
+        truncation_is_kept: impl Fn(usize) -> bool,
+        mut sector_is_kept: impl FnMut() -> bool,
+    ) -> bool {
+        let mut truncation = self.undo.iter().filter(|undo| matches!(undo, Undo::Truncate { .. })).count();
+        let (mut reverted, mut ceiling) = (false, usize::MAX);
         for undo in std::mem::take(&mut self.undo).into_iter().rev() {
             match undo {
                 Undo::Truncate { to, old, .. } => {
-                    cut -= 1;
-                    if cut_is_kept(cut) {
+                    truncation -= 1;
+                    if truncation_is_kept(truncation) {
                         ceiling = ceiling.min(to); // older overwrites past it are of bytes that are gone
                     } else {
                         self.written.truncate(to);
                         self.written.extend_from_slice(&old);
-                        (self.synced, came_undone) = (to + old.len(), true);
+                        (self.synced, reverted) = (to + old.len(), true);
                     }
                 }
-                Undo::Overwrite { position, old, doomed, .. } => {
+                Undo::Overwrite { position, old, dropped, .. } => {
                     let end = (position + old.len()).min(ceiling).min(self.written.len());
                     let mut at = position;
                     while at < end {
                         let next = ((at / SECTOR + 1) * SECTOR).min(end);
-                        if doomed || !sector_is_kept() {
+                        if dropped || !sector_is_kept() {
                             self.written[at..next].copy_from_slice(&old[at - position..next - position]);
                         }
                         at = next;
@@ -227,11 +231,11 @@ impl Contents {
                 }
             }
         }
-        came_undone
+        reverted
     }
 
-    fn zero_doomed(&mut self) {
-        for range in std::mem::take(&mut self.doomed) {
+    fn zero_dropped(&mut self) {
+        for range in std::mem::take(&mut self.dropped) {
             let end = range.end.min(self.written.len());
             self.written[range.start.min(end)..end].fill(0);
         }
@@ -268,24 +272,24 @@ mod tests {
         ]
     }
 
-    fn take(contents: &mut Contents, step: &Step) {
+    fn apply(contents: &mut FileContents, step: &Step) {
         match step {
             Step::Append(data) => contents.write(contents.written().len(), data),
             Step::Write(at, data) => contents.write((*at).min(contents.written().len()), data),
             Step::Truncate(length) => contents.truncate((*length).min(contents.written().len())),
             Step::Sync => {
-                let begun = contents.begin_sync();
-                contents.end_sync(begun, true);
+                let token = contents.begin_sync();
+                contents.end_sync(token, true);
             }
         }
     }
 
     proptest! {
         #[test]
-        fn the_platter_holds_what_the_last_sync_saw(steps in proptest::collection::vec(step(), 1..40)) {
-            let (mut contents, mut written, mut durable) = (Contents::default(), Vec::new(), Vec::new());
+        fn durable_contents_match_last_sync(steps in proptest::collection::vec(step(), 1..40)) {
+            let (mut contents, mut written, mut durable) = (FileContents::default(), Vec::new(), Vec::new());
             for step in &steps {
-                take(&mut contents, step);
+                apply(&mut contents, step);
                 match step {
                     Step::Append(data) => written.extend_from_slice(data),
                     Step::Write(at, data) => {
@@ -303,17 +307,17 @@ mod tests {
         }
 
         #[test]
-        fn appended_and_synced_bytes_survive_any_power_loss(
+        fn synced_appends_survive_any_power_loss(
             sizes in proptest::collection::vec((1..2000usize, any::<bool>()), 1..20),
             draws in proptest::collection::vec(any::<u64>(), 64),
         ) {
-            let mut contents = Contents::default();
+            let mut contents = FileContents::default();
             let mut durable = 0;
             for (size, sync) in sizes {
                 contents.write(contents.written().len(), &vec![7; size]);
                 if sync {
-                    let begun = contents.begin_sync();
-                    contents.end_sync(begun, true);
+                    let token = contents.begin_sync();
+                    contents.end_sync(token, true);
                     durable = contents.written().len();
                 }
             }
@@ -328,25 +332,25 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_sync_reads_back_and_is_zero_after_a_power_loss() {
-        let mut contents = Contents::default();
+    fn failed_sync_leaves_data_readable_but_zeroed_after_power_loss() {
+        let mut contents = FileContents::default();
         contents.write(0, &[1; 600]);
-        let begun = contents.begin_sync();
-        contents.end_sync(begun, false);
-        let begun = contents.begin_sync();
-        contents.end_sync(begun, true);
+        let token = contents.begin_sync();
+        contents.end_sync(token, false);
+        let token = contents.begin_sync();
+        contents.end_sync(token, true);
         assert_eq!(contents.written(), [1; 600]);
         contents.power_loss(|| 1);
         assert_eq!(contents.written(), [0; 600]);
     }
 
     #[test]
-    fn what_is_written_while_a_sync_runs_is_not_in_it() {
-        let mut contents = Contents::default();
+    fn sync_excludes_concurrent_writes() {
+        let mut contents = FileContents::default();
         contents.write(0, &[1; 100]);
-        let begun = contents.begin_sync();
+        let token = contents.begin_sync();
         contents.write(50, &[2; 100]);
-        contents.end_sync(begun, true);
+        contents.end_sync(token, true);
         assert_eq!(contents.durable(), [1; 100]);
         let mut lost = contents.clone();
         lost.power_loss(|| 1);
@@ -354,11 +358,11 @@ mod tests {
     }
 
     #[test]
-    fn a_truncation_that_was_not_synced_may_come_back() {
-        let mut contents = Contents::default();
+    fn unsynced_truncation_may_revert_after_power_loss() {
+        let mut contents = FileContents::default();
         contents.write(0, &[1; 100]);
-        let begun = contents.begin_sync();
-        contents.end_sync(begun, true);
+        let token = contents.begin_sync();
+        contents.end_sync(token, true);
         contents.truncate(10);
         contents.write(10, &[2; 20]);
         let (mut undone, mut kept) = (contents.clone(), contents);

@@ -1,25 +1,25 @@
 //! Copies of a simulated disk: a backup, or the snapshot of a volume.
 
-use super::{Contents, Directory, Disk, Node, hold};
+use super::{Directory, FileContents, Inode, SimDisk, lock};
 use std::sync::{Arc, Mutex};
 
-impl Disk {
+impl SimDisk {
     /// Another disk with everything that this one holds now, un-synced bytes included; all of it is durable there.
     #[must_use]
     pub fn copy(&self) -> Self {
         let copy = Self::new(self.key);
-        let root = hold(&self.state).root.copy();
-        hold(&copy.state).root = root;
+        let root = lock(&self.state).root.copy();
+        lock(&copy.state).root = root;
         copy
     }
 }
 
-impl Node {
+impl Inode {
     fn copy(&self) -> Self {
         match self {
-            Self::File(contents) => Self::File(Arc::new(Mutex::new(hold(contents).copy()))),
+            Self::File(contents) => Self::File(Arc::new(Mutex::new(lock(contents).copy()))),
             Self::Directory(directory) => {
-                let names = &hold(directory).names;
+                let names = &lock(directory).names;
                 let names: std::collections::BTreeMap<String, Self> =
                     names.iter().map(|(name, node)| (name.clone(), node.copy())).collect();
                 let copy = Directory { durable: names.clone(), names, ..Directory::default() };
@@ -29,7 +29,7 @@ impl Node {
     }
 }
 
-impl Contents {
+impl FileContents {
     fn copy(&self) -> Self {
         let mut copy = Self::new(self.key);
         copy.write(0, self.written());

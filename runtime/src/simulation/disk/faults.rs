@@ -2,7 +2,7 @@
 
 /// What goes wrong, and how often: chances in parts per thousand, one draw for each operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Faults {
+pub struct DiskFaults {
     /// A read fails with EIO.
     pub read_error: u64,
     /// A write fails with EIO and writes nothing.
@@ -27,7 +27,7 @@ pub struct Faults {
 
 /// Damage to what is already stored, as time and bad cables do it. Nobody is told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Damage {
+pub enum FileCorruption {
     /// One bit is inverted.
     FlipBit {
         /// Byte in the file; past its end nothing happens.
@@ -54,7 +54,7 @@ pub enum Damage {
 /// The draws of a disk, by what they decide.
 #[derive(Clone, Copy)]
 #[repr(u64)]
-pub(super) enum Luck {
+pub(super) enum DiskDraw {
     Read = 1,
     Append,
     ShortWrite,
@@ -70,7 +70,7 @@ pub(super) enum Luck {
     SlowReadTime,
 }
 
-impl Luck {
+impl DiskDraw {
     /// Of the fault that it decides.
     pub fn name(self) -> &'static str {
         match self {

@@ -1,8 +1,8 @@
 //! An open file of a simulated disk: reading, writing, and what a sync makes durable.
 
-use super::contents::SyncBegun;
-use super::faults::{Faults, Luck};
-use super::{EIO, ENOSPC, File, hold};
+use super::contents::SyncToken;
+use super::faults::{DiskDraw, DiskFaults};
+use super::{EIO, ENOSPC, SimFile, lock};
 use crate::simulation::{between, check_alive, count_fault, local_wall, stall};
 use std::cell::Cell;
 use std::io;
@@ -20,42 +20,42 @@ pub(crate) fn as_if_cached<T>(reads: impl FnOnce() -> T) -> T {
     result
 }
 
-impl File {
+impl SimFile {
     pub(crate) fn append(&self, data: &[u8]) -> io::Result<u64> {
-        let mut length = hold(&self.length);
+        let mut length = lock(&self.length);
         self.write(data, *length)?;
         *length += data.len() as u64;
         Ok(*length - data.len() as u64)
     }
 
     pub(crate) fn write_at(&self, data: &[u8], position: u64) -> io::Result<()> {
-        let mut length = hold(&self.length);
+        let mut length = lock(&self.length);
         self.write(data, position)?;
         *length = (*length).max(position + data.len() as u64);
         Ok(())
     }
 
     fn write(&self, data: &[u8], position: u64) -> io::Result<()> {
-        let (here, faults) = self.disk.check()?;
-        let contents = &mut *hold(&self.contents);
+        let (process, faults) = self.disk.check()?;
+        let contents = &mut *lock(&self.contents);
         let file = contents.key;
-        contents.modified = local_wall(here);
+        contents.modified = local_wall(process);
         if faults.no_space {
             count_fault("disk full");
-            return self.disk.refuse(ENOSPC);
+            return self.disk.fail_with(ENOSPC);
         }
-        if self.disk.strikes(Luck::Append, file, faults.append_error) {
-            return self.disk.refuse(EIO);
+        if self.disk.should_inject(DiskDraw::Append, file, faults.append_error) {
+            return self.disk.fail_with(EIO);
         }
-        if self.disk.strikes(Luck::SlowAppend, file, faults.slow_append) {
+        if self.disk.should_inject(DiskDraw::SlowAppend, file, faults.slow_append) {
             // A blocked write holds its thread: the whole node stands still, bytes sent later in this poll included.
-            let millis = between(self.disk.draw(Luck::SlowAppendTime, file), 20, 1000);
-            stall(here.node, Duration::from_millis(millis));
+            let millis = between(self.disk.draw(DiskDraw::SlowAppendTime, file), 20, 1000);
+            stall(process.node, Duration::from_millis(millis));
         }
-        if self.disk.strikes(Luck::ShortWrite, file, faults.short_write) {
-            let part = self.disk.draw(Luck::ShortWriteLength, file) as usize % data.len().max(1);
+        if self.disk.should_inject(DiskDraw::ShortWrite, file, faults.short_write) {
+            let part = self.disk.draw(DiskDraw::ShortWriteLength, file) as usize % data.len().max(1);
             contents.write(position as usize, &data[..part]);
-            return self.disk.refuse(EIO);
+            return self.disk.fail_with(EIO);
         }
         contents.write(position as usize, data);
         Ok(())
@@ -63,8 +63,8 @@ impl File {
 
     pub(crate) fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         self.read_cached(buffer, position).unwrap_or_else(|| {
-            let (here, faults) = self.disk.check()?;
-            stall(here.node, self.device_latency());
+            let (process, faults) = self.disk.check()?;
+            stall(process.node, self.device_latency());
             self.copy(buffer, position, &faults)
         })
     }
@@ -75,8 +75,8 @@ impl File {
             Ok((_, faults)) => faults,
             Err(error) => return Some(Err(error)),
         };
-        let is_miss =
-            !IS_ALL_CACHED.get() && self.disk.strikes(Luck::SlowRead, hold(&self.contents).key, faults.slow_read);
+        let is_miss = !IS_ALL_CACHED.get()
+            && self.disk.should_inject(DiskDraw::SlowRead, lock(&self.contents).key, faults.slow_read);
         (!is_miss).then(|| self.copy(buffer, position, &faults))
     }
 
@@ -88,13 +88,13 @@ impl File {
     }
 
     fn device_latency(&self) -> Duration {
-        Duration::from_millis(between(self.disk.draw(Luck::SlowReadTime, hold(&self.contents).key), 5, 100))
+        Duration::from_millis(between(self.disk.draw(DiskDraw::SlowReadTime, lock(&self.contents).key), 5, 100))
     }
 
-    fn copy(&self, buffer: &mut [u8], position: u64, faults: &Faults) -> io::Result<usize> {
-        let contents = hold(&self.contents);
-        if self.disk.strikes(Luck::Read, contents.key, faults.read_error) {
-            return self.disk.refuse(EIO);
+    fn copy(&self, buffer: &mut [u8], position: u64, faults: &DiskFaults) -> io::Result<usize> {
+        let contents = lock(&self.contents);
+        if self.disk.should_inject(DiskDraw::Read, contents.key, faults.read_error) {
+            return self.disk.fail_with(EIO);
         }
         let written = contents.written();
         let start = usize::try_from(position).map_or(written.len(), |position| position.min(written.len()));
@@ -105,77 +105,77 @@ impl File {
 
     pub(crate) fn modified(&self) -> io::Result<i64> {
         check_alive()?;
-        Ok(hold(&self.contents).modified)
+        Ok(lock(&self.contents).modified)
     }
 
     pub(crate) fn set_modified(&self, millis: i64) -> io::Result<()> {
         check_alive()?;
-        hold(&self.contents).modified = millis;
+        lock(&self.contents).modified = millis;
         Ok(())
     }
 
     pub(crate) fn len(&self) -> io::Result<u64> {
         check_alive()?;
-        Ok(*hold(&self.length))
+        Ok(*lock(&self.length))
     }
 
     pub(crate) fn truncate(&self, to: u64) -> io::Result<()> {
         self.disk.check()?;
-        let mut length = hold(&self.length);
-        hold(&self.contents).truncate(to as usize);
+        let mut length = lock(&self.length);
+        lock(&self.contents).truncate(to as usize);
         *length = to;
         Ok(())
     }
 
     /// A sync covers what was written until this call.
-    pub(crate) fn begin_sync(&self) -> io::Result<SyncBegun> {
+    pub(crate) fn begin_sync(&self) -> io::Result<SyncToken> {
         self.disk.check()?;
-        Ok(hold(&self.contents).begin_sync())
+        Ok(lock(&self.contents).begin_sync())
     }
 
     /// # Panics
     /// When an earlier sync of the file failed whose caller had gone: whoever takes this one's success for proof has lost bytes, and
     /// does not know.
-    pub(crate) async fn sync(&self, begun: io::Result<SyncBegun>) -> io::Result<()> {
-        let awaited = Awaited { file: self, begun: Some(begun?) };
-        let here = check_alive()?;
-        let file = hold(&self.contents).key;
-        self.disk.takes_its_time(here, file).await;
+    pub(crate) async fn sync(&self, token: io::Result<SyncToken>) -> io::Result<()> {
+        let guard = SyncGuard { file: self, token: Some(token?) };
+        let process = check_alive()?;
+        let file = lock(&self.contents).key;
+        self.disk.wait_for_sync(process, file).await;
         check_alive()?;
-        let failed = awaited.end();
-        assert!(failed || !hold(&self.contents).failed_unheard, "a sync succeeds after one that failed unheard");
-        if failed { self.disk.refuse(EIO) } else { Ok(()) }
+        let failed = guard.end();
+        assert!(failed || !lock(&self.contents).has_unreported_error, "a sync succeeds after one that failed unheard");
+        if failed { self.disk.fail_with(EIO) } else { Ok(()) }
     }
 }
 
 /// A sync that goes on when nobody awaits it any more, as in the kernel: then nobody hears whether it failed.
-struct Awaited<'a> {
-    file: &'a File,
-    begun: Option<SyncBegun>,
+struct SyncGuard<'a> {
+    file: &'a SimFile,
+    token: Option<SyncToken>,
 }
 
-impl Awaited<'_> {
+impl SyncGuard<'_> {
     /// Answers whether it failed.
     fn end(mut self) -> bool {
-        let File { disk, contents, .. } = self.file;
-        let (faults, file) = (disk.faults(), hold(contents).key);
-        let failed = faults.offline || disk.strikes(Luck::Sync, file, faults.sync_error);
-        if let Some(begun) = self.begun.take() {
-            hold(contents).end_sync(begun, !failed);
+        let SimFile { disk, contents, .. } = self.file;
+        let (faults, file) = (disk.faults(), lock(contents).key);
+        let failed = faults.offline || disk.should_inject(DiskDraw::Sync, file, faults.sync_error);
+        if let Some(token) = self.token.take() {
+            lock(contents).end_sync(token, !failed);
         }
         failed
     }
 }
 
-impl Drop for Awaited<'_> {
+impl Drop for SyncGuard<'_> {
     fn drop(&mut self) {
-        let File { disk, contents, .. } = self.file;
-        let Some(begun) = self.begun.take().filter(|_| check_alive().is_ok()) else { return };
-        let (faults, file) = (disk.faults(), hold(contents).key);
-        if disk.strikes(Luck::Sync, file, faults.sync_error) {
-            let contents = &mut *hold(contents);
-            contents.end_sync(begun, false);
-            contents.failed_unheard = true;
+        let SimFile { disk, contents, .. } = self.file;
+        let Some(token) = self.token.take().filter(|_| check_alive().is_ok()) else { return };
+        let (faults, file) = (disk.faults(), lock(contents).key);
+        if disk.should_inject(DiskDraw::Sync, file, faults.sync_error) {
+            let contents = &mut *lock(contents);
+            contents.end_sync(token, false);
+            contents.has_unreported_error = true;
         }
     }
 }

@@ -2,14 +2,14 @@
 
 mod closing;
 
-use super::{GIVE_UP_NS, link::Links};
+use super::{RETRANSMIT_TIMEOUT_NS, link::Links};
 use crate::{
     observe::{NodeId, fold, name_hash},
     simulation::{
-        chance::{between, draw, prf},
-        executor::Action,
-        trace::{NetworkEvent, NetworkKind},
-        world::{Here, World},
+        context::{ProcessId, Simulation},
+        executor::ScheduledAction,
+        random::{between, draw, prf},
+        trace::{NetworkEvent, NetworkEventKind},
     },
 };
 use bytes::{Buf, Bytes, BytesMut};
@@ -29,28 +29,28 @@ pub(super) const HELD: u64 = u64::MAX;
 
 /// What an action on the network entails once the network is no longer borrowed.
 #[derive(Default)]
-pub(in crate::simulation) struct Effects {
+pub(in crate::simulation) struct NetworkEffects {
     pub(super) wake: Vec<Waker>,
     pub(super) events: Vec<(NodeId, NetworkEvent)>,
 }
 
 /// An action on one connection: where it happens, and what it entails.
-pub(super) struct Act<'a> {
-    pub(super) world: &'a World,
+pub(super) struct NetContext<'a> {
+    pub(super) sim: &'a Simulation,
     pub(super) links: &'a mut Links,
     pub(super) id: u64,
-    pub(super) effects: &'a mut Effects,
+    pub(super) effects: &'a mut NetworkEffects,
 }
 
 /// One of the two directions that a process holds of its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Half {
+pub(super) enum SocketHalf {
     Read,
     Write,
 }
 
 #[derive(Debug)]
-enum What {
+enum SegmentKind {
     Bytes(Bytes),
     Fin,
     Reset,
@@ -58,7 +58,7 @@ enum What {
 
 struct Segment {
     at: u64,
-    what: What,
+    kind: SegmentKind,
 }
 
 /// What travels towards one end.
@@ -68,7 +68,7 @@ struct Flow {
     /// How many of them, from the front, have arrived and are not yet read.
     delivered: usize,
     /// Bytes under way, and bytes arrived and unread.
-    under_way: usize,
+    in_flight: usize,
     unread: usize,
     /// Bytes that the sender still counts although they were read or lost: no acknowledgement reaches it.
     unacknowledged: usize,
@@ -79,45 +79,45 @@ struct Flow {
     finished: bool,
     reset_sent: bool,
     /// Since when the sender has waited for acknowledgements in vain.
-    stuck_since: Option<u64>,
+    unacked_since: Option<u64>,
 }
 
-struct End {
-    here: Here,
+struct Endpoint {
+    process: ProcessId,
     address: SocketAddr,
     /// Which directions the process holds.
     reads: bool,
     writes: bool,
     /// The machine lost its power with this end on it, and has not booted since.
-    vanished: bool,
+    powered_off: bool,
     /// The connection was broken off, as this end's kernel knows.
-    broken: Option<ErrorKind>,
+    error: Option<ErrorKind>,
     reader: Option<Waker>,
     writer: Option<Waker>,
 }
 
-impl End {
-    fn held(&self) -> bool {
+impl Endpoint {
+    fn is_owned(&self) -> bool {
         self.reads || self.writes
     }
 }
 
 pub(super) struct Connection {
     key: u64,
-    ends: [End; 2],
+    ends: [Endpoint; 2],
     /// `flows[end]` travels towards `ends[end]`.
     flows: [Flow; 2],
 }
 
 impl Connection {
-    pub(super) fn new(key: u64, client: (Here, SocketAddr), server: (Here, SocketAddr)) -> Self {
-        let end = |(here, address)| End {
-            here,
+    pub(super) fn new(key: u64, client: (ProcessId, SocketAddr), server: (ProcessId, SocketAddr)) -> Self {
+        let end = |(process, address)| Endpoint {
+            process,
             address,
             reads: true,
             writes: true,
-            vanished: false,
-            broken: None,
+            powered_off: false,
+            error: None,
             reader: None,
             writer: None,
         };
@@ -129,11 +129,11 @@ impl Connection {
     }
 
     pub(super) fn node(&self, end: usize) -> NodeId {
-        self.ends[end].here.node
+        self.ends[end].process.node
     }
 
-    pub(super) fn here(&self, end: usize) -> Here {
-        self.ends[end].here
+    pub(super) fn process(&self, end: usize) -> ProcessId {
+        self.ends[end].process
     }
 
     pub(super) fn address(&self, end: usize) -> SocketAddr {
@@ -141,26 +141,33 @@ impl Connection {
     }
 
     /// Whether a process holds an end.
-    pub(super) fn is_held(&self) -> bool {
-        self.ends.iter().any(End::held)
+    pub(super) fn is_owned(&self) -> bool {
+        self.ends.iter().any(Endpoint::is_owned)
     }
 
     /// Whether the process holds this end and nothing has broken it off.
     pub(super) fn is_open(&self, end: usize) -> bool {
-        self.ends[end].held() && self.ends[end].broken.is_none()
+        self.ends[end].is_owned() && self.ends[end].error.is_none()
     }
 
     /// Notes for the trace what happened at an end to bytes that travel towards `to`.
-    fn tell(&self, act: &mut Act<'_>, at: usize, kind: NetworkKind, to: usize, bytes: usize) {
-        self.tell_of(act, at, kind, to, (bytes, 0, Vec::new()));
+    fn record(&self, ctx: &mut NetContext<'_>, at: usize, kind: NetworkEventKind, to: usize, bytes: usize) {
+        self.record_data(ctx, at, kind, to, (bytes, 0, Vec::new()));
     }
 
     /// As [`Connection::tell`], with how many bytes, their hash and where they are asked for themselves.
-    fn tell_of(&self, act: &mut Act<'_>, at: usize, kind: NetworkKind, to: usize, what: (usize, u64, Vec<Bytes>)) {
-        let (from, to, connection) = (self.node(1 - to), self.node(to), act.id);
-        let (bytes, digest, payload) = what;
+    fn record_data(
+        &self,
+        ctx: &mut NetContext<'_>,
+        at: usize,
+        kind: NetworkEventKind,
+        to: usize,
+        data: (usize, u64, Vec<Bytes>),
+    ) {
+        let (from, to, connection) = (self.node(1 - to), self.node(to), ctx.id);
+        let (bytes, digest, payload) = data;
         let event = NetworkEvent { kind, from, to, connection, bytes: bytes as u64, digest, payload };
-        act.effects.events.push((self.node(at), event));
+        ctx.effects.events.push((self.node(at), event));
     }
 
     // ------------------------------------------------------------ sending
@@ -168,14 +175,14 @@ impl Connection {
     /// Sends as much of `pieces` as the window has room for; ready when all of it is sent.
     pub(super) fn write(
         &mut self,
-        act: &mut Act<'_>,
+        ctx: &mut NetContext<'_>,
         from: usize,
         pieces: &mut VecDeque<Bytes>,
         waker: &Waker,
     ) -> Poll<io::Result<()>> {
         let to = 1 - from;
         loop {
-            if let Some(kind) = self.ends[from].broken {
+            if let Some(kind) = self.ends[from].error {
                 // The first call tells why, as the kernel's pending error does, if a read has not told it before.
                 let kind = if kind == ErrorKind::TimedOut { kind } else { ErrorKind::BrokenPipe };
                 return Poll::Ready(Err(kind.into()));
@@ -190,26 +197,26 @@ impl Connection {
                 return Poll::Ready(Ok(()));
             }
             let flow = &self.flows[to];
-            let room = WINDOW.saturating_sub(flow.under_way + flow.unread + flow.unacknowledged);
-            if room == 0 {
+            let available = WINDOW.saturating_sub(flow.in_flight + flow.unread + flow.unacknowledged);
+            if available == 0 {
                 self.ends[from].writer = Some(waker.clone());
                 return Poll::Pending;
             }
-            self.send_packet(act, to, pieces, room);
+            self.send_packet(ctx, to, pieces, available);
         }
     }
 
-    fn send_packet(&mut self, act: &mut Act<'_>, to: usize, pieces: &mut VecDeque<Bytes>, room: usize) {
+    fn send_packet(&mut self, ctx: &mut NetContext<'_>, to: usize, pieces: &mut VecDeque<Bytes>, available: usize) {
         const SPLIT: u64 = name_hash("net.split");
         let key = self.next_packet_key(to);
         let all = pieces.iter().map(Bytes::len).sum::<usize>();
-        let mut size = all.min(room).min(PACKET);
+        let mut size = all.min(available).min(PACKET);
         // Now and then a packet ends anywhere: a reader may not count on frames arriving whole.
-        let split = prf(act.world.seed, &[SPLIT, key]);
+        let split = prf(ctx.sim.seed, &[SPLIT, key]);
         if split.is_multiple_of(16) {
             size = between(split, 1, size as u64) as usize;
         }
-        let at = self.arrival(act, to, size, key);
+        let at = self.arrival(ctx, to, size, key);
         let (mut left, mut digest, mut payload) = (size, 0, Vec::new());
         while left > 0 {
             let piece = pieces.front_mut().expect("the packet is no larger than the pieces");
@@ -217,16 +224,16 @@ impl Connection {
                 if piece.len() <= left { pieces.pop_front().expect("there is a front") } else { piece.split_to(left) };
             left -= part.len();
             digest = hash_of(digest, &part);
-            if act.world.observe_network {
+            if ctx.sim.observe_network {
                 payload.push(part.clone());
             }
             if !part.is_empty() {
-                self.flows[to].segments.push_back(Segment { at, what: What::Bytes(part) });
+                self.flows[to].segments.push_back(Segment { at, kind: SegmentKind::Bytes(part) });
             }
         }
-        self.flows[to].under_way += size;
-        self.tell_of(act, 1 - to, NetworkKind::Sent, to, (size, digest, payload));
-        self.under_way(act, to, at);
+        self.flows[to].in_flight += size;
+        self.record_data(ctx, 1 - to, NetworkEventKind::Sent, to, (size, digest, payload));
+        self.schedule_delivery(ctx, to, at);
     }
 
     fn next_packet_key(&mut self, to: usize) -> u64 {
@@ -236,116 +243,116 @@ impl Connection {
     }
 
     /// When a packet sent now arrives: never before an earlier one.
-    fn arrival(&mut self, act: &mut Act<'_>, to: usize, bytes: usize, key: u64) -> u64 {
-        let at = act.links.arrival(act.world, self.node(1 - to), self.node(to), bytes as u64, key).unwrap_or(HELD);
+    fn arrival(&mut self, ctx: &mut NetContext<'_>, to: usize, bytes: usize, key: u64) -> u64 {
+        let at = ctx.links.arrival(ctx.sim, self.node(1 - to), self.node(to), bytes as u64, key).unwrap_or(HELD);
         let flow = &mut self.flows[to];
         flow.last_at = flow.last_at.max(at);
         flow.last_at
     }
 
     /// Sees to the delivery of what was just put on its way, or begins to wait for acknowledgements in vain.
-    fn under_way(&mut self, act: &mut Act<'_>, to: usize, at: u64) {
-        if self.ends[to].vanished {
-            self.lose_undelivered(act, to);
-            self.stuck(act, to);
+    fn schedule_delivery(&mut self, ctx: &mut NetContext<'_>, to: usize, at: u64) {
+        if self.ends[to].powered_off {
+            self.lose_undelivered(ctx, to);
+            self.start_retransmit_timer(ctx, to);
         } else if at == HELD {
-            self.stuck(act, to);
+            self.start_retransmit_timer(ctx, to);
         } else {
-            let action = Action::Deliver { connection: act.id, end: to as u8 };
-            act.world.executor.borrow_mut().push(at, self.key ^ to as u64, action);
+            let action = ScheduledAction::Deliver { connection: ctx.id, end: to as u8 };
+            ctx.sim.executor.borrow_mut().push(at, self.key ^ to as u64, action);
         }
     }
 
     /// Bytes that will never arrive; the sender goes on counting them.
-    fn lose_undelivered(&mut self, act: &mut Act<'_>, to: usize) {
+    fn lose_undelivered(&mut self, ctx: &mut NetContext<'_>, to: usize) {
         let flow = &mut self.flows[to];
         flow.segments.truncate(flow.delivered);
-        let lost = std::mem::take(&mut flow.under_way);
+        let lost = std::mem::take(&mut flow.in_flight);
         flow.unacknowledged += lost;
         if lost > 0 {
-            self.tell(act, to, NetworkKind::Dropped, to, lost);
+            self.record(ctx, to, NetworkEventKind::Dropped, to, lost);
         }
     }
 
-    fn stuck(&mut self, act: &mut Act<'_>, to: usize) {
-        let now = act.world.now.get();
-        if self.flows[to].stuck_since.is_none() {
-            self.flows[to].stuck_since = Some(now);
-            let action = Action::GiveUp { connection: act.id, end: (1 - to) as u8 };
-            act.world.executor.borrow_mut().push(now + GIVE_UP_NS, self.key, action);
+    fn start_retransmit_timer(&mut self, ctx: &mut NetContext<'_>, to: usize) {
+        let now = ctx.sim.now.get();
+        if self.flows[to].unacked_since.is_none() {
+            self.flows[to].unacked_since = Some(now);
+            let action = ScheduledAction::RetransmitTimeout { connection: ctx.id, end: (1 - to) as u8 };
+            ctx.sim.executor.borrow_mut().push(now + RETRANSMIT_TIMEOUT_NS, self.key, action);
         }
     }
 
     /// The kernel at `from` has sent in vain for too long, unless something was acknowledged meanwhile.
-    pub(super) fn give_up(&mut self, act: &mut Act<'_>, from: usize) {
+    pub(super) fn time_out(&mut self, ctx: &mut NetContext<'_>, from: usize) {
         let to = 1 - from;
-        if self.flows[to].stuck_since.is_none_or(|since| act.world.now.get() < since + GIVE_UP_NS) {
+        if self.flows[to].unacked_since.is_none_or(|since| ctx.sim.now.get() < since + RETRANSMIT_TIMEOUT_NS) {
             return;
         }
-        self.lose_undelivered(act, to);
-        self.flows[to].stuck_since = None;
-        self.tell(act, from, NetworkKind::GaveUp, to, 0);
-        self.break_off(act, from, ErrorKind::TimedOut);
+        self.lose_undelivered(ctx, to);
+        self.flows[to].unacked_since = None;
+        self.record(ctx, from, NetworkEventKind::GaveUp, to, 0);
+        self.abort(ctx, from, ErrorKind::TimedOut);
     }
 
     /// Puts a segment without bytes on its way: an end or a reset.
-    fn send_control(&mut self, act: &mut Act<'_>, to: usize, what: What) {
+    fn send_control(&mut self, ctx: &mut NetContext<'_>, to: usize, kind: SegmentKind) {
         let key = self.next_packet_key(to);
-        let at = self.arrival(act, to, 0, key);
+        let at = self.arrival(ctx, to, 0, key);
         self.flows[to].finished = true;
-        self.flows[to].segments.push_back(Segment { at, what });
-        self.under_way(act, to, at);
+        self.flows[to].segments.push_back(Segment { at, kind });
+        self.schedule_delivery(ctx, to, at);
     }
 
     /// Answers a packet for a connection that `to`'s peer does not have (any more).
-    fn send_reset(&mut self, act: &mut Act<'_>, to: usize) {
-        if !self.flows[to].reset_sent && self.ends[to].broken.is_none() {
+    fn send_reset(&mut self, ctx: &mut NetContext<'_>, to: usize) {
+        if !self.flows[to].reset_sent && self.ends[to].error.is_none() {
             self.flows[to].reset_sent = true;
-            self.send_control(act, to, What::Reset);
+            self.send_control(ctx, to, SegmentKind::Reset);
         }
     }
 
     // ------------------------------------------------------------ arriving
 
     /// Delivers to an end everything whose time has come.
-    pub(super) fn deliver(&mut self, act: &mut Act<'_>, to: usize) {
-        let now = act.world.now.get();
+    pub(super) fn deliver(&mut self, ctx: &mut NetContext<'_>, to: usize) {
+        let now = ctx.sim.now.get();
         let (mut bytes, mut finished, mut reset) = (0, false, false);
         let flow = &mut self.flows[to];
         while let Some(segment) = flow.segments.get(flow.delivered).filter(|segment| segment.at <= now) {
-            match &segment.what {
-                What::Bytes(piece) => bytes += piece.len(),
-                What::Fin => finished = true,
-                What::Reset => reset = true,
+            match &segment.kind {
+                SegmentKind::Bytes(piece) => bytes += piece.len(),
+                SegmentKind::Fin => finished = true,
+                SegmentKind::Reset => reset = true,
             }
             flow.delivered += 1;
         }
-        flow.under_way -= bytes;
+        flow.in_flight -= bytes;
         if !self.is_open(to) {
             // Nobody is there to read it; a kernel that runs says so.
             self.discard(to);
             if bytes > 0 {
-                self.tell(act, to, NetworkKind::Dropped, to, bytes);
-                self.send_reset(act, 1 - to);
+                self.record(ctx, to, NetworkEventKind::Dropped, to, bytes);
+                self.send_reset(ctx, 1 - to);
             }
             return;
         }
         self.flows[to].unread += bytes;
         if bytes > 0 {
-            self.tell(act, to, NetworkKind::Delivered, to, bytes);
+            self.record(ctx, to, NetworkEventKind::Delivered, to, bytes);
         }
         if finished {
-            self.tell(act, to, NetworkKind::Finished, to, 0);
+            self.record(ctx, to, NetworkEventKind::Finished, to, 0);
         }
         if reset {
-            self.tell(act, to, NetworkKind::Reset, to, 0);
+            self.record(ctx, to, NetworkEventKind::Reset, to, 0);
             // What arrived before the reset may be read or lost: systems differ.
             if draw("net.reset-loses-unread", self.key, to as u64).is_multiple_of(2) {
                 self.discard(to);
             }
-            self.break_off(act, to, ErrorKind::ConnectionReset);
+            self.abort(ctx, to, ErrorKind::ConnectionReset);
         }
-        act.effects.wake.extend(self.ends[to].reader.take());
+        ctx.effects.wake.extend(self.ends[to].reader.take());
     }
 
     /// Throws away what has arrived and is unread.
@@ -355,25 +362,25 @@ impl Connection {
         (flow.delivered, flow.unread) = (0, 0);
     }
 
-    fn break_off(&mut self, act: &mut Act<'_>, end: usize, kind: ErrorKind) {
+    fn abort(&mut self, ctx: &mut NetContext<'_>, end: usize, kind: ErrorKind) {
         let end = &mut self.ends[end];
-        end.broken.get_or_insert(kind);
-        act.effects.wake.extend(end.reader.take());
-        act.effects.wake.extend(end.writer.take());
+        end.error.get_or_insert(kind);
+        ctx.effects.wake.extend(end.reader.take());
+        ctx.effects.wake.extend(end.writer.take());
     }
 
     /// Breaks an end off at this instant, from outside.
-    pub(super) fn reset_now(&mut self, act: &mut Act<'_>, end: usize) {
+    pub(super) fn reset_now(&mut self, ctx: &mut NetContext<'_>, end: usize) {
         if self.is_open(end) {
-            self.tell(act, end, NetworkKind::Reset, end, 0);
-            self.break_off(act, end, ErrorKind::ConnectionReset);
+            self.record(ctx, end, NetworkEventKind::Reset, end, 0);
+            self.abort(ctx, end, ErrorKind::ConnectionReset);
         }
     }
 
     /// Appends what has arrived to the buffer, up to one read's worth.
     pub(super) fn read(
         &mut self,
-        act: &mut Act<'_>,
+        ctx: &mut NetContext<'_>,
         end: usize,
         buffer: &mut BytesMut,
         waker: &Waker,
@@ -382,7 +389,7 @@ impl Connection {
         let mut count = 0;
         while flow.delivered > 0 && count < PACKET {
             let segment = flow.segments.front_mut().expect("what is delivered is there");
-            let What::Bytes(bytes) = &mut segment.what else { break };
+            let SegmentKind::Bytes(bytes) = &mut segment.kind else { break };
             let part = bytes.len().min(PACKET - count);
             buffer.extend_from_slice(&bytes[..part]);
             bytes.advance(part);
@@ -394,10 +401,10 @@ impl Connection {
         }
         if count > 0 {
             flow.unread -= count;
-            self.acknowledge(act, end, count);
+            self.acknowledge(ctx, end, count);
             return Poll::Ready(Ok(count));
         }
-        if let Some(kind) = self.ends[end].broken {
+        if let Some(kind) = self.ends[end].error {
             return Poll::Ready(Err(kind.into()));
         }
         if self.flows[end].delivered > 0 {
@@ -408,22 +415,22 @@ impl Connection {
     }
 
     /// The window of the peer opens again, unless the way back is cut.
-    fn acknowledge(&mut self, act: &mut Act<'_>, end: usize, count: usize) {
+    fn acknowledge(&mut self, ctx: &mut NetContext<'_>, end: usize, count: usize) {
         let peer = 1 - end;
-        if act.links.is_open(self.node(end), self.node(peer)) {
-            act.effects.wake.extend(self.ends[peer].writer.take());
+        if ctx.links.is_open(self.node(end), self.node(peer)) {
+            ctx.effects.wake.extend(self.ends[peer].writer.take());
         } else {
             self.flows[end].unacknowledged += count;
-            self.stuck(act, end);
+            self.start_retransmit_timer(ctx, end);
         }
     }
 }
 
 impl Segment {
     fn size(&self) -> usize {
-        match &self.what {
-            What::Bytes(bytes) => bytes.len(),
-            What::Fin | What::Reset => 0,
+        match &self.kind {
+            SegmentKind::Bytes(bytes) => bytes.len(),
+            SegmentKind::Fin | SegmentKind::Reset => 0,
         }
     }
 }
@@ -451,7 +458,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_hash_of_contents_depends_on_every_byte_and_the_length() {
+    fn payload_hash_depends_on_every_byte_and_length() {
         let base = hash_of(0, &[7; 40]);
         for index in 0..40 {
             let mut changed = [7; 40];

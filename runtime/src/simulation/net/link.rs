@@ -4,17 +4,17 @@ use super::{MILLI, SECOND};
 use crate::{
     observe::{NodeId, name_hash},
     simulation::{
-        chance::{between, chance, prf},
         clock::nanos,
-        leaves_at,
-        world::World,
+        context::Simulation,
+        earliest_send_time,
+        random::{between, chance, prf},
     },
 };
 use std::time::Duration;
 
 /// How long a packet is under way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Delay {
+pub enum LinkDelay {
     /// Always the same.
     Constant(Duration),
     /// Any time between these two, each as likely.
@@ -27,9 +27,9 @@ pub enum Delay {
 
 /// How one direction of a link behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LinkSettings {
+pub struct LinkConfig {
     /// The way's own length.
-    pub delay: Delay,
+    pub delay: LinkDelay,
     /// Added to it: any time up to this, for each packet.
     pub jitter: Duration,
     /// How many packets of a thousand are lost. A loss is a delay, for the kernel sends again after 200 ms, 400 ms and
@@ -39,24 +39,24 @@ pub struct LinkSettings {
     pub bandwidth: Option<u64>,
 }
 
-impl Default for LinkSettings {
+impl Default for LinkConfig {
     /// A quiet local network: 0.2 to 1 ms, no loss, no limit.
     fn default() -> Self {
-        let delay = Delay::Uniform(Duration::from_micros(200), Duration::from_millis(1));
+        let delay = LinkDelay::Uniform(Duration::from_micros(200), Duration::from_millis(1));
         Self { delay, jitter: Duration::ZERO, loss: 0, bandwidth: None }
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum State {
+pub(super) enum LinkState {
     Open,
-    Cut,
+    Blocked,
     Clogged,
 }
 
 pub(super) struct Link {
-    pub(super) settings: LinkSettings,
-    pub(super) state: State,
+    pub(super) config: LinkConfig,
+    pub(super) state: LinkState,
     /// When the last byte of what was sent before has left, where the bandwidth is limited.
     free_at: u64,
 }
@@ -71,7 +71,7 @@ const RETRANSMISSIONS: u64 = 15;
 
 impl Links {
     pub(super) fn add_node(&mut self) {
-        let new = || Link { settings: LinkSettings::default(), state: State::Open, free_at: 0 };
+        let new = || Link { config: LinkConfig::default(), state: LinkState::Open, free_at: 0 };
         self.0.iter_mut().for_each(|row| row.push(new()));
         let count = self.0.len() + 1;
         self.0.push((0..count).map(|_| new()).collect());
@@ -83,32 +83,32 @@ impl Links {
 
     /// Whether packets arrive; a machine always reaches itself.
     pub(super) fn is_open(&self, from: NodeId, to: NodeId) -> bool {
-        from == to || self.0[from.0 as usize][to.0 as usize].state == State::Open
+        from == to || self.0[from.0 as usize][to.0 as usize].state == LinkState::Open
     }
 
     pub(super) fn not_open(&self) -> Vec<(NodeId, NodeId)> {
         let rows = self.0.iter().zip(0..);
         rows.flat_map(|(row, from)| row.iter().zip(0..).map(move |(link, to)| (link, NodeId(from), NodeId(to))))
-            .filter(|(link, ..)| link.state != State::Open)
+            .filter(|(link, ..)| link.state != LinkState::Open)
             .map(|(_, from, to)| (from, to))
             .collect()
     }
 
     /// When a packet that leaves now arrives; nothing when it does not. `key` is the packet's own.
-    pub(super) fn arrival(&mut self, world: &World, from: NodeId, to: NodeId, bytes: u64, key: u64) -> Option<u64> {
+    pub(super) fn arrival(&mut self, sim: &Simulation, from: NodeId, to: NodeId, bytes: u64, key: u64) -> Option<u64> {
         const LOSS: u64 = name_hash("net.loss");
         const DELAY: u64 = name_hash("net.delay");
         const JITTER: u64 = name_hash("net.jitter");
-        let mut at = leaves_at(from);
+        let mut at = earliest_send_time(from);
         if from == to {
-            return Some(at + between(prf(world.seed, &[DELAY, key]), 20_000, 60_000));
+            return Some(at + between(prf(sim.seed, &[DELAY, key]), 20_000, 60_000));
         }
         let link = self.get(from, to);
-        if link.state != State::Open {
+        if link.state != LinkState::Open {
             return None;
         }
-        let LinkSettings { delay, jitter, loss, bandwidth } = link.settings;
-        let lost = |attempt: &u64| loss > 0 && chance(prf(world.seed, &[LOSS, key, *attempt]), u64::from(loss));
+        let LinkConfig { delay, jitter, loss, bandwidth } = link.config;
+        let lost = |attempt: &u64| loss > 0 && chance(prf(sim.seed, &[LOSS, key, *attempt]), u64::from(loss));
         let losses = (0..RETRANSMISSIONS).take_while(lost).count() as u64;
         if losses == RETRANSMISSIONS {
             return None;
@@ -120,13 +120,13 @@ impl Links {
             link.free_at = at;
         }
         if jitter > Duration::ZERO {
-            at += between(prf(world.seed, &[JITTER, key]), 0, nanos(jitter));
+            at += between(prf(sim.seed, &[JITTER, key]), 0, nanos(jitter));
         }
-        Some(at + delay.draw(prf(world.seed, &[DELAY, key])))
+        Some(at + delay.draw(prf(sim.seed, &[DELAY, key])))
     }
 }
 
-impl Delay {
+impl LinkDelay {
     fn draw(self, draw: u64) -> u64 {
         match self {
             Self::Constant(delay) => nanos(delay),
@@ -147,17 +147,17 @@ impl Delay {
 mod tests {
     use super::*;
 
-    fn mean_ms(delay: Delay) -> f64 {
+    fn mean_ms(delay: LinkDelay) -> f64 {
         let draws = (0..10_000).map(|ordinal| delay.draw(prf(1, &[ordinal])) as f64 / 1e6);
         draws.sum::<f64>() / 10_000.0
     }
 
     #[test]
-    fn delays_have_the_means_of_their_distributions() {
+    fn link_delay_has_mean_of_its_distribution() {
         let ms = Duration::from_millis;
-        assert_eq!(mean_ms(Delay::Constant(ms(7))), 7.0);
-        assert!((mean_ms(Delay::Uniform(ms(2), ms(4))) - 3.0).abs() < 0.1);
-        assert!((mean_ms(Delay::Exponential(ms(5))) - 5.0).abs() < 0.3);
-        assert!((mean_ms(Delay::Bimodal(ms(1), ms(101), 100)) - 11.0).abs() < 1.5);
+        assert_eq!(mean_ms(LinkDelay::Constant(ms(7))), 7.0);
+        assert!((mean_ms(LinkDelay::Uniform(ms(2), ms(4))) - 3.0).abs() < 0.1);
+        assert!((mean_ms(LinkDelay::Exponential(ms(5))) - 5.0).abs() < 0.3);
+        assert!((mean_ms(LinkDelay::Bimodal(ms(1), ms(101), 100)) - 11.0).abs() < 1.5);
     }
 }

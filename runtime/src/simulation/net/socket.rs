@@ -1,20 +1,20 @@
 //! What a simulated program holds: listeners, and the halves of its connections.
 
 use super::{
-    Listening, Network,
-    connection::{Connection, Effects, Half},
+    ListenerState, Network,
+    connection::{Connection, NetworkEffects, SocketHalf},
     drop_half, with_net,
 };
 use crate::{
     disk::FileSlice,
-    net::Slice,
+    net::BodySlice,
     observe::NodeId,
     simulation::{
-        chance::{draw, prf},
-        executor::Action,
+        context::{ProcessId, Simulation, check_alive, sim, try_sim},
+        executor::ScheduledAction,
+        random::{draw, prf},
         sleep_until_ns,
-        trace::{NetworkEvent, NetworkKind},
-        world::{Here, World, check_alive, try_world, world},
+        trace::{NetworkEvent, NetworkEventKind},
     },
 };
 use bytes::{Bytes, BytesMut};
@@ -39,13 +39,13 @@ const EPHEMERAL: u16 = 32_768;
 
 /// Finds an address: `host:port`, where the host is an IP address, a node's name, or this node's own by any of the
 /// usual words.
-fn resolve(world: &World, here: Here, address: &str) -> io::Result<SocketAddr> {
+fn resolve(sim: &Simulation, process: ProcessId, address: &str) -> io::Result<SocketAddr> {
     let unknown = || io::Error::new(ErrorKind::NotFound, format!("no node has the address {address}"));
     let (host, port) = address.rsplit_once(':').ok_or_else(unknown)?;
     let port: u16 = port.parse().map_err(|_| unknown())?;
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    let nodes = world.nodes.borrow();
-    let own = nodes[here.node.0 as usize].ip;
+    let nodes = sim.nodes.borrow();
+    let own = nodes[process.node.0 as usize].ip;
     let ip = match host.parse::<IpAddr>() {
         Ok(ip) if ip.is_loopback() || ip.is_unspecified() => own,
         Ok(ip) => ip,
@@ -65,14 +65,14 @@ impl Network {
 
 // ---------------------------------------------------------------- connecting
 
-enum Asked {
+enum SynResult {
     /// No answer comes.
     Lost,
     Refused {
-        back_at: u64,
+        reply_at: u64,
     },
     Connected {
-        back_at: u64,
+        reply_at: u64,
         id: u64,
     },
 }
@@ -82,39 +82,40 @@ enum Asked {
 /// # Errors
 /// `ConnectionRefused` after a round trip when nobody listens there, `HostUnreachable` when no node has the address,
 /// `TimedOut` after two minutes without an answer.
-pub async fn connect(here: Here, address: &str) -> io::Result<(ReadHalf, WriteHalf)> {
+pub async fn connect(process: ProcessId, address: &str) -> io::Result<(SimReadHalf, SimWriteHalf)> {
     check_alive()?;
-    let (to, target) = world(|world| {
-        let to = resolve(world, here, address)?;
-        let target = world.nodes.borrow().iter().position(|node| node.ip == to.ip());
+    let (to, target) = sim(|sim| {
+        let to = resolve(sim, process, address)?;
+        let target = sim.nodes.borrow().iter().position(|node| node.ip == to.ip());
         let target = target.ok_or(ErrorKind::HostUnreachable)?;
         Ok::<_, io::Error>((to, NodeId(target as u32)))
     })?;
     // Which connect of this task to this target it is: the key of everything that it leads to.
-    let number = draw("net.connect", world(|world| world.current.get().task), u64::from(target.0));
-    world(|world| {
-        let (from, kind) = (here.node, NetworkKind::Connecting);
+    let number = draw("net.connect", sim(|sim| sim.current.get().task), u64::from(target.0));
+    sim(|sim| {
+        let (from, kind) = (process.node, NetworkEventKind::Connecting);
         let event = NetworkEvent { kind, from, to: target, connection: 0, bytes: 0, digest: 0, payload: Vec::new() };
-        world.record_network(here.node, &event);
+        sim.record_network(process.node, &event);
     });
     for (attempt, retry) in (0..).zip(CONNECT_RETRIES) {
         let next_try = super::super::now_ns() + retry * super::SECOND;
         let key = prf(number, &[attempt]);
-        let arrives = world(|world| world.net.borrow_mut().links.arrival(world, here.node, target, 0, prf(key, &[1])));
+        let arrives = sim(|sim| sim.net.borrow_mut().links.arrival(sim, process.node, target, 0, prf(key, &[1])));
         if let Some(at) = arrives {
             sleep_until_ns(at).await;
             check_alive()?;
-            let asked = world(|world| with_net(world, |net, effects| net.ask(world, here, target, to, key, effects)));
-            match asked {
-                Asked::Lost => {}
-                Asked::Refused { back_at } => {
-                    sleep_until_ns(back_at).await;
+            let result =
+                sim(|sim| with_net(sim, |net, effects| net.handle_syn(sim, process, target, to, key, effects)));
+            match result {
+                SynResult::Lost => {}
+                SynResult::Refused { reply_at } => {
+                    sleep_until_ns(reply_at).await;
                     return Err(ErrorKind::ConnectionRefused.into());
                 }
-                Asked::Connected { back_at, id } => {
+                SynResult::Connected { reply_at, id } => {
                     // The halves exist from here on: a connect that is cancelled closes what the server has accepted.
-                    let halves = (ReadHalf { here, id, end: 0 }, WriteHalf { here, id, end: 0 });
-                    sleep_until_ns(back_at).await;
+                    let halves = (SimReadHalf { process, id, end: 0 }, SimWriteHalf { process, id, end: 0 });
+                    sleep_until_ns(reply_at).await;
                     return Ok(halves);
                 }
             }
@@ -126,82 +127,84 @@ pub async fn connect(here: Here, address: &str) -> io::Result<(ReadHalf, WriteHa
 
 impl Network {
     /// A request to connect arrives at its target.
-    fn ask(
+    fn handle_syn(
         &mut self,
-        world: &World,
-        here: Here,
+        sim: &Simulation,
+        process: ProcessId,
         target: NodeId,
         to: SocketAddr,
         key: u64,
-        effects: &mut Effects,
-    ) -> Asked {
+        effects: &mut NetworkEffects,
+    ) -> SynResult {
         let (powered, from_ip) = {
-            let nodes = world.nodes.borrow();
-            (nodes[target.0 as usize].powered, nodes[here.node.0 as usize].ip)
+            let nodes = sim.nodes.borrow();
+            (nodes[target.0 as usize].powered, nodes[process.node.0 as usize].ip)
         };
-        let back = self.links.arrival(world, target, here.node, 0, prf(key, &[2])).filter(|_| powered);
-        let Some(back_at) = back else { return Asked::Lost };
+        let reply = self.links.arrival(sim, target, process.node, 0, prf(key, &[2])).filter(|_| powered);
+        let Some(reply_at) = reply else { return SynResult::Lost };
         let event = |kind, connection| NetworkEvent {
             kind,
-            from: here.node,
+            from: process.node,
             to: target,
             connection,
             bytes: 0,
             digest: 0,
             payload: Vec::new(),
         };
-        let Some(listening) = self.listening.get(&to) else {
-            effects.events.push((target, event(NetworkKind::Refused, 0)));
-            return Asked::Refused { back_at };
+        let Some(listener) = self.listeners.get(&to) else {
+            effects.events.push((target, event(NetworkEventKind::Refused, 0)));
+            return SynResult::Refused { reply_at };
         };
         // The client's last step travels to the server once more.
-        let established = self.links.arrival(world, here.node, target, 0, prf(key, &[3]));
-        let Some(established) = established.filter(|_| listening.waiting.len() < BACKLOG) else { return Asked::Lost };
-        let established = established + (back_at - world.now.get());
-        let server = (listening.here, to);
-        let client = (here, SocketAddr::new(from_ip, self.ephemeral_port(here.node)));
+        let established = self.links.arrival(sim, process.node, target, 0, prf(key, &[3]));
+        let Some(established) = established.filter(|_| listener.backlog.len() < BACKLOG) else {
+            return SynResult::Lost;
+        };
+        let established = established + (reply_at - sim.now.get());
+        let server = (listener.process, to);
+        let client = (process, SocketAddr::new(from_ip, self.ephemeral_port(process.node)));
         let id = self.connections.len() as u64;
         self.connections.push(Some(Box::new(Connection::new(prf(key, &[4]), client, server))));
-        self.by_node[here.node.0 as usize].insert(id);
+        self.by_node[process.node.0 as usize].insert(id);
         self.by_node[target.0 as usize].insert(id);
-        effects.events.push((target, event(NetworkKind::Connected, id)));
-        world.executor.borrow_mut().push(established, key, Action::Establish { connection: id });
-        Asked::Connected { back_at, id }
+        effects.events.push((target, event(NetworkEventKind::Connected, id)));
+        sim.executor.borrow_mut().push(established, key, ScheduledAction::Establish { connection: id });
+        SynResult::Connected { reply_at, id }
     }
 }
 
 // ---------------------------------------------------------------- accepting
 
 /// A simulated listening socket.
-pub struct Listener {
-    here: Here,
+pub struct SimListener {
+    process: ProcessId,
     address: SocketAddr,
 }
 
-impl Listener {
+impl SimListener {
     /// Listens at one of this node's ports.
     ///
     /// # Errors
     /// `AddrInUse` when somebody listens there, `AddrNotAvailable` when the address is another node's.
-    pub fn bind(here: Here, address: &str) -> io::Result<Self> {
+    pub fn bind(process: ProcessId, address: &str) -> io::Result<Self> {
         check_alive()?;
-        world(|world| {
-            let mut address = resolve(world, here, address)?;
-            if address.ip() != world.nodes.borrow()[here.node.0 as usize].ip {
+        sim(|sim| {
+            let mut address = resolve(sim, process, address)?;
+            if address.ip() != sim.nodes.borrow()[process.node.0 as usize].ip {
                 return Err(ErrorKind::AddrNotAvailable.into());
             }
-            let mut net = world.net.borrow_mut();
+            let mut net = sim.net.borrow_mut();
             while address.port() == 0 {
-                let port = net.ephemeral_port(here.node);
-                if !net.listening.contains_key(&SocketAddr::new(address.ip(), port)) {
+                let port = net.ephemeral_port(process.node);
+                if !net.listeners.contains_key(&SocketAddr::new(address.ip(), port)) {
                     address.set_port(port);
                 }
             }
-            if net.listening.contains_key(&address) {
+            if net.listeners.contains_key(&address) {
                 return Err(ErrorKind::AddrInUse.into());
             }
-            net.listening.insert(address, Listening { here, waiting: VecDeque::new(), waker: None });
-            Ok(Self { here, address })
+            net.listeners.insert(address, ListenerState { process, backlog: VecDeque::new(), waker: None });
+            Ok(Self { process, address })
         })
     }
 
@@ -209,37 +212,37 @@ impl Listener {
         self.address
     }
 
-    pub(crate) async fn accept(&self) -> io::Result<(ReadHalf, WriteHalf, SocketAddr)> {
+    pub(crate) async fn accept(&self) -> io::Result<(SimReadHalf, SimWriteHalf, SocketAddr)> {
         poll_fn(|context| {
             check_alive()?;
-            world(|world| {
-                let mut net = world.net.borrow_mut();
-                let listening = net.listening.get_mut(&self.address).expect("bound while its node lives");
-                let Some(id) = listening.waiting.pop_front() else {
-                    listening.waker = Some(context.waker().clone());
+            sim(|sim| {
+                let mut net = sim.net.borrow_mut();
+                let listener = net.listeners.get_mut(&self.address).expect("bound while its node lives");
+                let Some(id) = listener.backlog.pop_front() else {
+                    listener.waker = Some(context.waker().clone());
                     return Poll::Pending;
                 };
                 let from = net.connection(id).expect("held by its end here").address(0);
-                let here = self.here;
-                Poll::Ready(Ok((ReadHalf { here, id, end: 1 }, WriteHalf { here, id, end: 1 }, from)))
+                let process = self.process;
+                Poll::Ready(Ok((SimReadHalf { process, id, end: 1 }, SimWriteHalf { process, id, end: 1 }, from)))
             })
         })
         .await
     }
 }
 
-impl Drop for Listener {
+impl Drop for SimListener {
     fn drop(&mut self) {
-        if !super::super::is_alive(self.here) {
+        if !super::super::is_alive(self.process) {
             return;
         }
-        try_world(|world| {
-            with_net(world, |net, effects| {
-                let Some(listening) = net.listening.remove(&self.address) else { return };
-                for id in listening.waiting {
-                    if let Some((connection, mut act)) = net.act(world, id, effects) {
-                        connection.refuse(&mut act);
-                        net.remove_if_unheld(id);
+        try_sim(|sim| {
+            with_net(sim, |net, effects| {
+                let Some(listener) = net.listeners.remove(&self.address) else { return };
+                for id in listener.backlog {
+                    if let Some((connection, mut ctx)) = net.with_context(sim, id, effects) {
+                        connection.refuse(&mut ctx);
+                        net.remove_if_unowned(id);
                     }
                 }
             });
@@ -247,7 +250,7 @@ impl Drop for Listener {
     }
 }
 
-impl fmt::Debug for Listener {
+impl fmt::Debug for SimListener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Listener").field(&self.address).finish()
     }
@@ -256,32 +259,32 @@ impl fmt::Debug for Listener {
 // ---------------------------------------------------------------- reading and writing
 
 /// The receiving direction of a simulated connection.
-pub struct ReadHalf {
-    here: Here,
+pub struct SimReadHalf {
+    process: ProcessId,
     id: u64,
     end: usize,
 }
 
 /// The sending direction of a simulated connection.
-pub struct WriteHalf {
-    here: Here,
+pub struct SimWriteHalf {
+    process: ProcessId,
     id: u64,
     end: usize,
 }
 
 fn address_of(id: u64, end: usize) -> io::Result<SocketAddr> {
-    let address = try_world(|world| world.net.borrow_mut().connection(id).map(|connection| connection.address(end)));
+    let address = try_sim(|sim| sim.net.borrow_mut().connection(id).map(|connection| connection.address(end)));
     address.flatten().ok_or_else(|| ErrorKind::NotConnected.into())
 }
 
-impl ReadHalf {
+impl SimReadHalf {
     pub(crate) async fn read(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         poll_fn(|context| {
             check_alive()?;
-            world(|world| {
-                with_net(world, |net, effects| match net.act(world, self.id, effects) {
-                    Some((connection, mut act)) => connection.read(&mut act, self.end, buffer, context.waker()),
-                    None => Poll::Ready(Err(gone())),
+            sim(|sim| {
+                with_net(sim, |net, effects| match net.with_context(sim, self.id, effects) {
+                    Some((connection, mut ctx)) => connection.read(&mut ctx, self.end, buffer, context.waker()),
+                    None => Poll::Ready(Err(not_connected())),
                 })
             })
         })
@@ -297,14 +300,14 @@ impl ReadHalf {
     }
 }
 
-impl WriteHalf {
-    pub(crate) async fn send(&mut self, header: &[u8], body: &[Slice]) -> io::Result<()> {
+impl SimWriteHalf {
+    pub(crate) async fn send(&mut self, header: &[u8], body: &[BodySlice]) -> io::Result<()> {
         let mut pieces = VecDeque::with_capacity(body.len() + 1);
         pieces.push_back(Bytes::copy_from_slice(header));
         for slice in body {
             match slice {
-                Slice::Bytes(bytes) => pieces.push_back(bytes.clone()),
-                Slice::File(slice) => match read_file(slice) {
+                BodySlice::Bytes(bytes) => pieces.push_back(bytes.clone()),
+                BodySlice::File(slice) => match read_file(slice) {
                     Ok(bytes) => pieces.push_back(bytes),
                     Err(error) => {
                         // What comes before the file has left by the time that the file is asked for.
@@ -320,10 +323,10 @@ impl WriteHalf {
     async fn write_all(&mut self, pieces: &mut VecDeque<Bytes>) -> io::Result<()> {
         poll_fn(|context| {
             check_alive()?;
-            world(|world| {
-                with_net(world, |net, effects| match net.act(world, self.id, effects) {
-                    Some((connection, mut act)) => connection.write(&mut act, self.end, pieces, context.waker()),
-                    None => Poll::Ready(Err(gone())),
+            sim(|sim| {
+                with_net(sim, |net, effects| match net.with_context(sim, self.id, effects) {
+                    Some((connection, mut ctx)) => connection.write(&mut ctx, self.end, pieces, context.waker()),
+                    None => Poll::Ready(Err(not_connected())),
                 })
             })
         })
@@ -332,10 +335,10 @@ impl WriteHalf {
 
     pub(crate) fn shutdown(&mut self) -> io::Result<()> {
         check_alive()?;
-        world(|world| {
-            with_net(world, |net, effects| {
-                let (connection, mut act) = net.act(world, self.id, effects).ok_or_else(gone)?;
-                connection.finish(&mut act, self.end);
+        sim(|sim| {
+            with_net(sim, |net, effects| {
+                let (connection, mut ctx) = net.with_context(sim, self.id, effects).ok_or_else(not_connected)?;
+                connection.finish(&mut ctx, self.end);
                 Ok(())
             })
         })
@@ -347,7 +350,7 @@ impl WriteHalf {
 }
 
 /// The life that held this half is over, and its kernel has closed the connection.
-fn gone() -> io::Error {
+fn not_connected() -> io::Error {
     ErrorKind::NotConnected.into()
 }
 
@@ -356,14 +359,14 @@ fn read_file(slice: &FileSlice) -> io::Result<Bytes> {
     crate::simulation::disk::as_if_cached(|| slice.read()).map(Bytes::from)
 }
 
-impl Drop for ReadHalf {
+impl Drop for SimReadHalf {
     fn drop(&mut self) {
-        drop_half(self.here, self.id, self.end, Half::Read);
+        drop_half(self.process, self.id, self.end, SocketHalf::Read);
     }
 }
 
-impl Drop for WriteHalf {
+impl Drop for SimWriteHalf {
     fn drop(&mut self) {
-        drop_half(self.here, self.id, self.end, Half::Write);
+        drop_half(self.process, self.id, self.end, SocketHalf::Write);
     }
 }

@@ -1,9 +1,9 @@
 //! Pure. Draws what happens to the metadata quorum over the years: lost disks, other voters, restores, upgrades.
 
-use super::{Draws, OF_METADATA, fault, operation, returns::BEGINS_MAX, steps};
+use super::{KeyedRng, METADATA_FAULTS, fault, operation, outages::START_MS_MAX, steps};
 use crate::{
     event::Budget,
-    scenario::{Scenario, Span, Step, WorkloadKind},
+    scenario::{Scenario, TimeSpan, TimelineStep, WorkloadKind},
     world::{FIRST_CONTROLLER, VERSION_LIMIT},
 };
 use metadata::image::METADATA_VERSION_RANGE;
@@ -12,23 +12,23 @@ const VOTERS_CHANGED: &str = "voters-changed";
 const RESTORE_QUORUM: &str = "restore-quorum";
 const UPGRADE: &str = "upgrade";
 /// The faults beside a restore: they change leaders and ISRs, and destroy nothing.
-const BESIDE_RESTORE: [&str; 8] =
+const RESTORE_SAFE_FAULTS: [&str; 8] =
     ["kill", "restart", "pause", "isolate", "partition", "data-cut", "heartbeat-cut", "reset"];
 /// How long after a restore no fault begins, in milliseconds.
-const RESTORE_TAKES_MS: u64 = 10_000;
+const RESTORE_QUIET_MS: u64 = 10_000;
 
 /// Whether a kind of fault is drawn here.
 pub(super) fn draws(kind: &str) -> bool {
-    OF_METADATA.contains(&kind) || [VOTERS_CHANGED, RESTORE_QUORUM, UPGRADE].contains(&kind)
+    METADATA_FAULTS.contains(&kind) || [VOTERS_CHANGED, RESTORE_QUORUM, UPGRADE].contains(&kind)
 }
 
 /// Adds one such change to some runs that have none.
-pub(super) fn add(draws: &Draws, scenario: &mut Scenario) {
-    let at = draws.between("quorum-at", 0, 4_000, BEGINS_MAX);
+pub(super) fn add(draws: &KeyedRng, scenario: &mut Scenario) {
+    let at = draws.between("quorum-at", 0, 4_000, START_MS_MAX);
     let has_one = scenario.timeline.iter().filter_map(|step| step.fault.as_deref()).any(self::draws);
     match draws.draw("quorum", 0) % 100 {
         _ if has_one => {}
-        0..6 => steps(draws, scenario, "metadata-disks", &OF_METADATA),
+        0..6 => steps(draws, scenario, "metadata-disks", &METADATA_FAULTS),
         6..8 => lagging_and_empty_voters(draws, scenario, at),
         8..12 => changed_voters(draws, scenario, at),
         12..16 => rolling_upgrade(draws, scenario),
@@ -45,10 +45,10 @@ pub(super) fn add(draws: &Draws, scenario: &mut Scenario) {
         }
         _ => {}
     }
-    keep_what_a_restore_promises(scenario);
+    restrict_for_restore(scenario);
 }
 
-fn any_broker(draws: &Draws, scenario: &Scenario) -> i32 {
+fn any_broker(draws: &KeyedRng, scenario: &Scenario) -> i32 {
     draws.between("quorum-broker", 0, 1, scenario.cluster.brokers as u64) as i32
 }
 
@@ -58,7 +58,7 @@ fn controllers(scenario: &Scenario) -> Vec<i32> {
 }
 
 /// One voter lags, one gets an empty disk, and the only one with all metadata is down: the first two must not form a quorum.
-fn lagging_and_empty_voters(draws: &Draws, scenario: &mut Scenario, at: u64) {
+fn lagging_and_empty_voters(draws: &KeyedRng, scenario: &mut Scenario, at: u64) {
     (scenario.cluster.combined, scenario.cluster.controllers) = (false, 3);
     let [lagging, empty, complete] =
         [0, 1, 2].map(|nth| FIRST_CONTROLLER + ((draws.draw("lagging", 0) % 3 + nth) % 3) as i32);
@@ -71,7 +71,7 @@ fn lagging_and_empty_voters(draws: &Draws, scenario: &mut Scenario, at: u64) {
 }
 
 /// A voter leaves the quorum, and later the same one returns or another one leaves.
-fn changed_voters(draws: &Draws, scenario: &mut Scenario, at: u64) {
+fn changed_voters(draws: &KeyedRng, scenario: &mut Scenario, at: u64) {
     let voters = controllers(scenario);
     let [first, other] = [0, 1].map(|nth| voters[draws.draw("changed-voter", nth) as usize % voters.len()]);
     let second = if draws.chance("voters-back", 0, 60) { first } else { other };
@@ -82,33 +82,33 @@ fn changed_voters(draws: &Draws, scenario: &mut Scenario, at: u64) {
 
 /// The cluster starts at the oldest metadata version. Its nodes are upgraded in any order, and an operator tries to finalize the
 /// newest version half-way and at the end.
-fn rolling_upgrade(draws: &Draws, scenario: &mut Scenario) {
+fn rolling_upgrade(draws: &KeyedRng, scenario: &mut Scenario) {
     scenario.cluster.properties.insert(VERSION_LIMIT.into(), METADATA_VERSION_RANGE.min.to_string());
-    let apart = controllers(scenario).into_iter().filter(|id| *id >= FIRST_CONTROLLER);
-    for id in (1..=scenario.cluster.brokers).chain(apart) {
-        scenario.timeline.push(fault(UPGRADE, id, draws.between("upgrade-at", id as u64, 2_000, BEGINS_MAX), 500));
+    let dedicated = controllers(scenario).into_iter().filter(|id| *id >= FIRST_CONTROLLER);
+    for id in (1..=scenario.cluster.brokers).chain(dedicated) {
+        scenario.timeline.push(fault(UPGRADE, id, draws.between("upgrade-at", id as u64, 2_000, START_MS_MAX), 500));
     }
-    for at in [draws.between("finalize-at", 0, 10_000, BEGINS_MAX), BEGINS_MAX + 5_000] {
+    for at in [draws.between("finalize-at", 0, 10_000, START_MS_MAX), START_MS_MAX + 5_000] {
         scenario.timeline.push(operation(format!("finalize {}", METADATA_VERSION_RANGE.max), at));
     }
 }
 
 /// A restore undoes what operators did since the backup, and keeps all records only if the brokers are reachable after it
 /// (docs/upgrading.md). So such a run has no operators, and its faults end with the restore.
-fn keep_what_a_restore_promises(scenario: &mut Scenario) {
-    let is_restore = |step: &Step| step.fault.as_deref() == Some(RESTORE_QUORUM);
-    let millis = |span: Option<Span>| span.map_or(0, |span| span.0.as_millis() as u64);
+fn restrict_for_restore(scenario: &mut Scenario) {
+    let is_restore = |step: &TimelineStep| step.fault.as_deref() == Some(RESTORE_QUORUM);
+    let millis = |span: Option<TimeSpan>| span.map_or(0, |span| span.0.as_millis() as u64);
     let Some(restore) = scenario.timeline.iter().find(|step| is_restore(step)) else { return };
     let (backup_at, restore_at) = (millis(restore.at), millis(restore.at) + millis(restore.lasts));
     scenario.timeline.retain_mut(|step| {
         let at = millis(step.at);
         let is_between = (backup_at..restore_at).contains(&at);
         if is_between {
-            step.lasts = Some(Span::millis(millis(step.lasts).clamp(1, restore_at - at)));
+            step.lasts = Some(TimeSpan::millis(millis(step.lasts).clamp(1, restore_at - at)));
         }
         let is_timed =
-            step.when.is_none() && step.every.is_none() && (is_between || at > restore_at + RESTORE_TAKES_MS);
-        is_restore(step) || (is_timed && step.fault.as_deref().is_some_and(|kind| BESIDE_RESTORE.contains(&kind)))
+            step.when.is_none() && step.every.is_none() && (is_between || at > restore_at + RESTORE_QUIET_MS);
+        is_restore(step) || (is_timed && step.fault.as_deref().is_some_and(|kind| RESTORE_SAFE_FAULTS.contains(&kind)))
     });
     let kept = [WorkloadKind::Produce, WorkloadKind::Consume, WorkloadKind::Reread, WorkloadKind::Group];
     scenario.workloads.retain(|workload| kept.contains(&workload.kind));

@@ -18,16 +18,16 @@ const ZSTD: i16 = 4;
 const NO_CODEC: i16 = 7;
 
 /// A batch with one thing wrong. `noise` is what stands in place of compressed records.
-pub fn bad(what: BadBatch, now: WallMillis, noise: &[u8]) -> Bytes {
-    let sound = record(0, Some(b"k"), 1, 0);
-    let (payload, records, attributes) = match what {
-        BadBatch::Crc | BadBatch::RecordCount | BadBatch::Trailing => (sound, 1, 0),
-        BadBatch::Control => (sound, 1, CONTROL_BIT),
-        BadBatch::Codec => (sound, 1, NO_CODEC),
+pub fn invalid_batch(defect: BadBatch, now: WallMillis, noise: &[u8]) -> Bytes {
+    let valid = record(0, Some(b"k"), 1, 0);
+    let (payload, records, attributes) = match defect {
+        BadBatch::Crc | BadBatch::RecordCount | BadBatch::Trailing => (valid, 1, 0),
+        BadBatch::Control => (valid, 1, CONTROL_BIT),
+        BadBatch::Codec => (valid, 1, NO_CODEC),
         BadBatch::KeyLength => (record(0, None, 1, 0), 1, 0),
         BadBatch::NegativeLength => (record(0, Some(b"k"), -5, 0), 1, 0),
-        BadBatch::RepeatedOffset => ([sound.clone(), sound].concat(), 2, 0),
-        BadBatch::SkippedOffset => ([sound, record(5, Some(b"k"), 1, 0)].concat(), 2, 0),
+        BadBatch::RepeatedOffset => ([valid.clone(), valid].concat(), 2, 0),
+        BadBatch::SkippedOffset => ([valid, record(5, Some(b"k"), 1, 0)].concat(), 2, 0),
         BadBatch::HeaderCount => (record(0, Some(b"k"), 1, i32::MAX), 1, 0),
         BadBatch::Compressed => (noise.to_vec(), 1, ZSTD),
     };
@@ -46,12 +46,12 @@ pub fn bad(what: BadBatch, now: WallMillis, noise: &[u8]) -> Bytes {
         producer_id: ProducerId::NONE,
         producer_epoch: ProducerEpoch::NONE,
         base_sequence: Sequence::NONE,
-        record_count: records + i32::from(what == BadBatch::RecordCount),
+        record_count: records + i32::from(defect == BadBatch::RecordCount),
     };
     header.write(&mut bytes);
-    header.crc = crc32c(&bytes[CRC_FROM..]) ^ u32::from(what == BadBatch::Crc);
+    header.crc = crc32c(&bytes[CRC_FROM..]) ^ u32::from(defect == BadBatch::Crc);
     header.write(&mut bytes);
-    if what == BadBatch::Trailing {
+    if defect == BadBatch::Trailing {
         bytes.put_slice(b"and more");
     }
     bytes.freeze()
@@ -80,23 +80,23 @@ mod tests {
     const NOW: WallMillis = WallMillis(1_000);
 
     #[test]
-    fn only_the_crc_of_a_bad_crc_is_wrong() {
-        for what in BadBatch::OUTSIDE.into_iter().chain(BadBatch::INSIDE) {
-            let batch = bad(what, NOW, &[7; 40]);
+    fn crc_check_fails_only_for_crc_defect() {
+        for defect in BadBatch::HEADER_DEFECTS.into_iter().chain(BadBatch::RECORD_DEFECTS) {
+            let batch = invalid_batch(defect, NOW, &[7; 40]);
             let header = BatchHeader::parse(&batch).expect("a header");
-            assert_eq!(check_crc(&header, &batch).is_ok(), what != BadBatch::Crc, "{what:?}");
+            assert_eq!(check_crc(&header, &batch).is_ok(), defect != BadBatch::Crc, "{defect:?}");
         }
     }
 
     #[test]
-    fn validation_refuses_every_bad_batch() {
+    fn validation_rejects_every_invalid_batch() {
         let timestamps = TimestampRule::CreateTime { now: NOW, before_ms_max: 1_000, after_ms_max: 1_000 };
         let limits = ProduceLimits { max_message_bytes: 1 << 20, produce_version: 9, keys_required: false, timestamps };
-        for what in BadBatch::OUTSIDE.into_iter().chain(BadBatch::INSIDE) {
-            assert!(validate_produced(&bad(what, NOW, &[7; 40]), &limits).is_err(), "{what:?}");
+        for defect in BadBatch::HEADER_DEFECTS.into_iter().chain(BadBatch::RECORD_DEFECTS) {
+            assert!(validate_produced(&invalid_batch(defect, NOW, &[7; 40]), &limits).is_err(), "{defect:?}");
         }
-        for what in [BadBatch::KeyLength, BadBatch::NegativeLength, BadBatch::HeaderCount, BadBatch::Compressed] {
-            assert!(records(&bad(what, NOW, &[7; 40]), 1 << 20).is_err(), "{what:?}");
+        for defect in [BadBatch::KeyLength, BadBatch::NegativeLength, BadBatch::HeaderCount, BadBatch::Compressed] {
+            assert!(records(&invalid_batch(defect, NOW, &[7; 40]), 1 << 20).is_err(), "{defect:?}");
         }
     }
 }

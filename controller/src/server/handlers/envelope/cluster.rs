@@ -1,6 +1,6 @@
 //! What clients ask about the cluster's nodes: the quorum, brokers that are gone for good, the levels of features.
 
-use super::{Handlers, invalid, partitions::decide_for_cluster, wrap};
+use super::{ControllerApis, invalid, partitions::decide_for_cluster, wrap};
 use crate::{
     control::{ControlRequest, ControlResponse},
     server::context::RequestContext,
@@ -26,7 +26,7 @@ const NODES_SINCE: i16 = 2;
 
 /// UnregisterBroker (64).
 pub(super) async fn unregister_broker(
-    handlers: &Handlers,
+    handlers: &ControllerApis,
     context: &RequestContext,
     head: &RequestHead,
     authorized: Result<(), ErrorCode>,
@@ -35,7 +35,7 @@ pub(super) async fn unregister_broker(
     let control = ControlRequest::UnregisterBroker { broker_id: request.broker_id.into() };
     let code = match decide_for_cluster(handlers, context, authorized, i32::MAX, control).await? {
         Ok(ControlResponse::UnregisterBroker(code)) => code,
-        other => super::super::refusal(other),
+        other => super::super::error_of(other),
     };
     let message = match code {
         ErrorCode::None => None,
@@ -50,7 +50,7 @@ pub(super) async fn unregister_broker(
 
 /// UpdateFeatures (57).
 pub(super) async fn update_features(
-    handlers: &Handlers,
+    handlers: &ControllerApis,
     context: &RequestContext,
     head: &RequestHead,
     authorized: Result<(), ErrorCode>,
@@ -62,7 +62,7 @@ pub(super) async fn update_features(
     let response = match decide_for_cluster(handlers, context, authorized, timeout_ms, control).await? {
         Ok(ControlResponse::UpdateFeatures(response)) => response,
         other => {
-            let code = super::super::refusal(other);
+            let code = super::super::error_of(other);
             UpdateFeaturesResponse::default()
                 .with_error_code(code.code())
                 .with_error_message(Some(StrBytes::from_static_str(code.message())))
@@ -75,7 +75,7 @@ pub(super) async fn update_features(
 /// Raft log, whose entries are batches of records. Brokers read the log from any controller, so the leader knows of none,
 /// and no observers are told.
 pub(super) fn describe_quorum(
-    handlers: &Handlers,
+    handlers: &ControllerApis,
     head: &RequestHead,
     authorized: Result<(), ErrorCode>,
 ) -> Result<Bytes, ErrorCode> {
@@ -83,26 +83,26 @@ pub(super) fn describe_quorum(
     if let Err(code) = authorized {
         return wrap(head, &DescribeQuorumResponse::default().with_error_code(code.code()));
     }
-    let asked: Vec<(TopicName, i32)> = request
+    let requested: Vec<(TopicName, i32)> = request
         .topics
         .iter()
         .flat_map(|topic| {
             topic.partitions.iter().map(|partition| (topic.topic_name.clone(), partition.partition_index))
         })
         .collect();
-    if !matches!(&asked[..], [(topic, partition)] if (topic.as_str(), *partition) == METADATA_LOG) {
-        return wrap(head, &unknown(&asked));
+    if !matches!(&requested[..], [(topic, partition)] if (topic.as_str(), *partition) == METADATA_LOG) {
+        return wrap(head, &unknown_partitions(&requested));
     }
     let quorum = handlers.raft.describe().ok_or(ErrorCode::NotController)?;
     let now = time::wall_now();
-    let last_index = quorum.members.get(&handlers.quorum.node_id).map_or(0, |own| own.log_end);
-    let voters = quorum.members.iter().map(|(id, member)| {
-        let heard = member.heard.map_or(-1, |ago| now.saturating_sub(millis(ago)));
+    let last_index = quorum.voters.get(&handlers.quorum.node_id).map_or(0, |own| own.log_end);
+    let voters = quorum.voters.iter().map(|(id, member)| {
+        let last_fetch = member.since_contact.map_or(-1, |ago| now.saturating_sub(millis(ago)));
         ReplicaState::default()
             .with_replica_id((*id).into())
             .with_log_end_offset(member.log_end)
-            .with_last_fetch_timestamp(heard)
-            .with_last_caught_up_timestamp(if member.log_end >= last_index { heard } else { -1 })
+            .with_last_fetch_timestamp(last_fetch)
+            .with_last_caught_up_timestamp(if member.log_end >= last_index { last_fetch } else { -1 })
     });
     let partition = PartitionData::default()
         .with_partition_index(METADATA_LOG.1)
@@ -122,7 +122,7 @@ fn millis(duration: Duration) -> i64 {
 }
 
 /// Where the voters are.
-fn nodes(handlers: &Handlers) -> Vec<Node> {
+fn nodes(handlers: &ControllerApis) -> Vec<Node> {
     let node = |(id, address): (&protocol::ids::BrokerId, &String)| {
         let (host, port) = address.rsplit_once(':')?;
         let listener = Listener::default()
@@ -135,9 +135,9 @@ fn nodes(handlers: &Handlers) -> Vec<Node> {
 }
 
 /// Only the metadata log has a quorum.
-fn unknown(asked: &[(TopicName, i32)]) -> DescribeQuorumResponse {
+fn unknown_partitions(requested: &[(TopicName, i32)]) -> DescribeQuorumResponse {
     let code = ErrorCode::UnknownTopicOrPartition;
-    let topics = asked.iter().map(|(topic, partition)| {
+    let topics = requested.iter().map(|(topic, partition)| {
         let partition = PartitionData::default()
             .with_partition_index(*partition)
             .with_error_code(code.code())

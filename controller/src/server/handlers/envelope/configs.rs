@@ -1,9 +1,9 @@
 //! Forwarded alterations of settings (33, 44). Neither request names a timeout, so the envelope's holds.
 
-use super::{Handlers, RequestContext, RequestHead, decide, invalid, wrap};
+use super::{ControllerApis, RequestContext, RequestHead, decide, invalid, wrap};
 use crate::{
     control::{ControlRequest, ControlResponse},
-    server::handlers::refusal,
+    server::handlers::error_of,
 };
 use bytes::Bytes;
 use protocol::{
@@ -19,7 +19,7 @@ use protocol::{
 const TOPIC: i8 = 2;
 
 /// What a resource is told when nothing was decided about it.
-fn told(code: ErrorCode, resource_type: i8) -> (i16, Option<StrBytes>) {
+fn resource_error(code: ErrorCode, resource_type: i8) -> (i16, Option<StrBytes>) {
     let code = match code {
         ErrorCode::TopicAuthorizationFailed if resource_type != TOPIC => ErrorCode::ClusterAuthorizationFailed,
         code => code,
@@ -28,56 +28,56 @@ fn told(code: ErrorCode, resource_type: i8) -> (i16, Option<StrBytes>) {
 }
 
 pub(super) async fn alter(
-    handlers: &Handlers,
+    handlers: &ControllerApis,
     context: &RequestContext,
     head: &RequestHead,
     authorized: Result<(), ErrorCode>,
 ) -> Result<Bytes, ErrorCode> {
     let request: AlterConfigsRequest = decode_body(head).map_err(invalid)?;
-    let named: Vec<_> =
-        request.resources.iter().map(|asked| (asked.resource_type, asked.resource_name.clone())).collect();
+    let resources: Vec<_> =
+        request.resources.iter().map(|resource| (resource.resource_type, resource.resource_name.clone())).collect();
     let control = ControlRequest::AlterConfigs(request);
     let response = match decide(handlers, context, authorized, i32::MAX, control).await? {
         Ok(ControlResponse::AlterConfigs(response)) => response,
         other => {
-            let code = refusal(other);
-            let refused = named.into_iter().map(|(resource_type, name)| {
-                let (code, message) = told(code, resource_type);
+            let code = error_of(other);
+            let failed = resources.into_iter().map(|(resource_type, name)| {
+                let (code, message) = resource_error(code, resource_type);
                 alter_configs_response::AlterConfigsResourceResponse::default()
                     .with_resource_type(resource_type)
                     .with_resource_name(name)
                     .with_error_code(code)
                     .with_error_message(message)
             });
-            AlterConfigsResponse::default().with_responses(refused.collect())
+            AlterConfigsResponse::default().with_responses(failed.collect())
         }
     };
     wrap(head, &response.with_throttle_time_ms(context.throttle_time_ms()))
 }
 
 pub(super) async fn alter_incrementally(
-    handlers: &Handlers,
+    handlers: &ControllerApis,
     context: &RequestContext,
     head: &RequestHead,
     authorized: Result<(), ErrorCode>,
 ) -> Result<Bytes, ErrorCode> {
     let request: IncrementalAlterConfigsRequest = decode_body(head).map_err(invalid)?;
-    let named: Vec<_> =
-        request.resources.iter().map(|asked| (asked.resource_type, asked.resource_name.clone())).collect();
+    let resources: Vec<_> =
+        request.resources.iter().map(|resource| (resource.resource_type, resource.resource_name.clone())).collect();
     let control = ControlRequest::IncrementalAlterConfigs(request);
     let response = match decide(handlers, context, authorized, i32::MAX, control).await? {
         Ok(ControlResponse::IncrementalAlterConfigs(response)) => response,
         other => {
-            let code = refusal(other);
-            let refused = named.into_iter().map(|(resource_type, name)| {
-                let (code, message) = told(code, resource_type);
+            let code = error_of(other);
+            let failed = resources.into_iter().map(|(resource_type, name)| {
+                let (code, message) = resource_error(code, resource_type);
                 incremental_alter_configs_response::AlterConfigsResourceResponse::default()
                     .with_resource_type(resource_type)
                     .with_resource_name(name)
                     .with_error_code(code)
                     .with_error_message(message)
             });
-            IncrementalAlterConfigsResponse::default().with_responses(refused.collect())
+            IncrementalAlterConfigsResponse::default().with_responses(failed.collect())
         }
     };
     wrap(head, &response.with_throttle_time_ms(context.throttle_time_ms()))

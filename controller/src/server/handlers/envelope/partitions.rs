@@ -1,6 +1,6 @@
 //! What clients ask about partitions: how many there are, who leads them, who keeps them.
 
-use super::{Handlers, decide, invalid, wrap};
+use super::{ControllerApis, decide, invalid, wrap};
 use crate::{
     control::{ControlRequest, ControlResponse},
     server::context::RequestContext,
@@ -21,7 +21,7 @@ use runtime::rand;
 
 /// As [`decide`], where it is the cluster that is administered: a client that may not is told so.
 pub(super) async fn decide_for_cluster(
-    handlers: &Handlers,
+    handlers: &ControllerApis,
     context: &RequestContext,
     authorized: Result<(), ErrorCode>,
     timeout_ms: i32,
@@ -35,7 +35,7 @@ pub(super) async fn decide_for_cluster(
 
 /// CreatePartitions (37).
 pub(super) async fn create(
-    handlers: &Handlers,
+    handlers: &ControllerApis,
     context: &RequestContext,
     head: &RequestHead,
     authorized: Result<(), ErrorCode>,
@@ -47,9 +47,9 @@ pub(super) async fn create(
     let response = match decide(handlers, context, authorized, timeout_ms, request).await? {
         Ok(ControlResponse::CreatePartitions(response)) => response,
         other => {
-            let code = super::super::refusal(other).code();
-            let refused = |name| CreatePartitionsTopicResult::default().with_name(name).with_error_code(code);
-            CreatePartitionsResponse::default().with_results(names.into_iter().map(refused).collect())
+            let code = super::super::error_of(other).code();
+            let failed = |name| CreatePartitionsTopicResult::default().with_name(name).with_error_code(code);
+            CreatePartitionsResponse::default().with_results(names.into_iter().map(failed).collect())
         }
     };
     wrap(head, &response.with_throttle_time_ms(context.throttle_time_ms()))
@@ -57,22 +57,21 @@ pub(super) async fn create(
 
 /// ElectLeaders (43).
 pub(super) async fn elect(
-    handlers: &Handlers,
+    handlers: &ControllerApis,
     context: &RequestContext,
     head: &RequestHead,
     authorized: Result<(), ErrorCode>,
 ) -> Result<Bytes, ErrorCode> {
     let request: ElectLeadersRequest = decode_body(head).map_err(invalid)?;
-    let asked = request.clone();
+    let original = request.clone();
     let control = ControlRequest::ElectLeaders { request, version: head.api_version };
-    let response = match decide_for_cluster(handlers, context, authorized, asked.timeout_ms, control).await? {
+    let response = match decide_for_cluster(handlers, context, authorized, original.timeout_ms, control).await? {
         Ok(ControlResponse::ElectLeaders(response)) => response,
         other => {
-            let code = super::super::refusal(other).code();
-            let refused =
-                |partition: i32| PartitionResult::default().with_partition_id(partition).with_error_code(code);
-            let results = asked.topic_partitions.into_iter().flatten().map(|topic| {
-                let partitions = topic.partitions.into_iter().map(refused).collect();
+            let code = super::super::error_of(other).code();
+            let failed = |partition: i32| PartitionResult::default().with_partition_id(partition).with_error_code(code);
+            let results = original.topic_partitions.into_iter().flatten().map(|topic| {
+                let partitions = topic.partitions.into_iter().map(failed).collect();
                 ReplicaElectionResult::default().with_topic(topic.topic).with_partition_result(partitions)
             });
             // Before version 1 an answer has no error of its own.
@@ -86,7 +85,7 @@ pub(super) async fn elect(
 
 /// AlterPartitionReassignments (45).
 pub(super) async fn reassign(
-    handlers: &Handlers,
+    handlers: &ControllerApis,
     context: &RequestContext,
     head: &RequestHead,
     authorized: Result<(), ErrorCode>,
@@ -97,7 +96,7 @@ pub(super) async fn reassign(
     let response = match decide_for_cluster(handlers, context, authorized, timeout_ms, control).await? {
         Ok(ControlResponse::AlterPartitionReassignments(response)) => response,
         other => {
-            let code = super::super::refusal(other);
+            let code = super::super::error_of(other);
             AlterPartitionReassignmentsResponse::default()
                 .with_error_code(code.code())
                 .with_error_message(Some(StrBytes::from_static_str(code.message())))
@@ -108,7 +107,7 @@ pub(super) async fn reassign(
 
 /// ListPartitionReassignments (46).
 pub(super) async fn list_reassignments(
-    handlers: &Handlers,
+    handlers: &ControllerApis,
     context: &RequestContext,
     head: &RequestHead,
     authorized: Result<(), ErrorCode>,
@@ -119,7 +118,7 @@ pub(super) async fn list_reassignments(
     let response = match decide_for_cluster(handlers, context, authorized, timeout_ms, control).await? {
         Ok(ControlResponse::ListPartitionReassignments(response)) => response,
         other => {
-            let code = super::super::refusal(other);
+            let code = super::super::error_of(other);
             ListPartitionReassignmentsResponse::default()
                 .with_error_code(code.code())
                 .with_error_message(Some(StrBytes::from_static_str(code.message())))

@@ -1,74 +1,74 @@
 //! Members that speak the classic protocol in a consumer group.
 
-use super::super::{Orders, beat, clock};
-use super::harness::{REBALANCE, SESSION, Story, Told, as_instance, joining, orders, says};
+use super::super::{Orders, clock, heartbeat};
+use super::harness::{MigrationFixture, REBALANCE, Reply, SESSION, as_instance, join_request, orders, subscription};
 use crate::{consumer::HeartbeatRequest, shard::*};
 
 /// A consumer group with one member of each protocol; the generation, and the id of the classic one.
-fn mixed() -> (Story, i32, String) {
-    let mut story = Story::new();
-    assert_eq!(story.hears(&beat("m", 0)), Ok((1, Some(orders(&[0, 1, 2])))));
-    let joined = story.join(JoinRequest { member_id_required: true, ..joining("", &[]) });
-    assert_eq!(story.told(joined), Told::Refused(ErrorCode::MemberIdRequired));
-    let id = story.member(joined);
-    assert_eq!(story.joins(joining(&id, &[])), Told::Joined(2));
-    assert_eq!(story.syncs(&id, 2), Told::Synced(vec![]));
-    (story, 2, id)
+fn mixed() -> (MigrationFixture, i32, String) {
+    let mut fixture = MigrationFixture::new();
+    assert_eq!(fixture.send(&heartbeat("m", 0)), Ok((1, Some(orders(&[0, 1, 2])))));
+    let joined = fixture.join(JoinRequest { member_id_required: true, ..join_request("", &[]) });
+    assert_eq!(fixture.reply(joined), Reply::Rejected(ErrorCode::MemberIdRequired));
+    let id = fixture.member(joined);
+    assert_eq!(fixture.join_now(join_request(&id, &[])), Reply::Joined(2));
+    assert_eq!(fixture.sync_now(&id, 2), Reply::Synced(vec![]));
+    (fixture, 2, id)
 }
 
 #[test]
-fn a_classic_member_waits_for_what_the_others_give_back() {
-    let (mut story, generation, id) = mixed();
-    assert_eq!(story.beats(&id, generation), Ok(()));
-    let (epoch, keeps) = story.goes_on("m", 1, &[0, 1, 2]);
+fn classic_member_rejoins_after_its_partitions_are_released() {
+    let (mut fixture, generation, id) = mixed();
+    assert_eq!(fixture.heartbeat(&id, generation), Ok(()));
+    let (epoch, keeps) = fixture.send_owned("m", 1, &[0, 1, 2]);
     let keeps: Vec<i32> = keeps.unwrap().values().flatten().map(|partition| partition.0).collect();
     assert_eq!((epoch, keeps.len()), (1, 2));
-    assert_eq!(story.beats(&id, generation), Ok(()));
-    assert_eq!(story.goes_on("m", 1, &keeps).0, generation);
+    assert_eq!(fixture.heartbeat(&id, generation), Ok(()));
+    assert_eq!(fixture.send_owned("m", 1, &keeps).0, generation);
     // What it waits for is free: it joins again, in the same epoch.
-    assert_eq!(story.beats(&id, generation), Err(ErrorCode::RebalanceInProgress));
-    assert_eq!(story.joins(joining(&id, &[])), Told::Joined(generation));
-    let Told::Synced(given) = story.syncs(&id, generation) else { panic!("it is given something") };
-    assert_eq!(given.len(), 1);
-    assert!(!keeps.contains(&given[0]));
-    assert_eq!(story.beats(&id, generation), Ok(()));
+    assert_eq!(fixture.heartbeat(&id, generation), Err(ErrorCode::RebalanceInProgress));
+    assert_eq!(fixture.join_now(join_request(&id, &[])), Reply::Joined(generation));
+    let Reply::Synced(assigned) = fixture.sync_now(&id, generation) else { panic!("it is given something") };
+    assert_eq!(assigned.len(), 1);
+    assert!(!keeps.contains(&assigned[0]));
+    assert_eq!(fixture.heartbeat(&id, generation), Ok(()));
 }
 
 #[test]
-fn a_member_is_told_that_it_follows_and_in_which_protocol() {
-    let (mut story, generation, id) = mixed();
-    let ticket = story.join(joining(&id, &[]));
-    let Some(Answer::Join(told)) = story.answer(ticket) else { panic!("it is answered at once") };
-    assert_eq!((told.generation.0, &*told.leader, told.members.len()), (generation, "", 0));
-    assert_eq!((told.protocol_type.as_deref(), told.protocol.as_deref()), (Some("consumer"), Some("range")));
-    assert!(!told.skip_assignment);
+fn join_response_names_protocol_and_no_leader() {
+    let (mut fixture, generation, id) = mixed();
+    let ticket = fixture.join(join_request(&id, &[]));
+    let Some(DelayedResponse::Join(response)) = fixture.response(ticket) else { panic!("it is answered at once") };
+    assert_eq!((response.generation.0, &*response.leader, response.members.len()), (generation, "", 0));
+    assert_eq!((response.protocol_type.as_deref(), response.protocol.as_deref()), (Some("consumer"), Some("range")));
+    assert!(!response.skip_assignment);
 }
 
 #[test]
-fn an_assignment_is_in_the_version_that_the_member_speaks() {
+fn sync_serializes_assignment_in_subscription_version() {
     for version in [0, 1, 2, 3, 9] {
-        let (mut story, generation, id) = mixed();
-        story.goes_on("m", 1, &[0]);
-        let protocols = vec![("range".to_owned(), says(version, &["orders"], &[]))];
-        story.joins(JoinRequest { protocols, ..joining(&id, &[]) });
-        let ticket = story.sync(&id, generation, &[]);
-        let Some(Answer::Sync(told)) = story.answer(ticket) else { panic!("it is answered at once") };
-        assert_eq!(told.assignment[..2], version.min(3).to_be_bytes(), "{version}");
+        let (mut fixture, generation, id) = mixed();
+        fixture.send_owned("m", 1, &[0]);
+        let protocols = vec![("range".to_owned(), subscription(version, &["orders"], &[]))];
+        fixture.join_now(JoinRequest { protocols, ..join_request(&id, &[]) });
+        let ticket = fixture.sync(&id, generation, &[]);
+        let Some(DelayedResponse::Sync(response)) = fixture.response(ticket) else { panic!("it is answered at once") };
+        assert_eq!(response.assignment[..2], version.min(3).to_be_bytes(), "{version}");
     }
 }
 
 #[test]
-fn what_is_wrong_with_a_classic_member_is_said() {
-    let (mut story, generation, id) = mixed();
+fn invalid_classic_request_returns_matching_error_code() {
+    let (mut fixture, generation, id) = mixed();
     for (member, generation, error) in [
         ("nobody", generation, ErrorCode::UnknownMemberId),
         ("m", 1, ErrorCode::UnknownMemberId),
         (&id, generation - 1, ErrorCode::IllegalGeneration),
     ] {
-        assert_eq!(story.beats(member, generation), Err(error));
-        assert_eq!(story.syncs(member, generation), Told::Refused(error));
+        assert_eq!(fixture.heartbeat(member, generation), Err(error));
+        assert_eq!(fixture.sync_now(member, generation), Reply::Rejected(error));
     }
-    let sync = |story: &mut Story, kind: &str, protocol: &str, instance: Option<&str>, ticket| {
+    let sync = |fixture: &mut MigrationFixture, kind: &str, protocol: &str, instance: Option<&str>, ticket| {
         let request = SyncRequest {
             member: id.as_str().into(),
             instance: instance.map(Into::into),
@@ -77,130 +77,130 @@ fn what_is_wrong_with_a_classic_member_is_said() {
             protocol: Some(protocol.into()),
             assignments: vec![],
         };
-        let effects = story.shard.sync(&"g".into(), request, Ticket(ticket), &Orders, clock(0));
-        story.take(effects);
-        story.told(Ticket(ticket))
+        let effects = fixture.shard.sync(&"g".into(), request, Ticket(ticket), &Orders, clock(0));
+        fixture.apply(effects);
+        fixture.reply(Ticket(ticket))
     };
-    let inconsistent = Told::Refused(ErrorCode::InconsistentGroupProtocol);
-    assert_eq!(sync(&mut story, "connect", "range", None, 90), inconsistent);
-    assert_eq!(sync(&mut story, "consumer", "sticky", None, 91), inconsistent);
-    assert_eq!(sync(&mut story, "consumer", "range", Some("i"), 92), Told::Refused(ErrorCode::UnknownMemberId));
-    let refused = |story: &mut Story, change: &dyn Fn(&mut JoinRequest)| {
-        let mut request = joining("", &[]);
+    let inconsistent = Reply::Rejected(ErrorCode::InconsistentGroupProtocol);
+    assert_eq!(sync(&mut fixture, "connect", "range", None, 90), inconsistent);
+    assert_eq!(sync(&mut fixture, "consumer", "sticky", None, 91), inconsistent);
+    assert_eq!(sync(&mut fixture, "consumer", "range", Some("i"), 92), Reply::Rejected(ErrorCode::UnknownMemberId));
+    let error_of = |fixture: &mut MigrationFixture, change: &dyn Fn(&mut JoinRequest)| {
+        let mut request = join_request("", &[]);
         change(&mut request);
-        match story.joins(request) {
-            Told::Refused(error) => error,
+        match fixture.join_now(request) {
+            Reply::Rejected(error) => error,
             other => panic!("{other:?}"),
         }
     };
-    let error = refused(&mut story, &|join| join.protocols = vec![("sticky".into(), says(1, &[], &[]))]);
+    let error = error_of(&mut fixture, &|join| join.protocols = vec![("sticky".into(), subscription(1, &[], &[]))]);
     assert_eq!(error, ErrorCode::InconsistentGroupProtocol);
-    assert_eq!(refused(&mut story, &|join| join.protocols.clear()), ErrorCode::InconsistentGroupProtocol);
-    assert_eq!(refused(&mut story, &|join| join.protocol_type = "x".into()), ErrorCode::InconsistentGroupProtocol);
-    assert_eq!(refused(&mut story, &|join| join.session_timeout_ms = 1), ErrorCode::InvalidSessionTimeout);
-    let unread = |join: &mut JoinRequest| join.protocols[0].1 = bytes::Bytes::from_static(b"?");
-    assert_eq!(refused(&mut story, &unread), ErrorCode::UnknownServerError);
+    assert_eq!(error_of(&mut fixture, &|join| join.protocols.clear()), ErrorCode::InconsistentGroupProtocol);
+    assert_eq!(error_of(&mut fixture, &|join| join.protocol_type = "x".into()), ErrorCode::InconsistentGroupProtocol);
+    assert_eq!(error_of(&mut fixture, &|join| join.session_timeout_ms = 1), ErrorCode::InvalidSessionTimeout);
+    let malformed = |join: &mut JoinRequest| join.protocols[0].1 = bytes::Bytes::from_static(b"?");
+    assert_eq!(error_of(&mut fixture, &malformed), ErrorCode::UnknownServerError);
     let lost = |join: &mut JoinRequest| (join.member, join.instance) = ("x".into(), Some("i".into()));
-    assert_eq!(refused(&mut story, &lost), ErrorCode::UnknownMemberId);
+    assert_eq!(error_of(&mut fixture, &lost), ErrorCode::UnknownMemberId);
 }
 
 #[test]
-fn whoever_was_thrown_out_and_holds_partitions_is_told_before_it_joins() {
-    let (mut story, generation, id) = mixed();
-    story.pass(SESSION);
-    assert_eq!(story.beats(&id, generation), Err(ErrorCode::UnknownMemberId));
-    assert_eq!(story.joins(joining(&id, &[2])), Told::Refused(ErrorCode::UnknownMemberId));
+fn join_of_removed_member_is_rejected_while_it_owns_partitions() {
+    let (mut fixture, generation, id) = mixed();
+    fixture.advance(SESSION);
+    assert_eq!(fixture.heartbeat(&id, generation), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(fixture.join_now(join_request(&id, &[2])), Reply::Rejected(ErrorCode::UnknownMemberId));
     // One that holds nothing may have been given its id just now.
-    assert!(matches!(story.joins(joining(&id, &[])), Told::Joined(_)));
+    assert!(matches!(fixture.join_now(join_request(&id, &[])), Reply::Joined(_)));
 }
 
 #[test]
-fn a_full_group_takes_nobody() {
-    let mut story = Story::new();
-    story.config.consumer.size_max = 1;
-    story.shard = GroupShard::new(story.config.clone());
-    assert_eq!(story.hears(&beat("m", 0)).map(|(epoch, _)| epoch), Ok(1));
-    assert_eq!(story.joins(joining("", &[])), Told::Refused(ErrorCode::GroupMaxSizeReached));
+fn full_consumer_group_rejects_classic_join() {
+    let mut fixture = MigrationFixture::new();
+    fixture.config.consumer.size_max = 1;
+    fixture.shard = GroupShard::new(fixture.config.clone());
+    assert_eq!(fixture.send(&heartbeat("m", 0)).map(|(epoch, _)| epoch), Ok(1));
+    assert_eq!(fixture.join_now(join_request("", &[])), Reply::Rejected(ErrorCode::GroupMaxSizeReached));
 }
 
 #[test]
-fn whoever_is_silent_or_late_is_removed() {
+fn classic_member_is_fenced_on_session_join_or_sync_timeout() {
     // Silent.
-    let (mut story, generation, id) = mixed();
-    story.pass(SESSION);
-    assert_eq!(story.beats(&id, generation), Err(ErrorCode::UnknownMemberId));
+    let (mut fixture, generation, id) = mixed();
+    fixture.advance(SESSION);
+    assert_eq!(fixture.heartbeat(&id, generation), Err(ErrorCode::UnknownMemberId));
     // It lives and does not join again.
-    let alive = |story: &mut Story, id: &str, generation: i32, millis: u64| {
+    let alive = |fixture: &mut MigrationFixture, id: &str, generation: i32, millis: u64| {
         for _ in 0..millis / 1_000 {
-            story.pass(1_000);
-            let _ = story.beats(id, generation);
+            fixture.advance(1_000);
+            let _ = fixture.heartbeat(id, generation);
         }
-        story.beats(id, generation)
+        fixture.heartbeat(id, generation)
     };
-    let (mut story, generation, id) = mixed();
-    story.hears(&beat("n", 0)).unwrap();
-    assert_eq!(story.beats(&id, generation), Err(ErrorCode::RebalanceInProgress));
-    let told = alive(&mut story, &id, generation, REBALANCE - 1_000);
-    assert_eq!(told, Err(ErrorCode::RebalanceInProgress));
-    assert_eq!(alive(&mut story, &id, generation, 1_000), Err(ErrorCode::UnknownMemberId));
+    let (mut fixture, generation, id) = mixed();
+    fixture.send(&heartbeat("n", 0)).unwrap();
+    assert_eq!(fixture.heartbeat(&id, generation), Err(ErrorCode::RebalanceInProgress));
+    let response = alive(&mut fixture, &id, generation, REBALANCE - 1_000);
+    assert_eq!(response, Err(ErrorCode::RebalanceInProgress));
+    assert_eq!(alive(&mut fixture, &id, generation, 1_000), Err(ErrorCode::UnknownMemberId));
     // It has joined and does not ask for its assignment.
-    let (mut story, generation, id) = mixed();
-    assert_eq!(story.joins(joining(&id, &[])), Told::Joined(generation));
-    assert_eq!(alive(&mut story, &id, generation, REBALANCE - 1_000), Ok(()));
-    assert_eq!(alive(&mut story, &id, generation, 1_000), Err(ErrorCode::UnknownMemberId));
+    let (mut fixture, generation, id) = mixed();
+    assert_eq!(fixture.join_now(join_request(&id, &[])), Reply::Joined(generation));
+    assert_eq!(alive(&mut fixture, &id, generation, REBALANCE - 1_000), Ok(()));
+    assert_eq!(alive(&mut fixture, &id, generation, 1_000), Err(ErrorCode::UnknownMemberId));
     // Who has asked has all the time of the world.
-    let (mut story, generation, id) = mixed();
-    assert_eq!(alive(&mut story, &id, generation, 2 * REBALANCE), Ok(()));
+    let (mut fixture, generation, id) = mixed();
+    assert_eq!(alive(&mut fixture, &id, generation, 2 * REBALANCE), Ok(()));
 }
 
 #[test]
-fn a_member_that_changes_its_protocol_has_no_clock_of_the_other() {
-    let (mut story, generation, id) = mixed();
-    assert_eq!(story.joins(joining(&id, &[])), Told::Joined(generation));
-    assert_eq!(story.hears(&beat(&id, 0)).map(|(epoch, _)| epoch), Ok(generation));
-    story.pass(REBALANCE + 1_000);
-    assert_eq!(story.goes_on(&id, generation, &[]).0, generation);
-    assert_eq!(story.beats(&id, generation), Err(ErrorCode::UnknownMemberId));
+fn sync_timeout_is_cancelled_when_member_switches_to_consumer_protocol() {
+    let (mut fixture, generation, id) = mixed();
+    assert_eq!(fixture.join_now(join_request(&id, &[])), Reply::Joined(generation));
+    assert_eq!(fixture.send(&heartbeat(&id, 0)).map(|(epoch, _)| epoch), Ok(generation));
+    fixture.advance(REBALANCE + 1_000);
+    assert_eq!(fixture.send_owned(&id, generation, &[]).0, generation);
+    assert_eq!(fixture.heartbeat(&id, generation), Err(ErrorCode::UnknownMemberId));
 }
 
 #[test]
-fn a_commit_names_the_generation_of_a_classic_member() {
-    let (mut story, generation, id) = mixed();
+fn commit_validates_generation_of_classic_member() {
+    let (mut fixture, generation, id) = mixed();
     let mut commits = |generation| {
-        let who = Committer {
+        let committer = Committer {
             member: id.as_str().into(),
             instance: None,
             generation_or_member_epoch: generation,
             api_version: 2,
         };
-        story.shard.commit(&"g".into(), &who, vec![], None, &Orders, clock(0)).0
+        fixture.shard.commit(&"g".into(), &committer, vec![], None, &Orders, clock(0)).0
     };
     assert_eq!(commits(generation), Ok(vec![]));
     assert_eq!(commits(generation - 1), Err(ErrorCode::IllegalGeneration));
 }
 
 #[test]
-fn a_classic_member_takes_the_place_of_a_static_one() {
-    let mut story = Story::new();
-    let request = HeartbeatRequest { instance: Some("i".into()), ..beat("m", 0) };
-    let by_regex = HeartbeatRequest { topics: None, regex: Some("ord.*".into()), ..beat("n", 0) };
-    assert_eq!(story.hears(&request).map(|(epoch, _)| epoch), Ok(1));
-    story.hears(&HeartbeatRequest { instance: Some("j".into()), ..by_regex }).unwrap();
-    let ticket = story.join(as_instance(joining("", &[]), "j"));
-    assert!(matches!(story.told(ticket), Told::Joined(_)));
-    let group = story.shard.groups["g"].consumer().unwrap();
-    let member = &group.state().members()[&*story.member(ticket)];
+fn classic_member_replaces_static_member_and_drops_its_regex() {
+    let mut fixture = MigrationFixture::new();
+    let request = HeartbeatRequest { instance: Some("i".into()), ..heartbeat("m", 0) };
+    let by_regex = HeartbeatRequest { topics: None, regex: Some("ord.*".into()), ..heartbeat("n", 0) };
+    assert_eq!(fixture.send(&request).map(|(epoch, _)| epoch), Ok(1));
+    fixture.send(&HeartbeatRequest { instance: Some("j".into()), ..by_regex }).unwrap();
+    let ticket = fixture.join(as_instance(join_request("", &[]), "j"));
+    assert!(matches!(fixture.reply(ticket), Reply::Joined(_)));
+    let group = fixture.shard.groups["g"].consumer().unwrap();
+    let member = &group.state().members()[&*fixture.member(ticket)];
     assert_eq!((member.regex.as_ref(), &*member.topics[0]), (None, "orders"));
     assert!(group.state().regexes().is_empty() && !group.state().members().contains_key("n"));
-    let fenced = as_instance(joining("n", &[]), "j");
-    assert_eq!(story.joins(fenced), Told::Refused(ErrorCode::FencedInstanceId));
+    let fenced = as_instance(join_request("n", &[]), "j");
+    assert_eq!(fixture.join_now(fenced), Reply::Rejected(ErrorCode::FencedInstanceId));
 }
 
 #[test]
-fn clocks_begin_anew_with_the_next_coordinator() {
-    let (mut story, generation, id) = mixed();
-    story.pass(9_000);
-    story.reload();
-    story.pass(9_999);
-    assert_eq!(story.beats(&id, generation), Ok(()));
+fn session_restarts_after_coordinator_failover() {
+    let (mut fixture, generation, id) = mixed();
+    fixture.advance(9_000);
+    fixture.reload();
+    fixture.advance(9_999);
+    assert_eq!(fixture.heartbeat(&id, generation), Ok(()));
 }

@@ -1,8 +1,8 @@
 //! Whatever members of both protocols do, and whenever the coordinator moves: in the end everybody is told that all is well, and
 //! each partition is read by one of them.
 
-use super::super::beat;
-use super::harness::{Story, Told, joining, orders};
+use super::super::heartbeat;
+use super::harness::{MigrationFixture, Reply, join_request, orders};
 use crate::{
     consumer::HeartbeatRequest,
     ids::{InstanceId, MemberEpoch},
@@ -19,19 +19,19 @@ struct Client {
     /// Its generation or its epoch; none, or zero, before it has joined.
     epoch: i32,
     owned: Vec<i32>,
-    waits: Option<Ticket>,
+    pending: Option<Ticket>,
 }
 
 #[derive(Clone, Debug)]
 enum Step {
     /// Somebody begins in a place, after whoever was there has left, or has fallen silent.
-    Begin { slot: usize, is_classic: bool, left: bool },
+    Start { slot: usize, is_classic: bool, left: bool },
     /// Whoever is there leaves.
     Leave { slot: usize },
     /// Whoever is there says what it has to say next.
-    Speak { slot: usize },
+    Poll { slot: usize },
     /// Time passes.
-    Pass { millis: u64 },
+    Advance { millis: u64 },
     /// The coordinator moves.
     Reload,
 }
@@ -40,24 +40,24 @@ fn steps() -> impl Strategy<Value = Step> {
     let slot = 0..4_usize;
     prop_oneof![
         3 => (slot.clone(), any::<bool>(), any::<bool>())
-            .prop_map(|(slot, is_classic, left)| Step::Begin { slot, is_classic, left }),
+            .prop_map(|(slot, is_classic, left)| Step::Start { slot, is_classic, left }),
         1 => slot.clone().prop_map(|slot| Step::Leave { slot }),
-        20 => slot.prop_map(|slot| Step::Speak { slot }),
-        3 => (0..8_000_u64).prop_map(|millis| Step::Pass { millis }),
+        20 => slot.prop_map(|slot| Step::Poll { slot }),
+        3 => (0..8_000_u64).prop_map(|millis| Step::Advance { millis }),
         1 => Just(Step::Reload),
     ]
 }
 
 struct Run {
-    story: Story,
+    fixture: MigrationFixture,
     clients: [Option<Client>; 4],
     ids: usize,
 }
 
 impl Run {
-    fn take(&mut self, step: Step) {
+    fn take_step(&mut self, step: Step) {
         match step {
-            Step::Begin { slot, is_classic, left } => {
+            Step::Start { slot, is_classic, left } => {
                 if left {
                     self.leave(slot);
                 }
@@ -68,13 +68,13 @@ impl Run {
                 self.clients[slot] = Some(Client { is_classic, instance, member, ..Client::default() });
             }
             Step::Leave { slot } => self.leave(slot),
-            Step::Speak { slot } => self.speak(slot),
-            Step::Pass { millis } => self.story.pass(millis),
+            Step::Poll { slot } => self.poll(slot),
+            Step::Advance { millis } => self.fixture.advance(millis),
             Step::Reload => {
-                self.story.reload();
+                self.fixture.reload();
                 // Whoever waited is told to look for the coordinator, and begins as it was.
-                for client in self.clients.iter_mut().flatten().filter(|client| client.waits.is_some()) {
-                    (client.waits, client.epoch) = (None, 0);
+                for client in self.clients.iter_mut().flatten().filter(|client| client.pending.is_some()) {
+                    (client.pending, client.epoch) = (None, 0);
                 }
             }
         }
@@ -82,45 +82,45 @@ impl Run {
 
     fn leave(&mut self, slot: usize) {
         let Some(client) = self.clients[slot].take() else { return };
-        if client.member.is_empty() || client.epoch == 0 || self.story.shard.list().is_empty() {
+        if client.member.is_empty() || client.epoch == 0 || self.fixture.shard.list().is_empty() {
             return;
         }
         if client.is_classic {
-            let told = self.story.leaves(&[(&client.member, client.instance.as_deref())]);
-            assert_eq!(told.len(), 1);
+            let result = self.fixture.leave(&[(&client.member, client.instance.as_deref())]);
+            assert_eq!(result.len(), 1);
         } else {
-            let request = HeartbeatRequest { topics: None, instance: client.instance, ..beat(&client.member, -1) };
-            let _ = self.story.hears(&request);
+            let request = HeartbeatRequest { topics: None, instance: client.instance, ..heartbeat(&client.member, -1) };
+            let _ = self.fixture.send(&request);
         }
     }
 
-    fn speak(&mut self, slot: usize) {
+    fn poll(&mut self, slot: usize) {
         let Some(mut client) = self.clients[slot].take() else { return };
         if client.is_classic {
-            self.classic(&mut client)
+            self.poll_classic(&mut client)
         } else {
-            self.modern(&mut client)
+            self.poll_consumer(&mut client)
         }
         self.clients[slot] = Some(client);
     }
 
-    fn modern(&mut self, client: &mut Client) {
+    fn poll_consumer(&mut self, client: &mut Client) {
         let request = if client.epoch == 0 {
-            beat(&client.member, 0)
+            heartbeat(&client.member, 0)
         } else {
             let member_epoch = MemberEpoch(client.epoch);
             HeartbeatRequest {
                 topics: None,
                 member_epoch,
                 owned: Some(orders(&client.owned)),
-                ..beat(&client.member, 1)
+                ..heartbeat(&client.member, 1)
             }
         };
-        match self.story.hears(&HeartbeatRequest { instance: client.instance.clone(), ..request }) {
-            Ok((epoch, given)) => {
+        match self.fixture.send(&HeartbeatRequest { instance: client.instance.clone(), ..request }) {
+            Ok((epoch, assigned)) => {
                 client.epoch = epoch;
-                if let Some(given) = given {
-                    client.owned = given.values().flatten().map(|partition| partition.0).collect();
+                if let Some(assigned) = assigned {
+                    client.owned = assigned.values().flatten().map(|partition| partition.0).collect();
                 }
             }
             Err(_) => (client.epoch, client.owned) = (0, Vec::new()),
@@ -128,21 +128,21 @@ impl Run {
     }
 
     /// It gives up everything before it joins.
-    fn classic(&mut self, client: &mut Client) {
-        let Some(ticket) = client.waits else {
+    fn poll_classic(&mut self, client: &mut Client) {
+        let Some(ticket) = client.pending else {
             if client.epoch == 0 {
                 client.owned.clear();
-                let request = JoinRequest { instance: client.instance.clone(), ..joining(&client.member, &[]) };
-                client.waits = Some(self.story.join(request));
-            } else if let Err(error) = self.story.beats(&client.member, client.epoch) {
-                self.begin_again(client, error);
+                let request = JoinRequest { instance: client.instance.clone(), ..join_request(&client.member, &[]) };
+                client.pending = Some(self.fixture.join(request));
+            } else if let Err(error) = self.fixture.heartbeat(&client.member, client.epoch) {
+                self.reset(client, error);
             }
             return;
         };
-        let Some(answer) = self.story.answer(ticket).cloned() else { return };
-        client.waits = None;
-        match (answer, self.story.told(ticket)) {
-            (Answer::Join(join), Told::Joined(generation)) => {
+        let Some(response) = self.fixture.response(ticket).cloned() else { return };
+        client.pending = None;
+        match (response, self.fixture.reply(ticket)) {
+            (DelayedResponse::Join(join), Reply::Joined(generation)) => {
                 (client.epoch, client.member) = (generation, join.member.to_string());
                 let members: Vec<&str> = join.members.iter().map(|member| &*member.member).collect();
                 let mut shares = vec![Vec::new(); members.len()];
@@ -150,17 +150,17 @@ impl Run {
                 (0..3).for_each(|partition| {
                     shares.get_mut(partition % all).into_iter().for_each(|share| share.push(partition as i32))
                 });
-                let given: Vec<(&str, &[i32])> =
+                let assigned: Vec<(&str, &[i32])> =
                     members.iter().zip(&shares).map(|(member, share)| (*member, &share[..])).collect();
-                client.waits = Some(self.story.sync(&client.member, generation, &given));
+                client.pending = Some(self.fixture.sync(&client.member, generation, &assigned));
             }
-            (_, Told::Synced(given)) => client.owned = given,
-            (_, Told::Refused(error)) => self.begin_again(client, error),
-            (_, told) => panic!("{told:?}"),
+            (_, Reply::Synced(assigned)) => client.owned = assigned,
+            (_, Reply::Rejected(error)) => self.reset(client, error),
+            (_, result) => panic!("{result:?}"),
         }
     }
 
-    fn begin_again(&self, client: &mut Client, error: ErrorCode) {
+    fn reset(&self, client: &mut Client, error: ErrorCode) {
         client.epoch = 0;
         if matches!(error, ErrorCode::UnknownMemberId | ErrorCode::FencedInstanceId) {
             client.member.clear();
@@ -168,26 +168,26 @@ impl Run {
     }
 
     /// All speak and nothing else happens.
-    fn settle(&mut self) {
+    fn converge(&mut self) {
         for _ in 0..150 {
             for slot in 0..self.clients.len() {
-                self.speak(slot);
+                self.poll(slot);
             }
-            self.story.pass(1_000);
+            self.fixture.advance(1_000);
         }
     }
 
-    fn check_settled(&mut self) {
-        let mut read: Vec<i32> =
+    fn check_converged(&mut self) {
+        let mut consumed: Vec<i32> =
             self.clients.iter().flatten().flat_map(|client| client.owned.iter().copied()).collect();
-        read.sort_unstable();
-        let there: Vec<Client> = self.clients.iter().flatten().cloned().collect();
-        if !there.is_empty() {
-            assert_eq!(read, [0, 1, 2], "{there:?} in {:?}", self.story.is());
-            assert_eq!(self.story.is().1, "Stable");
-            let is_classic = there.iter().all(|client| client.is_classic);
-            let (kind, _) = self.story.is();
-            assert!(kind == GroupType::Consumer || is_classic, "{there:?}");
+        consumed.sort_unstable();
+        let clients: Vec<Client> = self.clients.iter().flatten().cloned().collect();
+        if !clients.is_empty() {
+            assert_eq!(consumed, [0, 1, 2], "{clients:?} in {:?}", self.fixture.status());
+            assert_eq!(self.fixture.status().1, "Stable");
+            let is_classic = clients.iter().all(|client| client.is_classic);
+            let (kind, _) = self.fixture.status();
+            assert!(kind == GroupType::Consumer || is_classic, "{clients:?}");
         }
     }
 }
@@ -196,12 +196,12 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
     #[test]
-    fn whatever_happens_the_group_settles(steps in prop::collection::vec(steps(), 1..80)) {
-        let mut run = Run { story: Story::new(), clients: Default::default(), ids: 0 };
+    fn mixed_group_converges_under_random_steps(steps in prop::collection::vec(steps(), 1..80)) {
+        let mut run = Run { fixture: MigrationFixture::new(), clients: Default::default(), ids: 0 };
         for step in steps {
-            run.take(step);
+            run.take_step(step);
         }
-        run.settle();
-        run.check_settled();
+        run.converge();
+        run.check_converged();
     }
 }

@@ -1,175 +1,179 @@
 //! A classic group with members becomes a consumer group.
 
-use super::super::beat;
-use super::harness::{Story, Told, as_instance, joining, orders, says};
+use super::super::heartbeat;
+use super::harness::{MigrationFixture, Reply, as_instance, join_request, orders, subscription};
 use crate::{consumer::HeartbeatRequest, ids::TopicName, migration::MigrationPolicy, record::Record, shard::*};
 
 #[test]
-fn members_keep_what_they_have_and_learn_that_they_are_to_join_again() {
-    let mut story = Story::new();
-    let [one, two] = story.stable([joining("", &[]), joining("", &[])]);
-    let generation = story.classic().generation().0;
-    let before = story.log.len();
-    let (epoch, given) = story.hears(&beat("new", 0)).unwrap();
+fn upgrade_keeps_assignments_and_makes_classic_members_rejoin() {
+    let mut fixture = MigrationFixture::new();
+    let [one, two] = fixture.stable([join_request("", &[]), join_request("", &[])]);
+    let generation = fixture.classic().generation().0;
+    let before = fixture.log.len();
+    let (epoch, assigned) = fixture.send(&heartbeat("new", 0)).unwrap();
     // Nothing is free yet.
-    assert_eq!((epoch, given), (generation + 1, Some(orders(&[]))));
-    assert!(matches!(&story.log[before], Record::ClassicGroup { value: None, .. }));
-    assert_eq!(story.is(), (GroupType::Consumer, "Reconciling"));
-    assert_eq!((story.has(&one), story.has(&two)), (orders(&[0, 1]), orders(&[2])));
-    assert_eq!(story.beats(&one, generation), Err(ErrorCode::RebalanceInProgress));
-    assert_eq!(story.syncs(&one, generation), Told::Refused(ErrorCode::RebalanceInProgress));
+    assert_eq!((epoch, assigned), (generation + 1, Some(orders(&[]))));
+    assert!(matches!(&fixture.log[before], Record::ClassicGroup { value: None, .. }));
+    assert_eq!(fixture.status(), (GroupType::Consumer, "Reconciling"));
+    assert_eq!((fixture.assigned_to(&one), fixture.assigned_to(&two)), (orders(&[0, 1]), orders(&[2])));
+    assert_eq!(fixture.heartbeat(&one, generation), Err(ErrorCode::RebalanceInProgress));
+    assert_eq!(fixture.sync_now(&one, generation), Reply::Rejected(ErrorCode::RebalanceInProgress));
 
     // Who is to keep what it has goes on with it; the other gives one back by joining without it.
-    assert_eq!(story.joins(joining(&two, &[2])), Told::Joined(generation + 1));
-    assert_eq!(story.syncs(&two, generation + 1), Told::Synced(vec![2]));
-    assert_eq!(story.beats(&two, generation + 1), Ok(()));
-    assert_eq!(story.joins(joining(&one, &[0, 1])), Told::Joined(generation));
-    let Told::Synced(keeps) = story.syncs(&one, generation) else { panic!("it has something") };
+    assert_eq!(fixture.join_now(join_request(&two, &[2])), Reply::Joined(generation + 1));
+    assert_eq!(fixture.sync_now(&two, generation + 1), Reply::Synced(vec![2]));
+    assert_eq!(fixture.heartbeat(&two, generation + 1), Ok(()));
+    assert_eq!(fixture.join_now(join_request(&one, &[0, 1])), Reply::Joined(generation));
+    let Reply::Synced(keeps) = fixture.sync_now(&one, generation) else { panic!("it has something") };
     assert_eq!(keeps.len(), 1);
-    assert_eq!(story.beats(&one, generation), Err(ErrorCode::RebalanceInProgress));
-    assert_eq!(story.joins(joining(&one, &keeps)), Told::Joined(generation + 1));
-    assert_eq!(story.syncs(&one, generation + 1), Told::Synced(keeps.clone()));
+    assert_eq!(fixture.heartbeat(&one, generation), Err(ErrorCode::RebalanceInProgress));
+    assert_eq!(fixture.join_now(join_request(&one, &keeps)), Reply::Joined(generation + 1));
+    assert_eq!(fixture.sync_now(&one, generation + 1), Reply::Synced(keeps.clone()));
     let free = 1 - keeps[0];
-    assert_eq!(story.goes_on("new", generation + 1, &[]), (generation + 1, Some(orders(&[free]))));
-    assert_eq!(story.is(), (GroupType::Consumer, "Stable"));
+    assert_eq!(fixture.send_owned("new", generation + 1, &[]), (generation + 1, Some(orders(&[free]))));
+    assert_eq!(fixture.status(), (GroupType::Consumer, "Stable"));
 }
 
 #[test]
-fn whoever_gives_everything_back_before_it_joins_gets_its_share_at_once() {
-    let mut story = Story::new();
-    let [one, _] = story.stable([joining("", &[]), joining("", &[])]);
-    let generation = story.classic().generation().0;
-    story.hears(&beat("new", 0)).unwrap();
-    assert_eq!(story.joins(joining(&one, &[])), Told::Joined(generation + 1));
-    assert!(matches!(story.syncs(&one, generation + 1), Told::Synced(keeps) if keeps.len() == 1));
+fn eager_member_gets_assignment_immediately_after_upgrade() {
+    let mut fixture = MigrationFixture::new();
+    let [one, _] = fixture.stable([join_request("", &[]), join_request("", &[])]);
+    let generation = fixture.classic().generation().0;
+    fixture.send(&heartbeat("new", 0)).unwrap();
+    assert_eq!(fixture.join_now(join_request(&one, &[])), Reply::Joined(generation + 1));
+    assert!(matches!(fixture.sync_now(&one, generation + 1), Reply::Synced(keeps) if keeps.len() == 1));
 }
 
 #[test]
-fn static_members_keep_their_names_and_one_takes_its_own_place() {
-    let mut story = Story::new();
-    let [one, two] = story.stable([as_instance(joining("", &[]), "i1"), as_instance(joining("", &[]), "i2")]);
-    let generation = story.classic().generation().0;
-    let request = HeartbeatRequest { instance: Some("i1".into()), ..beat("one", 0) };
+fn upgrade_by_static_replacement_keeps_instance_ids_and_assignments() {
+    let mut fixture = MigrationFixture::new();
+    let [one, two] =
+        fixture.stable([as_instance(join_request("", &[]), "i1"), as_instance(join_request("", &[]), "i2")]);
+    let generation = fixture.classic().generation().0;
+    let request = HeartbeatRequest { instance: Some("i1".into()), ..heartbeat("one", 0) };
     // It has what it had; the other keeps what it has too, once it has joined again.
-    assert_eq!(story.hears(&request), Ok((generation + 1, Some(orders(&[0, 1])))));
-    assert_eq!(story.beats(&one, generation), Err(ErrorCode::UnknownMemberId));
-    assert_eq!(story.beats(&two, generation), Err(ErrorCode::RebalanceInProgress));
-    assert_eq!(story.joins(as_instance(joining(&two, &[2]), "i2")), Told::Joined(generation + 1));
-    assert_eq!(story.syncs(&two, generation + 1), Told::Synced(vec![2]));
-    assert_eq!(story.is(), (GroupType::Consumer, "Stable"));
-    let again = as_instance(joining("", &[]), "i2");
-    assert_eq!(story.joins(again), Told::Joined(generation + 1));
-    assert_eq!(story.beats(&two, generation + 1), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(fixture.send(&request), Ok((generation + 1, Some(orders(&[0, 1])))));
+    assert_eq!(fixture.heartbeat(&one, generation), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(fixture.heartbeat(&two, generation), Err(ErrorCode::RebalanceInProgress));
+    assert_eq!(fixture.join_now(as_instance(join_request(&two, &[2]), "i2")), Reply::Joined(generation + 1));
+    assert_eq!(fixture.sync_now(&two, generation + 1), Reply::Synced(vec![2]));
+    assert_eq!(fixture.status(), (GroupType::Consumer, "Stable"));
+    let again = as_instance(join_request("", &[]), "i2");
+    assert_eq!(fixture.join_now(again), Reply::Joined(generation + 1));
+    assert_eq!(fixture.heartbeat(&two, generation + 1), Err(ErrorCode::UnknownMemberId));
 }
 
 #[test]
-fn a_rebalance_that_was_on_is_not_forgotten() {
-    let mut story = Story::new();
-    let first = story.join(as_instance(joining("", &[]), "i1"));
-    story.pass(0);
-    let one = story.member(first);
-    assert_eq!((story.told(first), story.is()), (Told::Joined(1), (GroupType::Classic, "CompletingRebalance")));
-    let request = HeartbeatRequest { instance: Some("i1".into()), ..beat("one", 0) };
-    assert_eq!(story.hears(&request), Ok((2, Some(orders(&[0, 1, 2])))));
-    assert_eq!(story.beats(&one, 1), Err(ErrorCode::UnknownMemberId));
+fn upgrade_during_rebalance_computes_new_assignment() {
+    let mut fixture = MigrationFixture::new();
+    let first = fixture.join(as_instance(join_request("", &[]), "i1"));
+    fixture.advance(0);
+    let one = fixture.member(first);
+    assert_eq!(
+        (fixture.reply(first), fixture.status()),
+        (Reply::Joined(1), (GroupType::Classic, "CompletingRebalance"))
+    );
+    let request = HeartbeatRequest { instance: Some("i1".into()), ..heartbeat("one", 0) };
+    assert_eq!(fixture.send(&request), Ok((2, Some(orders(&[0, 1, 2])))));
+    assert_eq!(fixture.heartbeat(&one, 1), Err(ErrorCode::UnknownMemberId));
 }
 
 #[test]
-fn what_members_own_in_the_middle_of_a_rebalance_is_nobody_elses() {
-    let mut story = Story::new();
-    let [one, two] = story.stable([joining("", &[]), joining("", &[])]);
+fn upgrade_during_rebalance_keeps_owned_partitions_with_their_members() {
+    let mut fixture = MigrationFixture::new();
+    let [one, two] = fixture.stable([join_request("", &[]), join_request("", &[])]);
     // A generation begins, and another before anybody was given anything in it.
-    story.join(joining(&one, &[0, 1]));
-    story.join(joining(&two, &[2]));
-    assert_eq!(story.is(), (GroupType::Classic, "CompletingRebalance"));
-    story.join(joining("", &[]));
-    story.join(joining(&one, &[0, 1]));
-    assert_eq!(story.is(), (GroupType::Classic, "PreparingRebalance"));
-    assert_eq!(story.hears(&beat("new", 0)).map(|(_, given)| given), Ok(Some(orders(&[]))));
-    assert_eq!((story.has(&one), story.has(&two)), (orders(&[0, 1]), orders(&[2])));
+    fixture.join(join_request(&one, &[0, 1]));
+    fixture.join(join_request(&two, &[2]));
+    assert_eq!(fixture.status(), (GroupType::Classic, "CompletingRebalance"));
+    fixture.join(join_request("", &[]));
+    fixture.join(join_request(&one, &[0, 1]));
+    assert_eq!(fixture.status(), (GroupType::Classic, "PreparingRebalance"));
+    assert_eq!(fixture.send(&heartbeat("new", 0)).map(|(_, assigned)| assigned), Ok(Some(orders(&[]))));
+    assert_eq!((fixture.assigned_to(&one), fixture.assigned_to(&two)), (orders(&[0, 1]), orders(&[2])));
 }
 
 #[test]
-fn whoever_waits_in_a_rebalance_is_told_to_join_again() {
-    let mut story = Story::new();
-    let waits = story.join(joining("", &[]));
-    assert_eq!(story.is(), (GroupType::Classic, "PreparingRebalance"));
+fn upgrade_fails_pending_requests_with_rebalance_in_progress() {
+    let mut fixture = MigrationFixture::new();
+    let pending = fixture.join(join_request("", &[]));
+    assert_eq!(fixture.status(), (GroupType::Classic, "PreparingRebalance"));
     // It has never had a generation, and is told which epoch it has none of.
-    assert_eq!(story.hears(&beat("new", 0)).map(|(epoch, _)| epoch), Ok(1));
-    assert_eq!(story.told(waits), Told::Refused(ErrorCode::RebalanceInProgress));
-    let one = story.member(waits);
-    assert_eq!(story.joins(joining(&one, &[])), Told::Joined(1));
+    assert_eq!(fixture.send(&heartbeat("new", 0)).map(|(epoch, _)| epoch), Ok(1));
+    assert_eq!(fixture.reply(pending), Reply::Rejected(ErrorCode::RebalanceInProgress));
+    let one = fixture.member(pending);
+    assert_eq!(fixture.join_now(join_request(&one, &[])), Reply::Joined(1));
 
-    let mut story = Story::new();
-    let joins = story.join(joining("", &[]));
-    story.pass(0);
-    let one = story.member(joins);
-    let second = story.join(joining("", &[]));
-    story.join(joining(&one, &[]));
-    let two = story.member(second);
-    let generation = story.classic().generation().0;
-    let waits = story.sync(&two, generation, &[]);
-    assert_eq!(story.answer(waits), None);
-    story.hears(&beat("new", 0)).unwrap();
-    assert_eq!(story.told(waits), Told::Refused(ErrorCode::RebalanceInProgress));
-    assert_eq!(story.syncs(&one, generation), Told::Refused(ErrorCode::RebalanceInProgress));
+    let mut fixture = MigrationFixture::new();
+    let joins = fixture.join(join_request("", &[]));
+    fixture.advance(0);
+    let one = fixture.member(joins);
+    let second = fixture.join(join_request("", &[]));
+    fixture.join(join_request(&one, &[]));
+    let two = fixture.member(second);
+    let generation = fixture.classic().generation().0;
+    let pending = fixture.sync(&two, generation, &[]);
+    assert_eq!(fixture.response(pending), None);
+    fixture.send(&heartbeat("new", 0)).unwrap();
+    assert_eq!(fixture.reply(pending), Reply::Rejected(ErrorCode::RebalanceInProgress));
+    assert_eq!(fixture.sync_now(&one, generation), Reply::Rejected(ErrorCode::RebalanceInProgress));
 }
 
 #[test]
-fn a_rebalance_whose_members_have_all_left_is_in_nobodys_way() {
-    let mut story = Story::new();
-    story.join(as_instance(joining("", &[]), "i1"));
-    assert_eq!(story.leaves(&[("", Some("i1"))]), [ErrorCode::None]);
-    assert_eq!(story.is(), (GroupType::Classic, "PreparingRebalance"));
-    assert_eq!(story.hears(&beat("new", 0)), Ok((1, Some(orders(&[0, 1, 2])))));
-    assert_eq!(story.is(), (GroupType::Consumer, "Stable"));
+fn upgrade_succeeds_when_all_members_left_during_rebalance() {
+    let mut fixture = MigrationFixture::new();
+    fixture.join(as_instance(join_request("", &[]), "i1"));
+    assert_eq!(fixture.leave(&[("", Some("i1"))]), [ErrorCode::None]);
+    assert_eq!(fixture.status(), (GroupType::Classic, "PreparingRebalance"));
+    assert_eq!(fixture.send(&heartbeat("new", 0)), Ok((1, Some(orders(&[0, 1, 2])))));
+    assert_eq!(fixture.status(), (GroupType::Consumer, "Stable"));
 }
 
 #[test]
-fn every_member_has_its_session_from_then_on() {
-    let mut story = Story::new();
-    let [one, two] = story.stable([joining("", &[]), joining("", &[])]);
-    let generation = story.classic().generation().0;
-    story.pass(9_000);
-    story.hears(&beat("new", 0)).unwrap();
-    story.pass(9_999);
-    assert_eq!(story.beats(&two, generation), Err(ErrorCode::RebalanceInProgress));
-    story.pass(1);
-    assert_eq!(story.beats(&one, generation), Err(ErrorCode::UnknownMemberId));
-    assert_eq!(story.beats(&two, generation), Err(ErrorCode::RebalanceInProgress));
-    assert_eq!(story.goes_on("new", generation + 1, &[]).0, generation + 2);
+fn upgrade_restarts_sessions_of_all_members() {
+    let mut fixture = MigrationFixture::new();
+    let [one, two] = fixture.stable([join_request("", &[]), join_request("", &[])]);
+    let generation = fixture.classic().generation().0;
+    fixture.advance(9_000);
+    fixture.send(&heartbeat("new", 0)).unwrap();
+    fixture.advance(9_999);
+    assert_eq!(fixture.heartbeat(&two, generation), Err(ErrorCode::RebalanceInProgress));
+    fixture.advance(1);
+    assert_eq!(fixture.heartbeat(&one, generation), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(fixture.heartbeat(&two, generation), Err(ErrorCode::RebalanceInProgress));
+    assert_eq!(fixture.send_owned("new", generation + 1, &[]).0, generation + 2);
 }
 
 #[test]
-fn only_some_policies_let_a_classic_group_become_a_consumer_group() {
-    for (policy, may) in [
+fn upgrade_follows_migration_policy() {
+    for (policy, allowed) in [
         (MigrationPolicy::Bidirectional, true),
         (MigrationPolicy::Upgrade, true),
         (MigrationPolicy::Downgrade, false),
         (MigrationPolicy::Disabled, false),
     ] {
-        let mut story = Story::with(policy);
-        let [one, _] = story.stable([joining("", &[]), joining("", &[])]);
-        let (generation, before) = (story.classic().generation().0, story.log.len());
-        let told = story.hears(&beat("new", 0));
-        assert_eq!(told.as_ref().map_err(|error| *error).is_ok(), may, "{policy:?}");
-        if !may {
-            assert_eq!((told, story.log.len()), (Err(ErrorCode::GroupIdNotFound), before));
-            assert_eq!(story.beats(&one, generation), Ok(()));
+        let mut fixture = MigrationFixture::with(policy);
+        let [one, _] = fixture.stable([join_request("", &[]), join_request("", &[])]);
+        let (generation, before) = (fixture.classic().generation().0, fixture.log.len());
+        let result = fixture.send(&heartbeat("new", 0));
+        assert_eq!(result.as_ref().map_err(|error| *error).is_ok(), allowed, "{policy:?}");
+        if !allowed {
+            assert_eq!((result, fixture.log.len()), (Err(ErrorCode::GroupIdNotFound), before));
+            assert_eq!(fixture.heartbeat(&one, generation), Ok(()));
         }
     }
 }
 
 #[test]
-fn a_group_that_cannot_be_understood_stays_what_it_is() {
-    let refused = |change: &dyn Fn(&mut JoinRequest), given: &[u8]| {
-        let mut story = Story::new();
-        let mut request = joining("", &[]);
+fn upgrade_is_rejected_for_unsupported_or_malformed_metadata() {
+    let upgrade = |change: &dyn Fn(&mut JoinRequest), assigned: &[u8]| {
+        let mut fixture = MigrationFixture::new();
+        let mut request = join_request("", &[]);
         change(&mut request);
-        let ticket = story.join(request);
-        story.pass(0);
-        let member = story.member(ticket);
-        let assignments = vec![(member.as_str().into(), bytes::Bytes::copy_from_slice(given))];
+        let ticket = fixture.join(request);
+        fixture.advance(0);
+        let member = fixture.member(ticket);
+        let assignments = vec![(member.as_str().into(), bytes::Bytes::copy_from_slice(assigned))];
         let sync = SyncRequest {
             member: member.as_str().into(),
             instance: None,
@@ -178,58 +182,58 @@ fn a_group_that_cannot_be_understood_stays_what_it_is() {
             protocol: None,
             assignments,
         };
-        let effects = story.shard.sync(&"g".into(), sync, Ticket(99), &super::super::Orders, super::super::clock(0));
-        story.take(effects);
-        let told = story.hears(&beat("new", 0)).map(|(epoch, _)| epoch);
-        assert_eq!(story.beats(&member, 1).is_ok(), told.is_err());
-        told
+        let effects = fixture.shard.sync(&"g".into(), sync, Ticket(99), &super::super::Orders, super::super::clock(0));
+        fixture.apply(effects);
+        let result = fixture.send(&heartbeat("new", 0)).map(|(epoch, _)| epoch);
+        assert_eq!(fixture.heartbeat(&member, 1).is_ok(), result.is_err());
+        result
     };
-    let gives = [0, 1, 0, 0, 0, 0];
-    assert_eq!(refused(&|_| {}, &[&gives[..], &[255; 4]].concat()), Ok(2));
+    let header = [0, 1, 0, 0, 0, 0];
+    assert_eq!(upgrade(&|_| {}, &[&header[..], &[255; 4]].concat()), Ok(2));
     // An assignor that has something to say beside, bytes that are nothing, and members that are not consumers.
-    assert_eq!(refused(&|_| {}, &[&gives[..], &[0, 0, 0, 1, 7]].concat()), Err(ErrorCode::GroupIdNotFound));
-    assert_eq!(refused(&|_| {}, &[0, 1, 0]), Err(ErrorCode::GroupIdNotFound));
+    assert_eq!(upgrade(&|_| {}, &[&header[..], &[0, 0, 0, 1, 7]].concat()), Err(ErrorCode::GroupIdNotFound));
+    assert_eq!(upgrade(&|_| {}, &[0, 1, 0]), Err(ErrorCode::GroupIdNotFound));
     let malformed = |request: &mut JoinRequest| request.protocols[0].1 = bytes::Bytes::from_static(b"?");
-    assert_eq!(refused(&malformed, &[]), Err(ErrorCode::GroupIdNotFound));
+    assert_eq!(upgrade(&malformed, &[]), Err(ErrorCode::GroupIdNotFound));
     let connect = |request: &mut JoinRequest| request.protocol_type = "connect".into();
-    assert_eq!(refused(&connect, &[]), Err(ErrorCode::GroupIdNotFound));
+    assert_eq!(upgrade(&connect, &[]), Err(ErrorCode::GroupIdNotFound));
 }
 
 #[test]
-fn one_partition_of_two_members_is_not_taken_over() {
-    let mut story = Story::new();
-    let [one, two] = story.stable([joining("", &[]), joining("", &[])]);
-    let generation = story.classic().generation().0;
-    let leader = story.classic().leader().unwrap().to_string();
+fn upgrade_is_rejected_when_partition_is_assigned_twice() {
+    let mut fixture = MigrationFixture::new();
+    let [one, two] = fixture.stable([join_request("", &[]), join_request("", &[])]);
+    let generation = fixture.classic().generation().0;
+    let leader = fixture.classic().leader().unwrap().to_string();
     let follower = if leader == one { &two } else { &one };
-    story.join(joining(&leader, &[]));
-    story.join(joining(follower, &[]));
-    story.sync(follower, generation + 1, &[]);
-    story.syncs_with(&leader, generation + 1, &[(&one, &[0]), (&two, &[0])]);
-    assert_eq!(story.hears(&beat("new", 0)).map(|(epoch, _)| epoch), Err(ErrorCode::GroupIdNotFound));
-    assert_eq!(story.beats(&one, generation + 1), Ok(()));
+    fixture.join(join_request(&leader, &[]));
+    fixture.join(join_request(follower, &[]));
+    fixture.sync(follower, generation + 1, &[]);
+    fixture.sync_with(&leader, generation + 1, &[(&one, &[0]), (&two, &[0])]);
+    assert_eq!(fixture.send(&heartbeat("new", 0)).map(|(epoch, _)| epoch), Err(ErrorCode::GroupIdNotFound));
+    assert_eq!(fixture.heartbeat(&one, generation + 1), Ok(()));
 }
 
 #[test]
-fn a_group_may_be_too_large_for_the_other_protocol() {
-    let mut story = Story::new();
-    story.config.consumer.size_max = 1;
-    story.shard = GroupShard::new(story.config.clone());
-    story.stable([joining("", &[]), joining("", &[])]);
-    assert_eq!(story.hears(&beat("new", 0)).map(|(epoch, _)| epoch), Err(ErrorCode::GroupIdNotFound));
+fn upgrade_is_rejected_when_group_exceeds_consumer_max_size() {
+    let mut fixture = MigrationFixture::new();
+    fixture.config.consumer.size_max = 1;
+    fixture.shard = GroupShard::new(fixture.config.clone());
+    fixture.stable([join_request("", &[]), join_request("", &[])]);
+    assert_eq!(fixture.send(&heartbeat("new", 0)).map(|(epoch, _)| epoch), Err(ErrorCode::GroupIdNotFound));
 }
 
 #[test]
-fn who_was_given_an_id_by_the_classic_group_joins_the_consumer_group_with_it() {
-    let mut story = Story::new();
-    story.stable([joining("", &[]), joining("", &[])]);
-    let pending = story.join(JoinRequest { member_id_required: true, ..joining("", &[]) });
-    assert_eq!(story.told(pending), Told::Refused(ErrorCode::MemberIdRequired));
-    let id = story.member(pending);
-    let epoch = story.hears(&beat("new", 0)).unwrap().0;
-    let topics = vec![("range".to_owned(), says(3, &["orders", "bills"], &[]))];
-    assert_eq!(story.joins(JoinRequest { protocols: topics, ..joining(&id, &[]) }), Told::Joined(epoch + 1));
-    let group = story.shard.groups["g"].consumer().unwrap();
+fn pending_member_joins_with_its_id_after_upgrade() {
+    let mut fixture = MigrationFixture::new();
+    fixture.stable([join_request("", &[]), join_request("", &[])]);
+    let pending = fixture.join(JoinRequest { member_id_required: true, ..join_request("", &[]) });
+    assert_eq!(fixture.reply(pending), Reply::Rejected(ErrorCode::MemberIdRequired));
+    let id = fixture.member(pending);
+    let epoch = fixture.send(&heartbeat("new", 0)).unwrap().0;
+    let topics = vec![("range".to_owned(), subscription(3, &["orders", "bills"], &[]))];
+    assert_eq!(fixture.join_now(JoinRequest { protocols: topics, ..join_request(&id, &[]) }), Reply::Joined(epoch + 1));
+    let group = fixture.shard.groups["g"].consumer().unwrap();
     assert_eq!(group.state().members()[&*id].topics, ["bills", "orders"].map(TopicName::from));
     assert!(group.state().members()[&*id].classic.is_some());
 }

@@ -1,0 +1,252 @@
+//! Records that a follower is about to truncate although they may have been acknowledged: a copy of them is set aside first.
+//!
+//! A leader that was elected cleanly has every acknowledged record, and a follower truncates only what nobody was promised.
+//! After an unclean election that does not hold: then the follower's may be the last copy.
+
+use super::state::ReplicaRole;
+use super::{Partition, Replica};
+use crate::event::ReplicaEvent;
+use protocol::ids::{LeaderEpoch, Offset};
+use runtime::disk::DiskWork;
+use runtime::disk::File;
+use runtime::sync::LockGuard;
+use runtime::{mutant, mutant_diverged, observe, reachable, task, time};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+use storage::{LogError, LogSlice, ReadError, StrayCopy};
+
+/// Bytes that are copied at once.
+const CHUNK_BYTES: usize = 1 << 20;
+/// How soon a follower looks again whether what it has copied is on the device.
+const FLUSH_PAUSE: Duration = Duration::from_millis(5);
+/// How soon it looks again whether its records are set aside.
+const COPY_PAUSE: Duration = Duration::from_millis(100);
+/// How soon a copy for which there is no space is tried again.
+const RETRY_BACKOFF: Duration = Duration::from_secs(5);
+
+/// Which records of a log have been set aside.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum QuarantineState {
+    #[default]
+    Idle,
+    /// They are being copied.
+    Copying,
+    /// All from this offset to the log's end, as they were after so many truncations.
+    Copied { from: Offset, log_end_offset: Offset, truncations: u64 },
+}
+
+/// Why records were not set aside.
+#[derive(Debug, thiserror::Error)]
+enum QuarantineError {
+    #[error("the log changed")]
+    Changed,
+    #[error(transparent)]
+    Log(#[from] LogError),
+}
+
+impl Partition {
+    /// How long to wait before this follower fetches again, if it may not now: while records that it has copied are brought to the
+    /// device, it does not say that it has them; while others are set aside, its log is about to be truncated.
+    pub fn fetch_pause(&self) -> Option<Duration> {
+        let replica = self.replica.lock();
+        if replica.is_flushing {
+            return Some(FLUSH_PAUSE);
+        }
+        (replica.quarantine == QuarantineState::Copying || replica.is_truncating).then_some(COPY_PAUSE)
+    }
+
+    /// Whether a truncation has to wait until what it takes is set aside, which begins now if it has not.
+    pub(super) fn start_quarantine(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>, to: Offset) -> bool {
+        let log_end_offset = replica.state.log_end_offset();
+        if to >= log_end_offset {
+            return false;
+        }
+        if mutant!("S46") {
+            mutant_diverged!("S46");
+            return false;
+        }
+        match replica.quarantine {
+            QuarantineState::Copying => true,
+            QuarantineState::Copied { from, log_end_offset: end, truncations }
+                if from <= to && end == log_end_offset && truncations == replica.truncations =>
+            {
+                false
+            }
+            QuarantineState::Idle | QuarantineState::Copied { .. } => {
+                replica.quarantine = QuarantineState::Copying;
+                task::spawn(self.clone().run_quarantine(to));
+                true
+            }
+        }
+    }
+
+    /// Whether acknowledged records may be here alone: a leader was elected uncleanly, and this log has nothing of that leader epoch, nor
+    /// of a later one, and was not found to be as its leader's since.
+    pub(super) fn may_be_last_copy(&self, replica: &Replica) -> bool {
+        // The CRC does not cover a batch's leader epoch. One that the partition has not reached is corrupt, and proves nothing.
+        let latest_epoch = replica.log.latest_epoch().filter(|epoch| *epoch <= replica.state.leader_epoch());
+        latest_epoch.max(replica.agreed_epoch) < self.unclean_epoch()
+    }
+
+    /// Whether the log is to be kept when the replica leaves its partition: it has records from before an unclean election. Having
+    /// followed the elected leader proves nothing about those, because a fetch does not show gaps earlier in the leader's log.
+    pub fn predates_unclean_election(&self) -> bool {
+        let replica = self.replica.lock();
+        let oldest_epoch = replica.log.epoch_for(replica.log.log_start_offset());
+        let oldest_epoch = oldest_epoch.filter(|epoch| *epoch <= replica.state.leader_epoch());
+        replica.log.size() > 0 && oldest_epoch < self.unclean_epoch()
+    }
+
+    fn unclean_epoch(&self) -> Option<LeaderEpoch> {
+        self.context.image.get().partition(self.id)?.unclean_epoch
+    }
+
+    async fn run_quarantine(self: Arc<Self>, from: Offset) {
+        let state = match self.quarantine(from).await {
+            Ok(state) => state,
+            Err(error) => {
+                self.on_quarantine_failure(from, error).await;
+                QuarantineState::Idle
+            }
+        };
+        self.replica.lock().quarantine = state;
+    }
+
+    /// Sets aside what follows the first record that is missing in a follower's log, which is about to be truncated there. The leader may
+    /// not have all of it, and may fail before all is copied again. Answers whether the log may be truncated.
+    ///
+    /// Where there is no space, it may, unless the records may be here alone.
+    pub(super) async fn quarantine_after_gap(&self, may_be_last_copy: bool) -> bool {
+        let from = {
+            let replica = self.replica.lock();
+            let from = replica.log.first_gap().map(|gap| gap.from);
+            from.filter(|from| *from < replica.log.log_end_offset())
+        };
+        let Some(from) = from else { return true };
+        match self.quarantine(from).await {
+            Ok(_) => true,
+            Err(QuarantineError::Log(error)) if error.is_disk_full() && !may_be_last_copy => {
+                tracing::warn!(
+                    partition = %self.id, topic = %self.topic, %from, %error,
+                    "records are not set aside before they are copied from the leader again"
+                );
+                true
+            }
+            Err(error) => {
+                self.on_quarantine_failure(from, error).await;
+                false
+            }
+        }
+    }
+
+    /// Records could not be set aside: waits before that is tried again.
+    async fn on_quarantine_failure(&self, from: Offset, error: QuarantineError) {
+        let QuarantineError::Log(error) = error else { return };
+        tracing::error!(
+            partition = %self.id, topic = %self.topic, %from, %error,
+            "records cannot be set aside, and the replica does not follow its leader until they are"
+        );
+        // An operator may remove the copy while it is written.
+        if error.is_disk_failure() && !error.is_disk_full() {
+            self.on_failure(&error);
+        }
+        time::sleep(RETRY_BACKOFF).await;
+    }
+
+    /// Copies the records from an offset on into a directory of their own.
+    async fn quarantine(&self, from: Offset) -> Result<QuarantineState, QuarantineError> {
+        // Many partitions may truncate at once, and all wait for the same disk.
+        let _permit = self.context.quarantine_permits[self.directory()].acquire().await;
+        let (copy, start) = {
+            let replica = self.replica.lock();
+            let (state, log_end_offset) = (&replica.state, replica.state.log_end_offset());
+            (
+                replica.log.stray_copy(),
+                CopyStart { truncations: replica.truncations, leader_epoch: state.leader_epoch(), log_end_offset },
+            )
+        };
+        let CopyStart { truncations, log_end_offset, .. } = start;
+        let directory = copy.directory().to_owned();
+        self.copy_to_stray(copy, from, start).await?;
+        reachable!("records were set aside before a follower truncated them");
+        tracing::warn!(
+            partition = %self.id, topic = %self.topic, %from, to = %log_end_offset, directory,
+            "records that the leader may lack are set aside before they are truncated"
+        );
+        observe::emit(|| ReplicaEvent::Quarantined { partition: self.id, from });
+        Ok(QuarantineState::Copied { from, log_end_offset, truncations })
+    }
+
+    async fn copy_to_stray(&self, mut copy: StrayCopy, from: Offset, start: CopyStart) -> Result<(), QuarantineError> {
+        copy.check_space(self.replica.lock().log.size_from(from))?;
+        let (mut at, disk) = (from, self.disk());
+        let copied = loop {
+            self.prefetch(DiskWork::Maintenance, at..start.log_end_offset, CHUNK_BYTES).await;
+            let chunk = match self.next_chunk(at, start) {
+                Ok(Some(chunk)) => chunk,
+                Ok(None) => break copy.finish().await.map_err(QuarantineError::Log),
+                Err(error) => break Err(error),
+            };
+            at = chunk.next;
+            let copying = disk.blocking(DiskWork::Maintenance, move || {
+                let written = copy.copy(chunk.base_offset, &chunk.file, chunk.bytes);
+                (copy, written)
+            });
+            let Ok((kept, written)) = copying.await else { return Err(QuarantineError::Changed) };
+            copy = kept;
+            if let Err(error) = written {
+                break Err(QuarantineError::Log(error));
+            }
+        };
+        if copied.is_err() {
+            // What is left of it is removed by the next start.
+            let _ = disk.blocking(DiskWork::Maintenance, move || copy.discard()).await;
+        }
+        copied
+    }
+
+    /// What is to be copied next from an offset on, or from where the log begins by now. A damaged segment is copied whole.
+    fn next_chunk(&self, from: Offset, start: CopyStart) -> Result<Option<Chunk>, QuarantineError> {
+        let replica = self.replica.lock();
+        let is_same = replica.truncations == start.truncations && replica.state.leader_epoch() == start.leader_epoch;
+        if !is_same || !matches!(replica.state.role(), ReplicaRole::Follower) {
+            return Err(QuarantineError::Changed);
+        }
+        let mut at = from.max(replica.log.log_start_offset());
+        while at < start.log_end_offset {
+            match replica.log.read(at, start.log_end_offset, CHUNK_BYTES, true) {
+                Ok(slice) if slice.slice.is_empty() => at = slice.next_offset.max(at.plus(1)),
+                Ok(LogSlice { slice, base_offset, next_offset, .. }) => {
+                    let bytes = slice.position..slice.position + slice.length;
+                    return Ok(Some(Chunk { base_offset, file: slice.file, bytes, next: next_offset.max(at.plus(1)) }));
+                }
+                Err(ReadError::Log(error)) if error.is_corruption() => {
+                    let (base_offset, file, next) = replica.log.segment_file(at);
+                    let next = next.unwrap_or(start.log_end_offset);
+                    return Ok(Some(Chunk { base_offset, file, bytes: 0..u64::MAX, next }));
+                }
+                Err(ReadError::Log(error)) => return Err(error.into()),
+                Err(ReadError::OutOfRange { .. }) => return Err(QuarantineError::Changed),
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// What a copy was begun of: any change ends it.
+#[derive(Clone, Copy)]
+struct CopyStart {
+    truncations: u64,
+    leader_epoch: LeaderEpoch,
+    log_end_offset: Offset,
+}
+
+/// A part of a segment's file.
+struct Chunk {
+    base_offset: Offset,
+    file: File,
+    bytes: Range<u64>,
+    /// The offset from which on to copy after it.
+    next: Offset,
+}

@@ -1,0 +1,158 @@
+//! Records that a follower truncates although they may have been acknowledged.
+
+use super::*;
+use crate::partition::replicating::LeaderData;
+use crate::partition::state::Truncation;
+use metadata::record::{LeaderRecoveryState, Record};
+use protocol::ids::DirectoryId;
+use runtime::simulation::disk::DiskFaults;
+
+/// A follower in leader epoch 1 that has four records, of which two are committed as far as it knows.
+async fn follower() -> Fixture {
+    let (leader, follower) = (Fixture::leading(&[1, 2]).await, Fixture::new(2).await);
+    (0..4).for_each(|_| drop(leader.append(Acks::None).unwrap()));
+    follower.update(1, 0, 0, &[1, 2]);
+    let position = follower.partition.follower_position(LeaderEpoch(0)).unwrap();
+    let records = leader.fetch(2, 0).records.unwrap().slice.read().unwrap();
+    let data = LeaderData { records: &records, high_watermark: Offset(2), log_start_offset: Offset(0) };
+    assert!(follower.partition.append_as_follower(&position, &data).unwrap().is_current);
+    follower.update(3, 1, 1, &[3]);
+    follower
+}
+
+/// Truncates as a fetch's answer says, and answers where the log ends then.
+fn truncate(fixture: &Fixture, to: i64) -> i64 {
+    let position = fixture.partition.follower_position(LeaderEpoch(1)).unwrap();
+    fixture.partition.truncate(&position, |_| Truncation::To(Offset(to))).unwrap();
+    fixture.partition.status().log_end_offset.0
+}
+
+fn strays(fixture: &Fixture) -> usize {
+    fixture.sim_disk.files().iter().filter(|path| path.contains("-stray/") && path.ends_with(".log")).count()
+}
+
+async fn wait_for_copy() {
+    time::sleep(Duration::from_millis(300)).await;
+}
+
+#[test]
+fn follower_quarantines_committed_records_before_truncation() {
+    run(|| async {
+        let fixture = follower().await;
+        assert_eq!(truncate(&fixture, 1), 4, "they are being copied");
+        assert!(fixture.partition.fetch_pause().is_some());
+        wait_for_copy().await;
+        assert_eq!((fixture.partition.fetch_pause(), strays(&fixture)), (None, 1));
+        assert_eq!((truncate(&fixture, 1), strays(&fixture)), (1, 1));
+    });
+}
+
+#[test]
+fn follower_truncates_immediately_when_tail_is_uncommitted() {
+    run(|| async {
+        let fixture = follower().await;
+        assert_eq!((truncate(&fixture, 2), strays(&fixture)), (2, 0));
+    });
+}
+
+#[test]
+fn follower_quarantines_nothing_when_empty_log_restarts_at_lower_offset() {
+    run(|| async {
+        let fixture = follower().await;
+        // The leader's log starts at 15, inside a batch that starts at 10.
+        for start in [Offset(15), Offset(10)] {
+            let position = fixture.partition.follower_position(LeaderEpoch(1)).unwrap();
+            fixture.partition.truncate(&position, |_| Truncation::RestartAt(start)).unwrap();
+            wait_for_copy().await;
+            assert_eq!((fixture.partition.status().log_end_offset, strays(&fixture)), (start, 0));
+        }
+    });
+}
+
+#[test]
+fn follower_quarantines_records_above_high_watermark_after_unclean_election() {
+    run(|| async {
+        let fixture = follower().await;
+        elect_uncleanly(&fixture);
+        assert_eq!(truncate(&fixture, 3), 4);
+        wait_for_copy().await;
+        assert_eq!((truncate(&fixture, 3), strays(&fixture)), (3, 1));
+    });
+}
+
+#[test]
+fn follower_quarantines_after_unclean_election_when_last_epoch_is_corrupt() {
+    run(|| async {
+        let fixture = follower().await;
+        // As after a recovery that read a flipped bit: the log ends in an epoch that the partition has not reached.
+        drop(fixture.partition.replica.lock().log.assign_epoch(LeaderEpoch(64), Offset(4)));
+        assert_eq!(fixture.partition.latest_epoch(), Some(LeaderEpoch(64)));
+        elect_uncleanly(&fixture);
+        assert_eq!(truncate(&fixture, 3), 4, "the last record is being copied");
+        wait_for_copy().await;
+        assert_eq!((truncate(&fixture, 3), strays(&fixture)), (3, 1));
+    });
+}
+
+#[test]
+fn replica_keeps_records_predating_unclean_election_after_following_new_leader() {
+    run(|| async {
+        let fixture = follower().await;
+        assert!(!fixture.partition.predates_unclean_election());
+        elect_uncleanly(&fixture);
+        assert!(fixture.partition.predates_unclean_election());
+        let position = fixture.partition.follower_position(LeaderEpoch(1)).unwrap();
+        let data = LeaderData { records: &[], high_watermark: Offset(4), log_start_offset: Offset(0) };
+        assert!(fixture.partition.append_as_follower(&position, &data).unwrap().is_current);
+        assert!(fixture.partition.predates_unclean_election(), "the leader may have a gap below the fetch offset");
+    });
+}
+
+/// Broker 3 is elected uncleanly, in leader epoch 1.
+fn elect_uncleanly(fixture: &Fixture) {
+    let mut delta = Delta::new(&fixture.context.image.get());
+    let (topic_id, partition) = (tp().topic_id, tp().partition);
+    delta.apply(&Record::Topic { name: "orders".into(), topic_id });
+    delta.apply(&Record::Partition {
+        topic_id,
+        partition,
+        replicas: ids(&[1, 2, 3]),
+        directories: vec![DirectoryId::ZERO; 3],
+        isr: ids(&[1]),
+        elr: Vec::new(),
+        last_known_elr: Vec::new(),
+        leader: None,
+        leader_epoch: LeaderEpoch(0),
+        partition_epoch: PartitionEpoch(0),
+        leader_recovery_state: LeaderRecoveryState::Recovered,
+    });
+    delta.apply(&Record::PartitionChange {
+        topic_id,
+        partition,
+        isr: Some(ids(&[3])),
+        elr: None,
+        last_known_elr: None,
+        leader: Some(Some(BrokerId(3))),
+        leader_recovery_state: Some(LeaderRecoveryState::Recovering),
+        replicas: None,
+        adding_replicas: None,
+        removing_replicas: None,
+    });
+    fixture.context.image.set(Arc::new(delta.finish().0));
+}
+
+#[test]
+fn follower_defers_truncation_when_disk_has_no_space_for_quarantine() {
+    run(|| async {
+        let fixture = follower().await;
+        fixture.sim_disk.set_faults(DiskFaults { no_space: true, ..DiskFaults::default() });
+        assert_eq!(truncate(&fixture, 1), 4);
+        wait_for_copy().await;
+        assert!(fixture.partition.fetch_pause().is_some() && !fixture.partition.is_offline());
+        fixture.sim_disk.set_faults(DiskFaults::default());
+        time::sleep(Duration::from_secs(6)).await;
+        assert_eq!(truncate(&fixture, 1), 4);
+        wait_for_copy().await;
+        assert_eq!((truncate(&fixture, 1), strays(&fixture)), (1, 1));
+    });
+}

@@ -1,0 +1,190 @@
+//! Compacting logs, one at a time: the dirtiest first, every `log.cleaner.backoff.ms` (`LogCleaner`).
+//!
+//! It never decides what goes: the log does. How far a log is clean is written down (`cleaner-offset-checkpoint`) only once
+//! the cleaned segments are durable. A log that changes under its cleaning is left for the next time; one whose records
+//! cannot be read is not tried again before the next start, as Kafka's uncleanable partitions, unless it is copied anew.
+
+use super::ReplicaManager;
+use crate::partition::Partition;
+use crate::partition::context::monotonic_now;
+use metadata::config::effective::{ConfigLayers, broker_long, broker_value};
+use protocol::ids::{MonotonicMillis, TopicPartition};
+use runtime::disk::DiskWork;
+use runtime::sync::Shutdown;
+use runtime::time;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use storage::{CleanError, CleanerConfig, LogCompaction, LogError};
+
+/// The rank of how the cleaner fares: no lock is taken under it.
+pub(super) const RANK: u8 = 24;
+
+/// How the cleaner fares, for whoever asks (`LogCleaner`, `LogCleanerManager`).
+#[derive(Clone, Debug, Default)]
+pub struct CleanerStatus {
+    /// Logs that are not tried again: their records cannot be read.
+    uncleanable: BTreeMap<TopicPartition, Weak<Partition>>,
+    /// How dirty the dirtiest of the logs that were due was when it last looked, from 0 to 1.
+    pub max_dirty_ratio: f64,
+    /// When it last looked.
+    pub checked_at: Option<MonotonicMillis>,
+    /// The last cleaning that came to its end.
+    pub last: Option<CleanerStats>,
+}
+
+/// A cleaning that came to its end.
+#[derive(Clone, Copy, Debug)]
+pub struct CleanerStats {
+    /// Bytes of the segments that it wrote anew.
+    pub bytes_read: u64,
+    /// Bytes of what it wrote.
+    pub bytes_written: u64,
+    /// How long it took.
+    pub duration: Duration,
+}
+
+impl CleanerStatus {
+    /// Whether this very log is not tried again.
+    pub fn is_uncleanable(&self, partition: &Arc<Partition>) -> bool {
+        let known = self.uncleanable.get(&partition.id());
+        known.is_some_and(|known| std::ptr::eq(known.as_ptr(), Arc::as_ptr(partition)))
+    }
+}
+
+impl ReplicaManager {
+    /// How the cleaner fares.
+    pub fn cleaner(&self) -> CleanerStatus {
+        self.cleaner.lock().clone()
+    }
+
+    /// Cleans logs until the shutdown is requested, unless `log.cleaner.enable` is off.
+    pub async fn run_cleaner(self: Arc<Self>, shutdown: Shutdown) {
+        if !self.properties.boolean("log.cleaner.enable") {
+            return;
+        }
+        loop {
+            let backoff = time::sleep(self.cleaner_backoff());
+            runtime::select! {
+                () = shutdown.requested() => return,
+                () = backoff => {}
+            }
+            runtime::select! {
+                () = shutdown.requested() => return,
+                () = self.compact_due_logs() => {}
+            }
+        }
+    }
+
+    /// Cleans what is due, the dirtiest first, until nothing is, or one could not be cleaned.
+    pub async fn compact_due_logs(&self) {
+        while let Some(partition) = self.dirtiest() {
+            let (tp, directory) = (partition.id(), partition.directory());
+            match self.compact(&partition).await {
+                Ok(()) => {}
+                Err(CleanError::Changed) => {
+                    tracing::debug!(partition = %tp, topic = %partition.topic(), "a log changed while it was cleaned");
+                    return;
+                }
+                // It has moved meanwhile, or there is no room for a cleaned copy: it is tried again later.
+                Err(CleanError::Log(error)) if partition.directory() != directory || error.is_disk_full() => {
+                    tracing::warn!(partition = %tp, topic = %partition.topic(), %error, "a log is not cleaned now");
+                    return;
+                }
+                Err(error) => {
+                    tracing::warn!(partition = %tp, topic = %partition.topic(), %error, "a log is not cleaned");
+                    if let CleanError::Log(error) = &error {
+                        partition.on_compaction_failure(error);
+                    }
+                    self.cleaner.lock().uncleanable.insert(tp, Arc::downgrade(&partition));
+                    return;
+                }
+            }
+        }
+    }
+
+    /// The dirtiest log that is due. Logs that are gone are forgotten.
+    fn dirtiest(&self) -> Option<Arc<Partition>> {
+        let mut status = self.cleaner();
+        status.uncleanable.retain(|_, known| known.strong_count() > 0);
+        let candidates = self.all().into_iter().filter(|partition| !status.is_uncleanable(partition));
+        let due =
+            candidates.filter_map(|partition| partition.due_compaction().map(|due| (due.dirty_ratio(), partition)));
+        let dirtiest = due.max_by(|(one, _), (other, _)| one.total_cmp(other));
+        status.max_dirty_ratio = dirtiest.as_ref().map_or(0.0, |(ratio, _)| *ratio);
+        status.checked_at = Some(monotonic_now());
+        *self.cleaner.lock() = status;
+        dirtiest.map(|(_, partition)| partition)
+    }
+
+    async fn compact(&self, partition: &Arc<Partition>) -> Result<(), CleanError> {
+        let Some(compaction) = partition.begin_compaction(self.cleaner_config()) else {
+            return Err(CleanError::Changed);
+        };
+        let dir_index = partition.directory();
+        let (mut compaction, prepared) = on_disk_thread(partition, compaction, LogCompaction::prepare).await?;
+        prepared?;
+        if compaction.end() <= compaction.cleanable().first_dirty {
+            // What is dirty waits for a transaction to be decided: it would be looked at again and again.
+            return Err(CleanError::Changed);
+        }
+        let (started, mut bytes_read, mut bytes_written) = (time::now(), 0, 0);
+        loop {
+            let (returned, segment) = on_disk_thread(partition, compaction, LogCompaction::clean_next).await?;
+            compaction = returned;
+            let Some(segment) = segment? else { break };
+            bytes_read += segment.replaced_bytes();
+            bytes_written += segment.size();
+            segment.sync().await?;
+            let deleted = partition.swap_in(segment)?;
+            self.remove_segments_later(partition, deleted);
+        }
+        partition.end_compaction(&compaction)?.await?;
+        partition.mark_compacted(&compaction)?;
+        self.checkpoint_cleaner_offsets(dir_index).await;
+        let (from, to) = (compaction.cleanable().first_dirty, compaction.end());
+        let topic = partition.topic();
+        tracing::info!(partition = %partition.id(), %topic, %from, %to, bytes_read, bytes_written, "a log was cleaned");
+        self.cleaner.lock().last = Some(CleanerStats { bytes_read, bytes_written, duration: started.elapsed() });
+        Ok(())
+    }
+
+    fn cleaner_backoff(&self) -> Duration {
+        Duration::from_millis(self.cleaner_long("log.cleaner.backoff.ms"))
+    }
+
+    fn cleaner_config(&self) -> CleanerConfig {
+        let image = self.context.image.get();
+        let layers = ConfigLayers::for_broker(&image, &self.properties, Some(self.context.local));
+        let load_factor = broker_value(&layers, "log.cleaner.io.buffer.load.factor");
+        let default = CleanerConfig::default();
+        CleanerConfig {
+            dedupe_buffer_bytes: self.cleaner_long("log.cleaner.dedupe.buffer.size"),
+            load_factor: load_factor.and_then(|found| found.value.parse().ok()).unwrap_or(default.load_factor),
+            io_buffer_bytes: self.cleaner_long("log.cleaner.io.buffer.size") as usize,
+        }
+    }
+
+    fn cleaner_long(&self, name: &'static str) -> u64 {
+        let image = self.context.image.get();
+        let layers = ConfigLayers::for_broker(&image, &self.properties, Some(self.context.local));
+        u64::try_from(broker_long(&layers, name)).unwrap_or_default()
+    }
+}
+
+/// A step of a cleaning, which reads and writes a lot: not on the threads that serve.
+async fn on_disk_thread<T: Send + 'static>(
+    partition: &Partition,
+    mut compaction: LogCompaction,
+    step: impl FnOnce(&mut LogCompaction) -> T + Send + 'static,
+) -> Result<(LogCompaction, T), CleanError> {
+    let disk = partition.disk();
+    let done = disk.blocking(DiskWork::Maintenance, move || {
+        let done = step(&mut compaction);
+        (compaction, done)
+    });
+    done.await.map_err(|error| {
+        tracing::error!(partition = %partition.id(), %error, "a cleaning came to no end");
+        CleanError::Log(LogError::Offline { directory: partition.directory_name() })
+    })
+}

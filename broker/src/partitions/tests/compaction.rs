@@ -1,0 +1,215 @@
+//! Compacted topics: what is cleaned, what is written down of it, and what survives.
+
+use super::*;
+use crate::report::{self, Sample};
+use metadata::record::ConfigResource;
+use protocol::record_batch::{HEADER_BYTES, crc32c};
+
+fn set(name: &str, value: &str) -> Record {
+    let resource = ConfigResource::Topic("orders".to_owned());
+    Record::Config { resource, name: name.to_owned(), value: Some(value.to_owned()) }
+}
+
+/// A broker that leads a compacted topic of many small segments, alone in the ISR.
+async fn compacted(directories: u64) -> (Fixture, Arc<Partition>) {
+    let mut fixture = Fixture::new();
+    fixture.other_disks = (2..=directories).map(simulated::SimDisk::new).collect();
+    fixture.start().await;
+    fixture.register();
+    fixture.publish(&[
+        set("cleanup.policy", "compact"),
+        set("internal.segment.bytes", "400"),
+        set("min.cleanable.dirty.ratio", "0.1"),
+    ]);
+    fixture.create_topic(1, 1);
+    let partition = fixture.await_leader(1).await;
+    for at in 0..60 {
+        append_keyed(&partition, at % 4);
+    }
+    (fixture, partition)
+}
+
+fn append_keyed(partition: &Arc<Partition>, key: u8) {
+    let mut builder = BatchBuilder::new(Compression::None);
+    builder.push(WallMillis(0), Some(&[key]), Some(b"value"), &[]);
+    let mut batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE).to_vec();
+    let header = BatchHeader::parse(&batch).unwrap();
+    partition.append_as_leader(&mut batch, &[header], Acks::Leader).unwrap();
+}
+
+/// The file of the first directory that says up to where logs are clean.
+fn cleaner_checkpoint(fixture: &Fixture) -> String {
+    String::from_utf8(fixture.disk.durable("cleaner-offset-checkpoint").unwrap_or_default()).unwrap()
+}
+
+#[test]
+fn cleaner_compacts_log_and_checkpoints_first_dirty_offset() {
+    run(|| async {
+        let (mut fixture, partition) = compacted(1).await;
+        let before = partition.status();
+        assert!(partition.due_compaction().is_some());
+        fixture.partitions().compact_due_logs().await;
+        let after = partition.status();
+        assert!(after.size * 3 < before.size, "{} of {}", after.size, before.size);
+        assert_eq!((after.log_start_offset, after.log_end_offset), (before.log_start_offset, before.log_end_offset));
+        assert!(partition.due_compaction().is_none());
+        let first_dirty = partition.first_dirty_offset().unwrap();
+        assert_eq!(cleaner_checkpoint(&fixture), format!("0\n1\norders 0 {first_dirty}\n"));
+        assert!(pending_deletions(&fixture) > 0);
+        time::sleep(Duration::from_secs(61)).await;
+        assert_eq!(pending_deletions(&fixture), 0);
+
+        // After a crash it is opened before its topic's settings are known.
+        fixture.partitions().checkpoint_recovery_points().await;
+        drop(partition);
+        fixture.disk.power_loss();
+        fixture.start().await;
+        let found = fixture.partitions().replicas.lock().unclaimed[&tp(1)].clone();
+        assert_eq!(found.first_dirty_offset(), Some(first_dirty));
+        assert!(found.status().log_end_offset >= first_dirty);
+        drop(found);
+        fixture.register();
+        fixture.delete_topic(1);
+        fixture.create_topic(2, 1);
+        let next = fixture.await_leader(2).await;
+        assert_eq!(
+            (cleaner_checkpoint(&fixture).as_str(), next.first_dirty_offset()),
+            ("0\n0\n", None),
+            "it is another one's"
+        );
+    });
+}
+
+#[test]
+fn cleaner_task_compacts_log_in_background() {
+    run(|| async {
+        let (fixture, partition) = compacted(1).await;
+        let before = partition.status().size;
+        let (trigger, stop) = runtime::sync::shutdown();
+        let cleaner = task::spawn(fixture.partitions().clone().run_cleaner(stop));
+        time::sleep(Duration::from_secs(16)).await;
+        assert!(partition.status().size * 3 < before);
+        trigger.request();
+        cleaner.await.unwrap();
+    });
+}
+
+#[test]
+fn retention_deletes_nothing_when_policy_is_compact_only() {
+    run(|| async {
+        let (mut fixture, partition) = compacted(1).await;
+        // The records are from 1970.
+        fixture.partitions().delete_old_segments(0, true).await;
+        assert_eq!(partition.status().log_start_offset, Offset(0));
+        fixture.publish(&[set("cleanup.policy", "compact,delete")]);
+        fixture.partitions().delete_old_segments(0, true).await;
+        assert_eq!(partition.status().log_start_offset, Offset(60));
+    });
+}
+
+#[test]
+fn compacted_log_with_gaps_moves_to_another_directory() {
+    run(|| async {
+        let (mut fixture, partition) = compacted(2).await;
+        fixture.partitions().compact_due_logs().await;
+        // What was cleaned has gaps whatever its topic says now.
+        fixture.publish(&[set("cleanup.policy", "delete"), set("retention.ms", "-1")]);
+        let before = partition.status();
+        fixture.partitions().start_move(partition.clone(), 1);
+        for _ in 0..400 {
+            moving::publish_assignments(&mut fixture);
+            time::sleep(Duration::from_millis(3)).await;
+        }
+        assert_eq!(partition.directory(), 1);
+        let after = partition.status();
+        assert_eq!((after.size, after.log_start_offset), (before.size, before.log_start_offset));
+        assert_eq!(after.log_end_offset, before.log_end_offset);
+    });
+}
+
+#[test]
+fn cleaner_skips_records_above_high_watermark() {
+    run(|| async {
+        let (mut fixture, partition) = compacted(1).await;
+        fixture.publish(&[leader_change(1, Some(1), &[1, 2])]);
+        let partition = {
+            drop(partition);
+            fixture.await_leader(1).await
+        };
+        let high_watermark = partition.status().high_watermark;
+        for at in 0..60 {
+            append_keyed(&partition, at % 4);
+        }
+        assert!(partition.status().high_watermark == high_watermark, "broker 2 has not fetched");
+        fixture.partitions().compact_due_logs().await;
+        assert!(partition.first_dirty_offset().unwrap() <= high_watermark);
+        let bytes = partition.status().size;
+        assert!(bytes > 60 * 70, "{bytes}: the later half is as it was");
+    });
+}
+
+/// What the cleaner says of itself, by the end of the metric's name.
+fn metric(fixture: &Fixture, name: &str) -> Option<f64> {
+    let samples = report::cleaner(fixture.partitions());
+    let mut found = samples.iter().filter(|sample: &&Sample| sample.name.ends_with(name)).map(|sample| sample.value);
+    found.next().inspect(|_| assert!(found.next().is_none(), "there is one directory"))
+}
+
+/// A batch that is what was sent, and whose records nobody can read.
+fn append_unreadable(partition: &Arc<Partition>) {
+    let mut builder = BatchBuilder::new(Compression::Gzip);
+    builder.push(WallMillis(0), Some(b"key"), Some(&[7; 100]), &[]);
+    let mut batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE).to_vec();
+    batch[HEADER_BYTES..].fill(0xee);
+    let crc = crc32c(&batch[21..]);
+    batch[17..21].copy_from_slice(&crc.to_be_bytes());
+    let header = BatchHeader::parse(&batch).unwrap();
+    partition.append_as_leader(&mut batch, &[header], Acks::Leader).unwrap();
+}
+
+#[test]
+fn undecodable_batch_does_not_make_log_uncleanable() {
+    run(|| async {
+        let (fixture, partition) = compacted(1).await;
+        append_unreadable(&partition);
+        (0..60).for_each(|at| append_keyed(&partition, at % 4));
+        fixture.partitions().compact_due_logs().await;
+        assert_eq!(metric(&fixture, "uncleanable_partitions_count"), Some(0.0));
+        assert!(partition.due_compaction().is_none() && !partition.is_corrupt());
+    });
+}
+
+#[test]
+fn cleaner_reports_uncleanable_log_and_does_not_retry() {
+    run(|| async {
+        let (fixture, partition) = compacted(1).await;
+        assert_eq!((metric(&fixture, "time_since_last_run_ms"), metric(&fixture, "recopy_percent")), (None, None));
+        // The cleaner cannot create its output file.
+        let blocked = "orders-0/00000000000000000000.log.cleaned";
+        runtime::disk::Disk::simulated(fixture.disk.clone()).create_directory(blocked).unwrap();
+        for at in 0..60 {
+            append_keyed(&partition, at % 4);
+        }
+        fixture.partitions().compact_due_logs().await;
+        assert!(metric(&fixture, "max_dirty_percent").unwrap() > 99.0);
+        assert_eq!(metric(&fixture, "uncleanable_partitions_count"), Some(1.0));
+        assert!(metric(&fixture, "uncleanable_bytes").unwrap() > 60.0 * 70.0);
+        assert!(partition.due_compaction().is_some() && !partition.is_corrupt(), "it serves as before");
+        time::sleep(Duration::from_secs(2)).await;
+        fixture.partitions().compact_due_logs().await;
+        assert_eq!((metric(&fixture, "max_dirty_percent"), metric(&fixture, "recopy_percent")), (Some(0.0), None));
+        assert_eq!(metric(&fixture, "time_since_last_run_ms"), Some(0.0));
+    });
+}
+
+#[test]
+fn cleaner_reports_recopy_percent_after_compaction() {
+    run(|| async {
+        let (fixture, partition) = compacted(1).await;
+        fixture.partitions().compact_due_logs().await;
+        let recopied = metric(&fixture, "recopy_percent").unwrap();
+        assert!(recopied > 0.0 && recopied < 33.0, "{recopied}");
+        assert_eq!(metric(&fixture, "uncleanable_partitions_count"), Some(0.0));
+        assert!(partition.due_compaction().is_none());
+    });
+}

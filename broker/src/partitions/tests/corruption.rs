@@ -1,0 +1,312 @@
+//! Replicas of which a bit flipped on the disk.
+
+use super::*;
+use crate::partition::fetching::{FetchAttempt, FetchError, FetchLimits, LogReadResult};
+use crate::partition::state::{FetchOrigin, FetchPosition, IsolationLevel};
+use futures_util::FutureExt;
+use metadata::record::ConfigResource;
+use simulated::FileCorruption;
+
+/// The first segment of topic 1.
+const FIRST_SEGMENT: &str = "orders-0/00000000000000000000.log";
+
+fn read(partition: &Arc<Partition>, from: i64) -> Result<LogReadResult, FetchError> {
+    let position = FetchPosition { current_leader_epoch: None, fetch_offset: Offset(from), last_fetched_epoch: None };
+    let reader = FetchOrigin::Consumer { isolation: IsolationLevel::ReadUncommitted, leader_only: true };
+    let limits = FetchLimits { bytes_max: 1 << 20, at_least_one: true };
+    let mut fetched = partition.fetch(&position, &reader, limits, FetchAttempt::First)?;
+    partition
+        .verify(runtime::disk::DiskWork::Read, &mut fetched)
+        .now_or_never()
+        .expect("it is cached")
+        .map(|()| fetched)
+}
+
+/// A broker that leads topic 1, alone in sync, with a bit flipped in the first of several segments.
+async fn corrupt_leader() -> (Fixture, Arc<Partition>) {
+    let mut fixture = Fixture::new();
+    fixture.start().await;
+    fixture.register();
+    let resource = ConfigResource::Topic("orders".into());
+    fixture.publish(&[Record::Config { resource, name: "segment.bytes".into(), value: Some("1024".into()) }]);
+    fixture.create_topic(1, 1);
+    let partition = fixture.await_leader(1).await;
+    (0..60).for_each(|_| append(&partition));
+    read(&partition, 0).expect("it is sound");
+    fixture.disk.corrupt(FIRST_SEGMENT, FileCorruption::FlipBit { position: 200, bit: 3 });
+    assert_eq!(sent_assignments(&mut fixture).len(), 1, "it has said where the replica is");
+    (fixture, partition)
+}
+
+fn follow_broker_2(fixture: &mut Fixture) {
+    fixture.publish(&[leader_change(1, Some(2), &[2])]);
+}
+
+fn lost_assignment() -> Record {
+    let TopicPartition { topic_id, partition } = tp(1);
+    Record::ReplicaDirectory { topic_id, partition, broker_id: LOCAL, directory: DirectoryId::LOST }
+}
+
+/// What the broker told the controller since it was asked last.
+fn sent_assignments(fixture: &mut Fixture) -> Vec<DirectoryId> {
+    let assignments = &mut fixture.channels.as_mut().expect("it was started").assignments;
+    std::iter::from_fn(|| assignments.try_recv().ok()).map(|assigned| assigned.directory).collect()
+}
+
+async fn settle() {
+    time::sleep(Duration::from_millis(500)).await;
+}
+
+#[test]
+fn fetch_returns_valid_batches_before_corrupt_one() {
+    run(|| async {
+        let (mut broker, partition) = corrupt_leader().await;
+        let records = read(&partition, 0).expect("two batches are sound").records.expect("records");
+        assert_eq!((records.next_offset, records.slice.length), (Offset(2), 2 * 73));
+        assert_eq!(sent_assignments(&mut broker), [DirectoryId::LOST]);
+        // The second batch claims offset 3, and its CRC is still right.
+        broker.disk.corrupt(FIRST_SEGMENT, FileCorruption::FlipBit { position: 73 + 7, bit: 1 });
+        assert_eq!(read(&partition, 0).expect("one is sound").records.expect("records").next_offset, Offset(1));
+    });
+}
+
+#[test]
+fn corrupt_leader_serves_valid_batches_and_reports_corruption_once_per_second() {
+    run(|| async {
+        let (mut fixture, partition) = corrupt_leader().await;
+        for _ in 0..2 {
+            for _ in 0..5 {
+                let rejected = read(&partition, 2).expect_err("it is damaged");
+                assert_eq!(rejected.error_code(), ErrorCode::KafkaStorageError);
+            }
+            assert_eq!(sent_assignments(&mut fixture), [DirectoryId::LOST]);
+            time::sleep(Duration::from_secs(1)).await;
+        }
+        assert!(partition.status().is_leader);
+        append(&partition);
+        assert!(read(&partition, 58).expect("that is sound").records.is_some());
+        assert!(sent_assignments(&mut fixture).is_empty() && fixture.partitions().failed_directories().is_empty());
+    });
+}
+
+#[test]
+fn corrupt_replica_is_rebuilt_after_leader_failover() {
+    run(|| async {
+        let (mut fixture, partition) = corrupt_leader().await;
+        read(&partition, 2).expect_err("it is damaged");
+        // In two steps, as a broker may hear of it.
+        fixture.publish(&[lost_assignment()]);
+        assert!(partition.status().is_leader);
+        sent_assignments(&mut fixture);
+        follow_broker_2(&mut fixture);
+        settle().await;
+        let recreated = fixture.partitions().get(tp(1)).expect("it has a log again");
+        assert!(!Arc::ptr_eq(&recreated, &partition) && recreated.status().log_end_offset == Offset(0));
+        assert_eq!(sent_assignments(&mut fixture), fixture.partitions().online_directories());
+        let directories = fixture.directories();
+        assert!(directories.len() == 2 && directories[1].ends_with("-stray"), "{directories:?}");
+        // As long as the metadata does not say where it is, it says so again; it stays what it is.
+        follow_broker_2(&mut fixture);
+        settle().await;
+        assert_eq!(sent_assignments(&mut fixture), fixture.partitions().online_directories());
+        assert!(Arc::ptr_eq(&recreated, &fixture.partitions().get(tp(1)).expect("it stays")));
+    });
+}
+
+#[test]
+fn corrupt_replica_is_rebuilt_after_restart_when_broker_stops_before_failover() {
+    run(|| async {
+        let (mut fixture, partition) = corrupt_leader().await;
+        read(&partition, 2).expect_err("it is damaged");
+        fixture.partitions().shutdown(None).await;
+        fixture.start().await;
+        fixture.publish(&[lost_assignment()]);
+        follow_broker_2(&mut fixture);
+        fixture.register();
+        settle().await;
+        let recreated = fixture.partitions().get(tp(1)).expect("it has a log");
+        assert_eq!(recreated.status().log_end_offset, Offset(0));
+    });
+}
+
+#[test]
+fn unopenable_log_is_kept_while_partition_has_no_leader() {
+    run(|| async {
+        let mut fixture = Fixture::new();
+        fixture.start().await;
+        fixture.register();
+        fixture.create_topic(1, 1);
+        append(&fixture.await_leader(1).await);
+        fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
+        fixture.disk.corrupt("orders-0/partition.metadata", FileCorruption::FlipBit { position: 3, bit: 1 });
+        fixture.start().await;
+        fixture.publish(&[leader_change(1, None, &[])]);
+        fixture.register();
+        settle().await;
+        assert!(fixture.partitions().get(tp(1)).is_none());
+        assert_eq!(fixture.directories(), ["orders-0"], "it may be all that there is");
+        assert_eq!(sent_assignments(&mut fixture), [DirectoryId::LOST]);
+        assert_eq!(fixture.partitions().without_log().into_iter().collect::<Vec<_>>(), [(tp(1), false)]);
+        fixture.partitions().checkpoint_recovery_points().await;
+        let disk = Disk::simulated(fixture.disk.clone());
+        let points = Checkpoint::read(&disk, storage::checkpoint::RECOVERY_POINT).expect("it can be read");
+        assert!(points.get("orders", PartitionIndex(0)) > Some(Offset::ZERO), "what is durable of it is still known");
+    });
+}
+
+#[test]
+fn unopenable_log_does_not_block_recreated_topic() {
+    run(|| async {
+        let mut fixture = Fixture::new();
+        fixture.start().await;
+        fixture.register();
+        fixture.create_topic(1, 1);
+        append(&fixture.await_leader(1).await);
+        fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
+        fixture.disk.corrupt("orders-0/partition.metadata", FileCorruption::FlipBit { position: 3, bit: 1 });
+        fixture.start().await;
+        fixture.register();
+        settle().await;
+        fixture.delete_topic(1);
+        fixture.create_topic(2, 1);
+        assert_eq!(fixture.await_leader(2).await.status().log_end_offset, Offset(0));
+    });
+}
+
+#[test]
+fn replica_gets_log_when_removed_and_added_back_during_creation() {
+    let replicas = |replicas: &[i32]| with_replicas(leader_change(1, Some(2), &[2]), replicas);
+    let (away, back) = (replicas(&[2]), replicas(&[1, 2]));
+    run(|| async move {
+        let mut fixture = Fixture::new();
+        fixture.start().await;
+        fixture.register();
+        fixture.create_topic(1, 2);
+        time::sleep(Duration::from_micros(20)).await;
+        fixture.publish(&[away]);
+        fixture.publish(&[back]);
+        settle().await;
+        assert!(fixture.partitions().get(tp(1)).is_some());
+        assert!(fixture.partitions().without_log().is_empty());
+    });
+}
+
+#[test]
+fn removed_replica_is_quarantined_after_unclean_election() {
+    for (isr, kept) in [(&[2][..], true), (&[1, 2], false)] {
+        run(move || async move {
+            let mut fixture = Fixture::new();
+            fixture.start().await;
+            fixture.register();
+            fixture.create_topic(1, 1);
+            append(&fixture.await_leader(1).await);
+            // Broker 1 was the only one in sync. It hears of the rest at once.
+            fixture.publish(&[
+                leader_change(1, Some(isr[0]), isr),
+                with_replicas(leader_change(1, Some(2), &[2]), &[2]),
+                leader_change(1, Some(2), &[2]),
+            ]);
+            assert!(fixture.partitions().get(tp(1)).is_none());
+            let directories = fixture.directories();
+            assert_eq!(directories.iter().any(|name| name.ends_with("-stray")), kept, "{directories:?}");
+        });
+    }
+}
+
+#[test]
+fn corrupt_log_on_full_disk_is_kept_and_repaired_at_next_start() {
+    run(|| async {
+        let (mut fixture, partition) = corrupt_leader().await;
+        read(&partition, 2).expect_err("it is damaged");
+        fixture.partitions().shutdown(None).await;
+        fixture.disk.set_faults(simulated::DiskFaults { no_space: true, ..Default::default() });
+        fixture.start().await;
+        fixture.publish(&[leader_change(1, None, &[])]);
+        fixture.register();
+        time::sleep(Duration::from_secs(15)).await;
+        assert!(fixture.partitions().get(tp(1)).is_none() && fixture.partitions().online_directories().len() == 1);
+        let without_log = fixture.partitions().without_log();
+        assert_eq!(without_log.into_iter().collect::<Vec<_>>(), [(tp(1), true)], "it has records");
+        // Its disk has room again for the clean shutdown file, which would say too much of this log.
+        fixture.disk.set_faults(simulated::DiskFaults::default());
+        fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
+        assert!(!has_file(&fixture, ".kafka_cleanshutdown"));
+        // What tries again in vain ends by then.
+        time::sleep(Duration::from_secs(15)).await;
+        fixture.disk.set_faults(simulated::DiskFaults::default());
+        fixture.start().await;
+        fixture.register();
+        settle().await;
+        let repaired = fixture.partitions().get(tp(1)).expect("it has a log again");
+        assert_eq!(repaired.status().log_end_offset, Offset(60));
+        assert!(repaired.is_missing_records());
+    });
+}
+
+fn has_file(fixture: &Fixture, name: &str) -> bool {
+    fixture.disk.files().iter().any(|path| path == name)
+}
+
+#[test]
+fn unrecovered_marker_survives_clean_shutdowns_until_log_is_recovered() {
+    run(|| async {
+        let mut fixture = Fixture::new();
+        fixture.start().await;
+        fixture.register();
+        fixture.create_topic(1, 1);
+        append(&fixture.await_leader(1).await);
+        for clean in [None, Some(BrokerEpoch(7)), Some(BrokerEpoch(8))] {
+            fixture.partitions().shutdown(clean).await;
+            if clean.is_none() {
+                fixture.disk.corrupt("orders-0/partition.metadata", FileCorruption::FlipBit { position: 3, bit: 1 });
+            }
+            fixture.start().await;
+            assert!(fixture.disk.durable("orders-0/unrecovered").is_some());
+        }
+        fixture.partitions().shutdown(Some(BrokerEpoch(9))).await;
+        fixture.disk.corrupt("orders-0/partition.metadata", FileCorruption::FlipBit { position: 3, bit: 1 });
+        fixture.start().await;
+        assert!(!has_file(&fixture, "orders-0/unrecovered"));
+    });
+}
+
+/// A broker whose only log of topic 1 has one record and cannot be opened.
+async fn unopenable(others: Vec<simulated::SimDisk>) -> Fixture {
+    let mut fixture = Fixture::new();
+    fixture.start().await;
+    fixture.register();
+    fixture.create_topic(1, 1);
+    append(&fixture.await_leader(1).await);
+    fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
+    fixture.disk.corrupt("orders-0/partition.metadata", FileCorruption::FlipBit { position: 3, bit: 1 });
+    fixture.other_disks = others;
+    fixture.start().await;
+    fixture.publish(&[leader_change(1, None, &[])]);
+    fixture.register();
+    settle().await;
+    fixture
+}
+
+#[test]
+fn unopenable_log_is_not_replaced_by_empty_log_in_another_directory() {
+    run(|| async {
+        let fixture = unopenable(vec![simulated::SimDisk::new(2)]).await;
+        let other = fixture.partitions().describe_directories()[1].disk.root();
+        assert_eq!(fixture.partitions().move_replica(tp(1), &other), Err(ErrorCode::ReplicaNotAvailable));
+        time::sleep(Duration::from_secs(15)).await;
+        assert!(fixture.partitions().get(tp(1)).is_none());
+    });
+}
+
+#[test]
+fn unopenable_log_is_quarantined_after_topic_deletion() {
+    run(|| async {
+        let mut fixture = unopenable(Vec::new()).await;
+        fixture.partitions().quarantine_unassigned(0).await;
+        assert_eq!(fixture.directories(), ["orders-0"]);
+        fixture.delete_topic(1);
+        fixture.partitions().quarantine_unassigned(0).await;
+        let directories = fixture.directories();
+        assert!(directories.len() == 1 && directories[0].ends_with("-stray"), "{directories:?}");
+    });
+}

@@ -1,0 +1,222 @@
+//! `gregor sim` in a build that has the world in it.
+
+use crate::output::{self, CliError, OutputFormat};
+use clap::Subcommand;
+use sim::{
+    driver, faults, invariants, mutants,
+    run::{RunOptions, RunOutcome},
+    token::{CODE_VERSION, ReplayToken, SCENARIOS, SimJob},
+};
+use std::{path::PathBuf, process::ExitCode};
+
+#[path = "bench.rs"]
+mod bench;
+#[path = "folder.rs"]
+mod folder;
+#[path = "guided.rs"]
+mod guided;
+#[path = "junit.rs"]
+mod junit;
+#[path = "selftest.rs"]
+mod selftest;
+#[path = "shrink.rs"]
+mod shrink;
+#[path = "sweep.rs"]
+mod sweep;
+
+const EXIT_NOT_DETERMINISTIC: u8 = 3;
+const EXIT_VERSION_MISMATCH: u8 = 4;
+const EXIT_COVERAGE_MISSED: u8 = 6;
+
+/// See [`super::Sim`].
+#[derive(Subcommand)]
+pub enum SimCommand {
+    /// Runs kept scenarios by name, folder or file; all of them without a name
+    Run(sweep::SimRunArgs),
+    /// Runs scenarios that are drawn from their seeds
+    Sweep(sweep::SweepArgs),
+    /// Runs one run again and tells its whole story
+    Replay(ReplayArgs),
+    /// Tells the story of a run from its folder, or of one node or partition in it
+    Show(folder::ShowArgs),
+    /// Looks for the smallest scenario that fails as a run did: fewer and milder faults, clients and nodes
+    Shrink(shrink::ShrinkArgs),
+    /// Keeps the scenario of a run as a file, with its seed and the planted bug that it catches
+    Pin(shrink::PinArgs),
+    /// Lists scenarios, faults, invariants, canaries and mutants
+    List {
+        /// How to print it
+        #[arg(short, long, value_enum, default_value = "table")]
+        output: OutputFormat,
+    },
+    /// Looks for each bug of the zoo: is it caught, by what, after how many seeds; and for each planted leak
+    Selftest(selftest::SelftestArgs),
+    /// Measures the simulator: virtual seconds a CPU second, idle and under load
+    Bench {
+        /// How to print the result
+        #[arg(short, long, value_enum, default_value = "table")]
+        output: OutputFormat,
+    },
+    #[command(hide = true)]
+    One(SingleRunArgs),
+}
+
+/// See [`Command`].
+#[derive(clap::Args)]
+#[command(
+    after_help = "Examples:\n  gregor sim replay swarm:5bd1e9@3f2a9c1b\n  gregor sim replay swarm:5bd1e9@3f2a9c1b --out run && xdg-open run/report.html\n  gregor sim replay my.toml --trace --at 12.3s"
+)]
+pub struct ReplayArgs {
+    /// What a failure printed, or a scenario file
+    token: String,
+    /// Prints every event too
+    #[arg(long)]
+    trace: bool,
+    /// With --trace: only the events from a second before this virtual time to a second after it
+    #[arg(long, value_name = "TIME", requires = "trace", value_parser = seconds)]
+    at: Option<f64>,
+    /// Writes the run's folder too: its story, its report, its scenario
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+}
+
+/// One run in this process, reported to a file.
+#[derive(clap::Args)]
+pub struct SingleRunArgs {
+    source: String,
+    #[arg(long, value_parser = hexadecimal)]
+    seed: u64,
+    #[arg(long)]
+    mutant: Option<String>,
+    #[arg(long)]
+    canary: Option<String>,
+    #[arg(long)]
+    keep: bool,
+    #[arg(long)]
+    record: bool,
+    #[arg(long)]
+    folder: Option<PathBuf>,
+    #[arg(long)]
+    report: PathBuf,
+}
+
+fn hexadecimal(text: &str) -> Result<u64, String> {
+    u64::from_str_radix(text.trim_start_matches("0x"), 16).map_err(|_| format!("'{text}' is not a hexadecimal number"))
+}
+
+fn seconds(text: &str) -> Result<f64, String> {
+    let number = text.trim_end_matches('s').parse::<f64>().ok().filter(|seconds| *seconds >= 0.0);
+    number.ok_or_else(|| format!("'{text}' is not a time: write it as 12.3s"))
+}
+
+impl SimCommand {
+    /// Runs the command.
+    pub fn run(self) -> Result<ExitCode, CliError> {
+        match self {
+            Self::Run(run) => run.run(),
+            Self::Sweep(sweep) => sweep.run(),
+            Self::Replay(replay) => replay.run(),
+            Self::Show(show) => show.run(),
+            Self::Shrink(shrink) => shrink.run(),
+            Self::Pin(pin) => pin.run(),
+            Self::List { output } => list(output),
+            Self::Selftest(selftest) => selftest.run(),
+            Self::Bench { output } => bench::run(output),
+            Self::One(one) => one.run(),
+        }
+    }
+}
+
+fn parallel(jobs: Option<usize>) -> usize {
+    jobs.unwrap_or_else(runtime::task::parallelism)
+}
+
+impl SingleRunArgs {
+    fn run(self) -> Result<ExitCode, CliError> {
+        let job = SimJob { source: self.source, seed: self.seed, mutant: self.mutant };
+        let keep = self.keep.then_some(0..u64::MAX);
+        let record = self.record || self.folder.is_some();
+        let options = RunOptions { keep, record, canary: self.canary, ..RunOptions::default() };
+        let mut outcome = driver::run_in_process(&job, options).map_err(CliError::usage)?;
+        outcome.cpu_seconds = cpu_seconds();
+        if let Some(path) = &self.folder {
+            folder::record(path, &job, &outcome)?;
+        }
+        runtime::task::block_on_real(folder::write(&self.report, &serde_json::to_vec(&outcome)?))?;
+        // Whatever the run left behind (a stuck thread, leaked tasks) ends with the process.
+        std::process::exit(0)
+    }
+}
+
+impl ReplayArgs {
+    fn run(self) -> Result<ExitCode, CliError> {
+        let (job, code_version) = if self.token.ends_with(".toml") {
+            (SimJob { source: self.token, seed: 1, mutant: None }, CODE_VERSION.to_string())
+        } else {
+            let token = ReplayToken::parse(&self.token).map_err(CliError::usage)?;
+            (token.job, token.code_version)
+        };
+        if code_version != CODE_VERSION {
+            println!(
+                "this is code version {CODE_VERSION}, the run was seen with {code_version}: it may go another way here"
+            );
+        }
+        let keep = self.trace.then_some(0..u64::MAX);
+        let options = RunOptions { keep, record: self.out.is_some(), ..RunOptions::default() };
+        let outcome = driver::run_in_process(&job, options).map_err(CliError::usage)?;
+        outcome.kept.iter().filter(|line| is_near(line, self.at)).for_each(|line| println!("{line}"));
+        print_outcome(&job, &outcome);
+        if let Some(path) = &self.out {
+            folder::record(path, &job, &outcome)?;
+            println!("      written to {}", path.display());
+        }
+        let code = match (&outcome.failure, code_version == CODE_VERSION) {
+            (_, false) => EXIT_VERSION_MISMATCH,
+            (Some(_), true) => 1,
+            (None, true) => 0,
+        };
+        // A run that failed leaves its tasks where they were.
+        std::process::exit(i32::from(code))
+    }
+}
+
+/// Whether a line of the trace is within a second of a time. Its second word is its own.
+fn is_near(line: &str, at: Option<f64>) -> bool {
+    let line_time = || line.split(' ').nth(1).and_then(|word| word.parse::<f64>().ok());
+    at.is_none_or(|at| line_time().is_some_and(|line_time| (line_time - at).abs() <= 1.0))
+}
+
+fn print_outcome(job: &SimJob, outcome: &RunOutcome) {
+    println!("{}  seed {:x}", job.source, job.seed);
+    outcome.event_log.iter().for_each(|line| println!("{line}"));
+    println!("      {}", outcome.history);
+    println!("      {} events  hash {}", outcome.events, outcome.hash);
+    if let Some(failure) = &outcome.failure {
+        println!(
+            "FAIL {} at {:.3} s virtual, after {} faults",
+            failure.invariant, failure.at_seconds, failure.after_faults
+        );
+        println!("     {}", failure.what);
+    }
+}
+
+fn list(format: OutputFormat) -> Result<ExitCode, CliError> {
+    let mut rows = Vec::new();
+    let mut add =
+        |kind: &str, name: &str, about: &str| rows.push(vec![kind.to_string(), name.to_string(), about.to_string()]);
+    for (name, text) in SCENARIOS {
+        add("scenario", name, &sim::scenario::Scenario::parse(text).map_err(CliError::new)?.title);
+    }
+    faults::all().iter().for_each(|kind| add("fault", kind.name, kind.description));
+    invariants::all().iter().for_each(|invariant| add("invariant", invariant.name(), invariant.description()));
+    let canaries = runtime::simulation::canaries::ALL;
+    canaries.iter().for_each(|canary| add("canary", canary.name, canary.about));
+    mutants::all().for_each(|mutant| add("mutant", &format!("{} {}", mutant.id, mutant.name), mutant.about));
+    output::print_rows(format, &["KIND", "NAME", "ABOUT"], &rows)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+pub(super) fn cpu_seconds() -> f64 {
+    let used = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
+    used.tv_sec as f64 + used.tv_nsec as f64 / 1e9
+}

@@ -1,0 +1,176 @@
+//! What `gregor verify` does to a local cluster while it writes: one break at a time, and the next one only once every
+//! partition has all of its replicas in sync again.
+
+use super::Ledger;
+use crate::{local_cluster::LocalCluster, output::CliError};
+use client::admin::Admin;
+use runtime::{
+    sync::Lock,
+    task,
+    time::{self, Instant},
+};
+use std::{sync::Arc, time::Duration};
+
+/// Longer than a session lasts: a frozen leader is fenced, and finds out when it goes on.
+const PAUSE: Duration = Duration::from_secs(5);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// What is done to the nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeFault {
+    /// One process ends without warning: the leader's of the first partition, and each fourth time the active controller's.
+    Kill,
+    /// The leader's process of the first partition stands still.
+    Pause,
+    /// All processes end without warning at once.
+    Blackout,
+    /// One node after another stops in good order and starts again.
+    RollingRestart,
+}
+
+impl NodeFault {
+    /// What several of them are called.
+    pub fn plural_name(self) -> &'static str {
+        match self {
+            Self::Kill => "kills",
+            Self::Pause => "pauses",
+            Self::Blackout => "blackouts",
+            Self::RollingRestart => "rolling restarts",
+        }
+    }
+}
+
+/// The task that breaks nodes.
+pub struct FaultInjector {
+    stop: runtime::sync::ShutdownTrigger,
+    task: task::JoinHandle<Result<u64, CliError>>,
+}
+
+impl FaultInjector {
+    /// Breaks nodes this often from now on.
+    pub fn start(
+        fault: NodeFault,
+        interval: Duration,
+        cluster: LocalCluster,
+        admin: Admin,
+        topic: String,
+        ledger: Arc<Lock<Ledger>>,
+    ) -> Self {
+        let (stop, stopping) = runtime::sync::shutdown();
+        let target = FaultTarget { cluster, admin, topic };
+        let task = task::spawn(async move {
+            let mut count = 0;
+            loop {
+                runtime::select! {
+                    () = stopping.requested() => return Ok(count),
+                    () = time::sleep(interval / 2) => {}
+                }
+                ledger.lock().gap_since_fault = Duration::ZERO;
+                let description = match fault {
+                    NodeFault::Kill => target.kill(count, interval / 4).await?,
+                    NodeFault::Pause => target.pause().await?,
+                    NodeFault::Blackout => target.blackout(interval / 4).await?,
+                    NodeFault::RollingRestart => target.rolling_restart().await?,
+                };
+                target.wait_healthy().await?;
+                count += 1;
+                let gap = ledger.lock().current_gap().as_millis();
+                eprintln!("{description}: {gap} ms without an acknowledgement");
+            }
+        });
+        Self { stop, task }
+    }
+
+    /// Waits until everything is whole again. Returns how often nodes were broken.
+    ///
+    /// # Errors
+    /// A node that does not come back.
+    pub async fn finish(self) -> Result<u64, CliError> {
+        self.stop.request();
+        self.task.await?
+    }
+}
+
+struct FaultTarget {
+    cluster: LocalCluster,
+    admin: Admin,
+    topic: String,
+}
+
+impl FaultTarget {
+    async fn kill(&self, count: u64, downtime: Duration) -> Result<String, CliError> {
+        let controller = self.cluster.active_controller().await;
+        let victim = match controller.filter(|_| count % 4 == 3) {
+            Some(id) => id,
+            None => self.leader(count).await,
+        };
+        self.cluster.kill(victim);
+        time::sleep(downtime).await;
+        self.cluster.start(victim).await?;
+        self.cluster.wait_ready(victim).await?;
+        let role_note = if controller == Some(victim) { ", the active controller's" } else { "" };
+        Ok(format!("killed node {victim}{role_note}"))
+    }
+
+    async fn pause(&self) -> Result<String, CliError> {
+        let controller = self.cluster.active_controller().await;
+        let victim = self.leader(0).await;
+        self.cluster.pause(victim);
+        time::sleep(PAUSE).await;
+        self.cluster.resume(victim);
+        let role_note = if controller == Some(victim) { ", the active controller's" } else { "" };
+        Ok(format!("froze node {victim}{role_note}, for {} s", PAUSE.as_secs()))
+    }
+
+    async fn blackout(&self, downtime: Duration) -> Result<String, CliError> {
+        self.cluster.nodes.iter().for_each(|node| {
+            self.cluster.kill(node.id);
+        });
+        time::sleep(downtime).await;
+        for node in &self.cluster.nodes {
+            self.cluster.start(node.id).await?;
+        }
+        for node in &self.cluster.nodes {
+            self.cluster.wait_ready(node.id).await?;
+        }
+        Ok("killed all nodes".into())
+    }
+
+    async fn rolling_restart(&self) -> Result<String, CliError> {
+        for node in &self.cluster.nodes {
+            self.cluster.stop(node.id).await?;
+            self.cluster.start(node.id).await?;
+            self.cluster.wait_ready(node.id).await?;
+            self.wait_healthy().await?;
+        }
+        Ok("restarted all nodes in turn".into())
+    }
+
+    /// The leader of the first partition; if it has none, any broker.
+    async fn leader(&self, count: u64) -> i32 {
+        let described = self.admin.describe_topics(std::slice::from_ref(&self.topic)).await;
+        let topic = described.ok().and_then(|mut topics| topics.remove(&self.topic)?.ok());
+        let leader = topic.and_then(|topic| topic.partitions.first()?.leader);
+        let brokers: Vec<i32> = self.cluster.brokers().map(|node| node.id).collect();
+        leader.map_or(brokers[count as usize % brokers.len()], |leader| leader.0)
+    }
+
+    async fn is_healthy(&self) -> bool {
+        let Ok(mut topics) = self.admin.describe_topics(std::slice::from_ref(&self.topic)).await else { return false };
+        let Some(Ok(topic)) = topics.remove(&self.topic) else { return false };
+        let mut partitions = topic.partitions.iter();
+        partitions.all(|partition| partition.leader.is_some() && partition.isr.len() == partition.replicas.len())
+    }
+
+    async fn wait_healthy(&self) -> Result<(), CliError> {
+        let deadline: Instant = time::now() + RECOVERY_TIMEOUT;
+        while !self.is_healthy().await {
+            if time::now() > deadline {
+                let seconds = RECOVERY_TIMEOUT.as_secs();
+                return Err(CliError::new(format!("not all replicas are in sync again after {seconds} s")));
+            }
+            time::sleep(Duration::from_millis(100)).await;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,306 @@
+//! Carries out what the machine of a consumer plans: asks leaders for offsets, epochs and records, and hands in the answers.
+//!
+//! Driven by `consumer`, within a poll; each request has a task of its own.
+
+use super::completed_fetch::CompletedFetch;
+use super::group::offset_fetch;
+use super::offsets::{self, EARLIEST, LATEST, PartitionResponses, code_of};
+use super::positions::{FetchPosition, FetchToken, OffsetResetStrategy, PartitionRequest, RequestKind};
+use super::{BufferedFetch, IsolationLevel, Shared, now};
+use crate::PartitionName;
+use crate::cluster::{BrokerAddress, ConnectionPurpose, Leader};
+use crate::error::ClientError;
+use bytes::Bytes;
+use protocol::error_code::ErrorCode;
+use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, TopicId, WallMillis};
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::fetch_response::{NodeEndpoint, PartitionData};
+use protocol::messages::{FetchRequest, FetchResponse, WireBrokerId, topic_name};
+use runtime::{task, time};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The first version of Fetch that names topics by id alone.
+const TOPIC_IDS_FROM: i16 = 13;
+/// "A consumer" where the wire has the id of a replica.
+const CONSUMER_REPLICA_ID: WireBrokerId = WireBrokerId(-1);
+/// Asks for a full answer outside any fetch session (KIP-227).
+const NO_SESSION: i32 = -1;
+
+/// The errands to one leader, by what they ask.
+#[derive(Default)]
+struct LeaderRequests {
+    offsets: Vec<(PartitionRequest, WallMillis)>,
+    epoch_ends: Vec<(PartitionRequest, LeaderEpoch)>,
+    fetches: Vec<(PartitionRequest, FetchPosition)>,
+}
+
+impl Shared {
+    /// Drops the positions in topics that the metadata knows to be recreated. Runs before positions are used or set.
+    pub(super) fn reset_recreated(&self) {
+        let topic_id = |topic: &str| self.cluster.cached_topic(topic).map_or(TopicId::ZERO, |topic| topic.topic_id);
+        self.state.lock().positions.reset_recreated(self.options.group.is_some(), topic_id);
+    }
+}
+
+/// Asks the leaders, and the group's coordinator, what can be asked now. Returns when to look again.
+pub(super) fn send_requests(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
+    shared.reset_recreated();
+    let (awaiting, retry_at) = shared.state.lock().positions.plan_committed(now());
+    if !awaiting.is_empty() {
+        task::spawn(offset_fetch::init_positions(shared.clone(), awaiting));
+    }
+    let plan = shared.state.lock().positions.plan(now(), |partition| shared.cluster.leader(partition));
+    if plan.needs_metadata {
+        shared.cluster.request_refresh();
+    }
+    let mut by_leader: BTreeMap<BrokerId, LeaderRequests> = BTreeMap::new();
+    for request in plan.requests {
+        let requests = by_leader.entry(request.leader.broker).or_default();
+        match request.kind {
+            RequestKind::ListOffsets(OffsetResetStrategy::Earliest) => requests.offsets.push((request, EARLIEST)),
+            RequestKind::ListOffsets(OffsetResetStrategy::Latest) => requests.offsets.push((request, LATEST)),
+            RequestKind::ListOffsets(OffsetResetStrategy::ByDuration(age)) => {
+                let age = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
+                requests.offsets.push((request, WallMillis(time::wall_now().saturating_sub(age).max(0))));
+            }
+            RequestKind::EpochEnd(leader_epoch) => requests.epoch_ends.push((request, leader_epoch)),
+            RequestKind::Fetch(position) => requests.fetches.push((request, position)),
+        }
+    }
+    for (broker, requests) in by_leader {
+        if !requests.offsets.is_empty() {
+            task::spawn(reset_positions(shared.clone(), broker, requests.offsets));
+        }
+        if !requests.epoch_ends.is_empty() {
+            task::spawn(validate_positions(shared.clone(), broker, requests.epoch_ends));
+        }
+        if !requests.fetches.is_empty() {
+            task::spawn(fetch_records(shared.clone(), broker, requests.fetches));
+        }
+    }
+    plan.wake_at.into_iter().chain(retry_at).min()
+}
+
+async fn reset_positions(shared: Arc<Shared>, broker: BrokerId, requests: Vec<(PartitionRequest, WallMillis)>) {
+    let lookups: Vec<_> =
+        requests.iter().map(|(request, timestamp)| (request.tp.clone(), request.leader, *timestamp)).collect();
+    let read_committed = shared.options.isolation_level == IsolationLevel::ReadCommitted;
+    let timeout = shared.options.request_timeout;
+    let results = offsets::list_offsets(&shared.cluster, &lookups, read_committed, timeout).await;
+    let requests = requests.into_iter().map(|(request, _)| request);
+    apply_results(&shared, broker, requests, results, |positions, request, listed| match listed.offset {
+        Some(offset) => {
+            positions.on_listed_offset(&request.tp, request.token, offset);
+            true
+        }
+        None if matches!(request.kind, RequestKind::ListOffsets(OffsetResetStrategy::ByDuration(_))) => {
+            positions.on_timestamp_not_found(&request.tp, request.token);
+            true
+        }
+        None => false,
+    });
+}
+
+async fn validate_positions(shared: Arc<Shared>, broker: BrokerId, requests: Vec<(PartitionRequest, LeaderEpoch)>) {
+    let lookups: Vec<_> =
+        requests.iter().map(|(request, leader_epoch)| (request.tp.clone(), request.leader, *leader_epoch)).collect();
+    let results = offsets::epoch_end_offsets(&shared.cluster, &lookups, shared.options.request_timeout).await;
+    let requests = requests.into_iter().map(|(request, _)| request);
+    apply_results(&shared, broker, requests, results, |positions, request, end| {
+        positions.on_epoch_end(&request.tp, request.token, end);
+        true
+    });
+}
+
+/// Hands in one answer for each errand. `told` says whether the answer was one.
+fn apply_results<T>(
+    shared: &Shared,
+    broker: BrokerId,
+    requests: impl Iterator<Item = PartitionRequest>,
+    results: Result<PartitionResponses<T>, ClientError>,
+    apply: impl Fn(&mut super::SubscriptionState, &PartitionRequest, T) -> bool,
+) {
+    let mut results = results.unwrap_or_else(|error| {
+        tracing::debug!(%broker, %error, "no answer from a leader");
+        BTreeMap::new()
+    });
+    let mut is_stale = false;
+    {
+        let mut guard = shared.state.lock();
+        let state = &mut *guard;
+        for request in requests {
+            let code = match results.remove(&request.tp) {
+                Some(Ok(result)) => {
+                    if apply(&mut state.positions, &request, result) {
+                        shared.backoff_ms(state, broker, false);
+                        continue;
+                    }
+                    None
+                }
+                Some(Err(code)) => Some(code),
+                None => None,
+            };
+            let backoff_ms = shared.backoff_ms(state, broker, true);
+            is_stale |= state.positions.on_error(&request.tp, request.token, code, now(), backoff_ms);
+        }
+    }
+    if is_stale {
+        shared.cluster.request_refresh();
+    }
+    shared.poll_wakeup.notify_one();
+}
+
+async fn fetch_records(shared: Arc<Shared>, broker: BrokerId, requests: Vec<(PartitionRequest, FetchPosition)>) {
+    let result = fetch(&shared, broker, &requests).await;
+    let mut is_stale = false;
+    {
+        let mut guard = shared.state.lock();
+        let state = &mut *guard;
+        state.positions.on_fetch_done(broker);
+        let mut results = result.unwrap_or_else(|error| {
+            tracing::debug!(%broker, %error, "no records from a leader");
+            BTreeMap::new()
+        });
+        for (request, position) in requests {
+            let data = results.remove(&request.tp);
+            let outcome = data.map(|data| read_partition(&shared, &request, position, data));
+            let code = match outcome {
+                Some(FetchResult::Records(buffered)) => {
+                    if state.positions.is_current(&request.tp, request.token) {
+                        state.fetch_buffer.push_back(*buffered);
+                    }
+                    shared.backoff_ms(state, broker, false);
+                    continue;
+                }
+                Some(FetchResult::Empty) => {
+                    state.positions.on_empty_fetch(&request.tp, request.token);
+                    shared.backoff_ms(state, broker, false);
+                    continue;
+                }
+                Some(FetchResult::Diverged(leader_epoch, offset)) => {
+                    state.positions.on_divergence(&request.tp, request.token, (leader_epoch, offset));
+                    continue;
+                }
+                Some(FetchResult::Failed(code)) => Some(code),
+                None => None,
+            };
+            let backoff_ms = shared.backoff_ms(state, broker, true);
+            is_stale |= state.positions.on_error(&request.tp, request.token, code, now(), backoff_ms);
+        }
+    }
+    if is_stale {
+        shared.cluster.request_refresh();
+    }
+    shared.poll_wakeup.notify_one();
+}
+
+/// What a leader answered for one partition.
+enum FetchResult {
+    Records(Box<BufferedFetch>),
+    Empty,
+    Diverged(LeaderEpoch, Offset),
+    Failed(ErrorCode),
+}
+
+/// One fetch request, and the data of each partition in its answer.
+async fn fetch(
+    shared: &Shared,
+    broker: BrokerId,
+    requests: &[(PartitionRequest, FetchPosition)],
+) -> Result<BTreeMap<PartitionName, (TopicId, PartitionData)>, ClientError> {
+    let options = &shared.options;
+    let mut topics: BTreeMap<Arc<str>, FetchTopic> = BTreeMap::new();
+    let mut names: BTreeMap<TopicId, Arc<str>> = BTreeMap::new();
+    for (entry, position) in requests {
+        let name = &entry.tp.topic;
+        let topic = topics.entry(name.clone()).or_insert_with(|| {
+            let tracked_id = shared.state.lock().positions.topic_id(name);
+            let topic_id =
+                tracked_id.or_else(|| Some(shared.cluster.cached_topic(name)?.topic_id)).unwrap_or(TopicId::ZERO);
+            names.insert(topic_id, name.clone());
+            FetchTopic::default().with_topic(topic_name(name)).with_topic_id(topic_id.0)
+        });
+        topic.partitions.push(
+            FetchPartition::default()
+                .with_partition(entry.tp.partition.0)
+                .with_current_leader_epoch(entry.leader.leader_epoch.0)
+                .with_fetch_offset(position.offset.0)
+                .with_partition_max_bytes(options.max_partition_fetch_bytes),
+        );
+    }
+    let request = FetchRequest::default()
+        .with_replica_id(CONSUMER_REPLICA_ID)
+        .with_max_wait_ms(i32::try_from(options.fetch_max_wait.as_millis()).unwrap_or(i32::MAX))
+        .with_min_bytes(options.fetch_min_bytes)
+        .with_max_bytes(options.fetch_max_bytes)
+        .with_isolation_level(i8::from(options.isolation_level == IsolationLevel::ReadCommitted))
+        .with_session_epoch(NO_SESSION)
+        .with_topics(topics.into_values().collect());
+    let connection = shared.cluster.connection(broker, ConnectionPurpose::Fetch, options.request_timeout).await?;
+    let highest = connection.version_of::<FetchRequest>()?;
+    let version = if names.contains_key(&TopicId::ZERO) { highest.min(TOPIC_IDS_FROM - 1) } else { highest };
+    let pending = connection.submit(version, &request, options.fetch_max_wait + options.request_timeout)?;
+    let response = pending.wait().await.inspect_err(|error| error.close_on_timeout(&connection))?;
+    if let Some(error) = ClientError::from_code(response.error_code, None) {
+        return Err(error);
+    }
+    Ok(by_partition(shared, response, &names))
+}
+
+/// The answer's partitions by name, after taking in the leaders that it names (KIP-951).
+fn by_partition(
+    shared: &Shared,
+    response: FetchResponse,
+    names: &BTreeMap<TopicId, Arc<str>>,
+) -> BTreeMap<PartitionName, (TopicId, PartitionData)> {
+    let address = |endpoint: &NodeEndpoint| {
+        let rack = endpoint.rack.as_ref().map(ToString::to_string);
+        let port = u16::try_from(endpoint.port).ok()?;
+        Some((BrokerId::from(endpoint.node_id), BrokerAddress { host: endpoint.host.to_string(), port, rack }))
+    };
+    let addresses: BTreeMap<BrokerId, BrokerAddress> = response.node_endpoints.iter().filter_map(address).collect();
+    let mut results = BTreeMap::new();
+    for topic in response.responses {
+        let by_id = || names.get(&TopicId(topic.topic_id)).cloned();
+        let name = if topic.topic.is_empty() { by_id() } else { Some(Arc::from(topic.topic.as_str())) };
+        let Some(name) = name else { continue };
+        let topic_id = TopicId(topic.topic_id);
+        for data in topic.partitions {
+            let partition = PartitionName { topic: name.clone(), partition: data.partition_index.into() };
+            if data.current_leader.leader_id.0 >= 0 {
+                let broker = BrokerId::from(data.current_leader.leader_id);
+                let leader_epoch = LeaderEpoch(data.current_leader.leader_epoch);
+                let leader = Leader { broker, leader_epoch };
+                let requested = names.iter().find(|(_, requested)| **requested == name);
+                let requested_id = requested.map_or(topic_id, |(id, _)| *id);
+                shared.cluster.update_leader(&partition, requested_id, leader, addresses.get(&broker).cloned());
+            }
+            results.insert(partition, (topic_id, data));
+        }
+    }
+    results
+}
+
+fn read_partition(
+    shared: &Shared,
+    request: &PartitionRequest,
+    position: FetchPosition,
+    (topic_id, data): (TopicId, PartitionData),
+) -> FetchResult {
+    if let Some(code) = code_of(data.error_code) {
+        return FetchResult::Failed(code);
+    }
+    if data.diverging_epoch.epoch >= 0 || data.diverging_epoch.end_offset >= 0 {
+        return FetchResult::Diverged(LeaderEpoch(data.diverging_epoch.epoch), Offset(data.diverging_epoch.end_offset));
+    }
+    let bytes: Bytes = data.records.unwrap_or_default();
+    if bytes.is_empty() {
+        return FetchResult::Empty;
+    }
+    let aborted = data.aborted_transactions.unwrap_or_default();
+    let aborted = aborted.iter().map(|aborted| (aborted.producer_id.into(), Offset(aborted.first_offset))).collect();
+    let fetched = CompletedFetch::new(bytes, position, aborted, shared.fetch_config());
+    let token: FetchToken = request.token;
+    FetchResult::Records(Box::new(BufferedFetch { partition: request.tp.clone(), topic_id, token, fetched }))
+}

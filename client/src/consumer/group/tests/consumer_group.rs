@@ -1,0 +1,278 @@
+//! Members by KIP-848 of a group whose coordinator keeps the rules of the wire, over real and simulated sockets.
+
+use super::*;
+use crate::consumer::ConsumerProtocol;
+
+fn options() -> GroupOptions {
+    let protocol = GroupProtocol::Consumer(ConsumerProtocol::default());
+    GroupOptions { protocol, auto_commit_interval: None, ..GroupOptions::new("g") }
+}
+
+fn static_member(instance_id: &str) -> GroupOptions {
+    GroupOptions { instance_id: Some(instance_id.try_into().expect("a name")), ..options() }
+}
+
+fn lines(listener: &RecordingListener, prefix: &str) -> Vec<String> {
+    listener.events().into_iter().filter(|line| line.starts_with(prefix)).collect()
+}
+
+#[test]
+fn members_consume_all_records_and_split_partitions() {
+    run_real_and_simulated(|| async {
+        let cluster = FakeCluster::start(2, 4).await;
+        (0..4).for_each(|partition| append(&cluster, partition, 5));
+        let protocol = ConsumerProtocol { remote_assignor: Some(Arc::from("uniform")) };
+        let (one, listener) =
+            member(&cluster, GroupOptions { protocol: GroupProtocol::Consumer(protocol), ..options() });
+        let read = poll_until(&[&one], |read| read.len() == 20).await;
+        assert_eq!(read.len(), 20, "each once");
+        assert_eq!(cluster.group(|group| group.assignor().map(str::to_owned)), Some("uniform".to_owned()));
+        let (two, _) = member(&cluster, options());
+        poll_until(&[&one, &two], |_| owned(&one) == 2 && owned(&two) == 2).await;
+        let both: BTreeSet<_> = one.assignment().into_iter().chain(two.assignment()).collect();
+        assert_eq!(both.len(), 4, "{both:?}");
+        let revoked = lines(&listener, "revoked");
+        assert_eq!(revoked.iter().map(|line| line.split(' ').count()).collect::<Vec<_>>(), [3], "two: {revoked:?}");
+        one.close(LONG).await;
+        poll_until(&[&two], |_| owned(&two) == 4).await;
+    });
+}
+
+#[test]
+fn next_member_resumes_from_auto_commit_on_close() {
+    run_real_and_simulated(|| async {
+        let cluster = FakeCluster::start(1, 2).await;
+        (0..2).for_each(|partition| append(&cluster, partition, 5));
+        let auto_commit = GroupOptions { auto_commit_interval: Some(LONG), ..options() };
+        let (one, listener) = member(&cluster, auto_commit.clone());
+        poll_until(&[&one], |read| read.len() == 10).await;
+        one.close(LONG).await;
+        assert_eq!(listener.events(), ["assigned 0 1", "revoked 0 1"]);
+        assert!(cluster.group(|group| group.members().is_empty()), "it has said goodbye");
+        let (two, _) = member(&cluster, auto_commit);
+        append(&cluster, 0, 3);
+        let read = poll_until(&[&two], |read| read.len() >= 3).await;
+        assert_eq!(read.iter().map(|record| record.offset.0).collect::<Vec<_>>(), [5, 6, 7]);
+    });
+}
+
+#[test]
+fn member_keeps_assignment_after_coordinator_failover() {
+    run_real_and_simulated(|| async {
+        let cluster = FakeCluster::start(3, 2).await;
+        let (one, listener) = member(&cluster, options());
+        poll_until(&[&one], |_| owned(&one) == 2).await;
+        cluster.group(|group| group.coordinator = BrokerId(2));
+        cluster.inject(
+            api::FIND_COORDINATOR,
+            [RequestFault::Reject(ErrorCode::CoordinatorNotAvailable), RequestFault::Disconnect],
+        );
+        poll_until(&[&one], |_| cluster.heartbeat_count(BrokerId(2)) > 3).await;
+        cluster.stop_broker(BrokerId(2));
+        cluster.group(|group| group.coordinator = BrokerId(3));
+        poll_until(&[&one], |_| cluster.heartbeat_count(BrokerId(3)) > 3).await;
+        assert_eq!(listener.events(), ["assigned 0 1"]);
+    });
+}
+
+#[test]
+fn member_loses_no_partitions_when_heartbeat_requests_or_responses_are_lost() {
+    run_real_and_simulated(|| async {
+        let cluster = FakeCluster::start(2, 2).await;
+        let errors = [ErrorCode::CoordinatorLoadInProgress, ErrorCode::NotCoordinator].map(RequestFault::Reject);
+        cluster.inject(api::CONSUMER_GROUP_HEARTBEAT, errors);
+        cluster.inject(api::CONSUMER_GROUP_HEARTBEAT, [RequestFault::Disconnect, RequestFault::ApplyAndDisconnect]);
+        cluster.inject(
+            api::OFFSET_FETCH,
+            [RequestFault::Reject(ErrorCode::UnstableOffsetCommit), RequestFault::Disconnect],
+        );
+        let stale = [ErrorCode::StaleMemberEpoch, ErrorCode::UnknownMemberId].map(RequestFault::Reject);
+        cluster.inject(api::OFFSET_FETCH, stale);
+        append(&cluster, 0, 2);
+        let (one, listener) = member(&cluster, options());
+        poll_until(&[&one], |read| read.len() == 2).await;
+        assert_eq!(cluster.group(|group| group.members().len()), 1, "it has joined once");
+        let (two, other_listener) = member(&cluster, options());
+        cluster.inject(api::CONSUMER_GROUP_HEARTBEAT, [RequestFault::ApplyAndDisconnect; 3]);
+        poll_until(&[&one, &two], |_| owned(&one) == 1 && owned(&two) == 1).await;
+        assert_eq!((lines(&listener, "lost"), lines(&other_listener, "lost")), (Vec::new(), Vec::new()));
+    });
+}
+
+#[test]
+fn fenced_member_loses_partitions_and_rejoins_with_same_member_id() {
+    run_real_and_simulated(|| async {
+        let cluster = FakeCluster::start(1, 2).await;
+        let (one, listener) = member(&cluster, options());
+        poll_until(&[&one], |_| owned(&one) == 2).await;
+        let ids = cluster.group(|group| group.members());
+        cluster.group(|group| group.evict(&ids[0]));
+        poll_until(&[&one], |_| listener.events().len() == 3 && owned(&one) == 2).await;
+        assert_eq!(listener.events(), ["assigned 0 1", "lost 0 1", "assigned 0 1"]);
+        assert_eq!(cluster.group(|group| group.members()), ids);
+        cluster.inject(api::CONSUMER_GROUP_HEARTBEAT, [RequestFault::Reject(ErrorCode::FencedMemberEpoch)]);
+        poll_until(&[&one], |_| listener.events().len() == 5 && owned(&one) == 2).await;
+        assert_eq!(listener.events()[3..], ["lost 0 1", "assigned 0 1"]);
+    });
+}
+
+/// The group epoch rises, and the next heartbeats of its members are answered late.
+async fn bump_member_epoch(cluster: &FakeCluster, consumer: &Consumer) {
+    let metadata = consumer.group_metadata().expect("it has a group");
+    cluster.inject(api::CONSUMER_GROUP_HEARTBEAT, [RequestFault::ApplyAndDelay(Duration::from_millis(500)); 2]);
+    cluster.group(|group| group.bump_group_epoch());
+    let is_bumped = || cluster.group(|group| group.member_epoch(&metadata.member_id.0)) > metadata.generation.0;
+    wait_until("the member epoch has risen", is_bumped).await;
+}
+
+#[test]
+fn commit_is_retried_with_new_epoch_after_stale_member_epoch() {
+    run_real_and_simulated(|| async {
+        let cluster = FakeCluster::start(1, 1).await;
+        append(&cluster, 0, 5);
+        let (one, listener) = member(&cluster, options());
+        poll_until(&[&one], |read| read.len() == 5).await;
+        let epoch = || one.group_metadata().expect("it has a group").generation;
+        let before = epoch();
+        bump_member_epoch(&cluster, &one).await;
+        assert_eq!(epoch(), before, "it has not heard of it");
+        assert_eq!(one.commit(Duration::from_millis(100)).await, Err(CommitError::StaleMemberEpoch));
+        assert_eq!(one.commit(LONG).await, Ok(()));
+        assert!(epoch() > before);
+        let before = epoch();
+        bump_member_epoch(&cluster, &one).await;
+        let committed = one.committed(&[orders(0)].into(), LONG).await.expect("asked again under the new one");
+        assert_eq!(committed[&orders(0)].offset, Offset(5));
+        assert!(epoch() > before, "it was told nothing under the old one");
+        cluster.inject(api::OFFSET_FETCH, [RequestFault::Reject(ErrorCode::UnknownMemberId)]);
+        assert!(one.committed(&[orders(0)].into(), LONG).await.is_ok(), "its heartbeat says otherwise");
+        bump_member_epoch(&cluster, &one).await;
+        cluster.group(|group| group.members().iter().for_each(|id| group.evict(id)));
+        cluster.inject(api::OFFSET_COMMIT, [RequestFault::Reject(ErrorCode::StaleMemberEpoch)]);
+        assert_eq!(one.commit(LONG).await, Err(CommitError::NotMember), "others may have read on");
+        poll_until(&[&one], |_| listener.events().len() == 3).await;
+        assert_eq!(listener.events(), ["assigned 0", "lost 0", "assigned 0"]);
+    });
+}
+
+#[test]
+fn commit_is_not_retried_after_partition_is_revoked() {
+    run_real_and_simulated(|| async {
+        let cluster = FakeCluster::start(1, 2).await;
+        (0..2).for_each(|partition| append(&cluster, partition, 5));
+        let (one, _) = member(&cluster, options());
+        poll_until(&[&one], |read| read.len() == 10).await;
+        let (two, _) = member(&cluster, options());
+        // More than there is time for.
+        cluster.inject(api::OFFSET_COMMIT, [RequestFault::Reject(ErrorCode::StaleMemberEpoch); 200]);
+        let (offsets, one) = (one.consumed(), Arc::new(one));
+        let committing = task::spawn({
+            let one = one.clone();
+            async move { one.commit_offsets(offsets, LONG).await }
+        });
+        poll_until(&[&one, &two], |_| owned(&one) == 1 && owned(&two) == 1).await;
+        let result = committing.await.expect("it does not panic");
+        assert_eq!(result, Err(CommitError::NotMember));
+    });
+}
+
+#[test]
+fn commit_is_not_retried_after_partition_is_lost_and_assigned_again() {
+    run_real_and_simulated(|| async {
+        let cluster = FakeCluster::start(1, 1).await;
+        append(&cluster, 0, 5);
+        let (one, listener) = member(&cluster, options());
+        poll_until(&[&one], |read| read.len() == 5).await;
+        cluster.inject(api::OFFSET_COMMIT, [RequestFault::Reject(ErrorCode::StaleMemberEpoch); 200]);
+        let (offsets, one) = (one.consumed(), Arc::new(one));
+        let committing = task::spawn({
+            let one = one.clone();
+            async move { one.commit_offsets(offsets, LONG).await }
+        });
+        wait_until("it is told to come again", || cluster.versions_seen(api::OFFSET_COMMIT).len() == 2).await;
+        cluster.group(|group| group.members().iter().for_each(|id| group.evict(id)));
+        poll_until(&[&one], |_| listener.events().len() == 3).await;
+        assert_eq!(listener.events(), ["assigned 0", "lost 0", "assigned 0"]);
+        assert_eq!(committing.await.expect("it does not panic"), Err(CommitError::NotMember));
+    });
+}
+
+#[test]
+fn poll_reports_unsupported_when_cluster_is_missing_heartbeat_version() {
+    run_real_and_simulated(|| async {
+        let cluster = FakeCluster::start(1, 1).await;
+        cluster.set_version_max(api::CONSUMER_GROUP_HEARTBEAT, None);
+        let (one, _) = member(&cluster, options());
+        let error = one.poll(LONG).await.expect_err("it is no member");
+        assert!(matches!(error, ConsumerError::Group(GroupError::Unsupported { .. })), "{error}");
+        let cluster = FakeCluster::start(1, 1).await;
+        cluster.set_version_max(api::CONSUMER_GROUP_HEARTBEAT, Some(0));
+        let (one, _) = member(&cluster, options());
+        poll_until(&[&one], |_| owned(&one) == 1).await;
+        one.subscribe_remote_pattern("or.*").expect("it has a group");
+        let error = one.poll(LONG).await.expect_err("it takes version 1");
+        assert!(matches!(error, ConsumerError::Group(GroupError::Unsupported { .. })), "{error}");
+        one.subscribe([TOPIC]).expect("it has a group");
+        poll_until(&[&one], |_| owned(&one) == 1).await;
+    });
+}
+
+#[test]
+fn remote_pattern_is_matched_by_coordinator_and_resolved_through_metadata() {
+    run_real_and_simulated(|| async {
+        let cluster = FakeCluster::start(1, 2).await;
+        cluster.omit_from_listings(2);
+        let group = Some(options());
+        let consumer = Consumer::new(cluster.client(), ConsumerOptions { group, ..ConsumerOptions::default() });
+        consumer.subscribe_remote_pattern("or.*s").expect("it has a group");
+        poll_until(&[&consumer], |_| owned(&consumer) == 2).await;
+        consumer.subscribe_remote_pattern("(").expect("only the coordinator knows what it understands");
+        let error = consumer.poll(LONG).await.expect_err("it does not");
+        let code = ErrorCode::InvalidRegularExpression;
+        assert!(matches!(&error, ConsumerError::Group(GroupError::Rejected { code: c, .. }) if *c == code), "{error}");
+        consumer.subscribe_pattern("or.*s").expect("this client understands it");
+        poll_until(&[&consumer], |_| owned(&consumer) == 2).await;
+        let classic = ConsumerOptions { group: Some(super::options(Assignor::Range)), ..ConsumerOptions::default() };
+        let classic = Consumer::new(cluster.client(), classic);
+        assert_eq!(classic.subscribe_remote_pattern("or.*s"), Err(ConsumerError::RemotePatternUnsupported));
+        let none = Consumer::new(cluster.client(), ConsumerOptions::default());
+        assert_eq!(none.subscribe_remote_pattern("or.*s"), Err(ConsumerError::NoGroup));
+    });
+}
+
+#[test]
+fn static_member_can_be_replaced_only_after_it_leaves() {
+    run_real_and_simulated(|| async {
+        let cluster = FakeCluster::start(1, 2).await;
+        let (one, listener) = member(&cluster, static_member("i"));
+        let (two, other_listener) = member(&cluster, static_member("j"));
+        poll_until(&[&one, &two], |_| owned(&one) == 1 && owned(&two) == 1).await;
+        let (same, _) = member(&cluster, static_member("i"));
+        let error = same.poll(LONG).await.expect_err("the instance id is in use");
+        let code = ErrorCode::UnreleasedInstanceId;
+        assert!(matches!(&error, ConsumerError::Group(GroupError::Rejected { code: c, .. }) if *c == code), "{error}");
+        let before = (one.assignment(), other_listener.events());
+        one.close(LONG).await;
+        assert_eq!(lines(&listener, "revoked").len(), lines(&listener, "assigned").len(), "{:?}", listener.events());
+        poll_until(&[&same, &two], |_| owned(&same) == 1).await;
+        assert_eq!((same.assignment(), other_listener.events()), before);
+        cluster.inject(api::CONSUMER_GROUP_HEARTBEAT, [RequestFault::Reject(ErrorCode::FencedInstanceId); 2]);
+        let fenced = ConsumerError::Group(GroupError::Fenced { instance_id: Arc::from("i") });
+        assert_eq!(same.poll(LONG).await, Err(fenced));
+    });
+}
+
+#[test]
+fn member_leaves_after_max_poll_interval_and_rejoins_on_next_poll() {
+    run_real_and_simulated(|| async {
+        let cluster = FakeCluster::start(1, 1).await;
+        let short_interval = GroupOptions { max_poll_interval: Duration::from_millis(500), ..options() };
+        let (one, listener) = member(&cluster, short_interval);
+        poll_until(&[&one], |_| owned(&one) == 1).await;
+        assert_eq!(one.poll(Duration::from_millis(800)).await, Ok(Vec::new()), "a long poll is no absence");
+        assert_eq!(owned(&one), 1);
+        wait_until("it has left", || cluster.group(|group| group.members().is_empty())).await;
+        poll_until(&[&one], |_| listener.events().len() == 3).await;
+        assert_eq!(listener.events(), ["assigned 0", "lost 0", "assigned 0"]);
+    });
+}

@@ -1,0 +1,142 @@
+//! Pure. What a member makes of the coordinator's answers: one rule for each error code of each API.
+//!
+//! As the response handlers of `AbstractCoordinator` and `ConsumerCoordinator`. Driven by `classic`.
+
+use super::{AssignmentSnapshot, ClassicMembership, MemberState, counts_of, millis};
+use crate::consumer::assignors::{Assignor, GroupAssignment, MemberInfo, PartitionCounts};
+use crate::consumer::consumer_protocol::{self, PROTOCOL_TYPE};
+use crate::consumer::membership::{Generation, GroupError, MemberId, Membership};
+use protocol::error_code::ErrorCode;
+use protocol::ids::MonotonicMillis;
+use protocol::messages::{HeartbeatResponse, JoinGroupResponse, SyncGroupResponse};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl ClassicMembership {
+    /// The coordinator answered JoinGroup.
+    pub(super) fn on_join_response(&mut self, response: &JoinGroupResponse, now: MonotonicMillis, random: u64) {
+        if self.state != MemberState::Joining {
+            return;
+        }
+        match ErrorCode::from_wire(response.error_code) {
+            ErrorCode::None => self.enter_generation(response, now),
+            ErrorCode::MemberIdRequired => {
+                // KIP-394: the first answer gives an id, the second JoinGroup with it makes a member.
+                self.member_id = MemberId::from(response.member_id.as_str());
+            }
+            code => self.handle_error(code, now, random),
+        }
+    }
+
+    fn enter_generation(&mut self, response: &JoinGroupResponse, now: MonotonicMillis) {
+        let name = response.protocol_name.as_deref().unwrap_or_default();
+        let is_consumer_protocol = response.protocol_type.as_deref().is_none_or(|kind| kind == PROTOCOL_TYPE);
+        let Some(assignor) = Assignor::by_name(name).filter(|assignor| self.protocol.assignors.contains(assignor))
+        else {
+            return self.fail(GroupError::InconsistentProtocol(format!("the assignor is {name:?}")));
+        };
+        if !is_consumer_protocol {
+            return self
+                .fail(GroupError::InconsistentProtocol(format!("the protocol is {:?}", response.protocol_type)));
+        }
+        self.member_id = MemberId::from(response.member_id.as_str());
+        self.generation = Some(Generation(response.generation_id));
+        self.assignor = Some(assignor);
+        self.session.record_success(now);
+        self.state = MemberState::Syncing(GroupAssignment::new());
+        if response.leader != response.member_id {
+            return;
+        }
+        let member = |member: &protocol::messages::join_group_response::JoinGroupResponseMember| MemberInfo {
+            member_id: MemberId::from(member.member_id.as_str()),
+            instance_id: member.group_instance_id.as_deref().map(Arc::from),
+            // Whoever does not say what it wants gets nothing.
+            subscription: consumer_protocol::decode_subscription(&member.metadata).unwrap_or_default(),
+        };
+        let members: Vec<MemberInfo> = response.members.iter().map(member).collect();
+        // A static leader that is back has nothing to share, for nothing has changed, but goes on watching (KIP-814).
+        self.state = MemberState::Assigning { members, assigns: !response.skip_assignment };
+    }
+
+    /// Here is how many partitions the topics have that [`super::Step::Count`] asked for.
+    pub(super) fn on_partition_counts(&mut self, counts: &PartitionCounts) {
+        let (MemberState::Assigning { members, assigns }, Some(assignor)) = (&self.state, self.assignor) else {
+            return;
+        };
+        let topics: BTreeSet<Arc<str>> =
+            members.iter().flat_map(|member| &member.subscription.topics).cloned().collect();
+        let counts = counts_of(&topics, counts);
+        let assignments = if *assigns { assignor.assign(members, &counts) } else { GroupAssignment::new() };
+        self.snapshot = Some(AssignmentSnapshot { topics, counts });
+        self.state = MemberState::Syncing(assignments);
+    }
+
+    /// The coordinator answered SyncGroup.
+    pub(super) fn on_sync_response(&mut self, response: &SyncGroupResponse, now: MonotonicMillis, random: u64) {
+        if !matches!(self.state, MemberState::Syncing(_)) {
+            return;
+        }
+        match ErrorCode::from_wire(response.error_code) {
+            ErrorCode::None => match consumer_protocol::decode_assignment(&response.assignment) {
+                Ok(assigned) => {
+                    self.session.record_success(now);
+                    self.heartbeat_at = now.plus(millis(self.protocol.heartbeat_interval));
+                    self.state = MemberState::Stable { pending: Some(assigned) };
+                }
+                Err(error) => self.fail(GroupError::InconsistentProtocol(error.to_string())),
+            },
+            code => self.handle_error(code, now, random),
+        }
+    }
+
+    /// The coordinator answered Heartbeat.
+    pub(super) fn on_heartbeat_response(&mut self, response: &HeartbeatResponse, now: MonotonicMillis, random: u64) {
+        if !self.is_stable() {
+            return;
+        }
+        match ErrorCode::from_wire(response.error_code) {
+            ErrorCode::None => self.session.record_success(now),
+            ErrorCode::RebalanceInProgress => {
+                self.session.record_success(now);
+                self.request_rejoin("the group is rebalancing");
+            }
+            code => self.handle_error(code, now, random),
+        }
+    }
+
+    /// What JoinGroup, SyncGroup and Heartbeat have in common.
+    pub(super) fn handle_error(&mut self, code: ErrorCode, now: MonotonicMillis, random: u64) {
+        match code {
+            ErrorCode::UnknownMemberId => self.reset(true),
+            // The id is still good: the coordinator has gone on without this member, or lost a generation (KAFKA-12983).
+            ErrorCode::IllegalGeneration => self.reset(false),
+            ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => self.rediscover_coordinator(now, random),
+            ErrorCode::CoordinatorLoadInProgress | ErrorCode::RebalanceInProgress => self.back_off(now, random),
+            ErrorCode::FencedInstanceId => {
+                let instance_id = Arc::from(self.session.options().instance_id.as_deref().unwrap_or_default());
+                self.fail(GroupError::Fenced { instance_id });
+            }
+            code if code.is_retriable() => self.back_off(now, random),
+            code => self.fail(GroupError::Rejected { code, message: None }),
+        }
+    }
+
+    /// The coordinator is looked for again, after a while.
+    pub(super) fn rediscover_coordinator(&mut self, now: MonotonicMillis, random: u64) {
+        self.session.clear_coordinator();
+        self.back_off(now, random);
+    }
+
+    /// Whoever is on its way into a generation begins at its first step again, with what it has, after a while.
+    fn back_off(&mut self, now: MonotonicMillis, random: u64) {
+        if self.is_joining() {
+            self.state = MemberState::Joining;
+        }
+        self.session.start_backoff(now, random);
+    }
+
+    pub(super) fn fail(&mut self, error: GroupError) {
+        self.reset(true);
+        self.state = MemberState::Failed(error);
+    }
+}

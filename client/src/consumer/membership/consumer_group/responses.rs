@@ -1,0 +1,102 @@
+//! Pure. What a member by KIP-848 makes of the coordinator's answers: one rule for each error code.
+//!
+//! As `AbstractHeartbeatRequestManager.onErrorResponse` and `ConsumerHeartbeatRequestManager.handleSpecificError`. Driven by
+//! `reconciling`.
+
+use super::{Assignment, ConsumerProtocolMembership, MemberState};
+use crate::consumer::membership::{GroupError, MemberEpoch, MemberId};
+use protocol::error_code::ErrorCode;
+use protocol::ids::{MonotonicMillis, PartitionIndex, TopicId};
+use protocol::messages::ConsumerGroupHeartbeatResponse;
+use protocol::messages::consumer_group_heartbeat_response::Assignment as WireAssignment;
+use std::sync::Arc;
+use std::time::Duration;
+
+impl ConsumerProtocolMembership {
+    /// The coordinator answered a heartbeat.
+    pub(super) fn on_heartbeat_response(
+        &mut self,
+        response: &ConsumerGroupHeartbeatResponse,
+        now: MonotonicMillis,
+        random: u64,
+    ) {
+        if !matches!(self.state, MemberState::Joining | MemberState::Joined) {
+            return;
+        }
+        match ErrorCode::from_wire(response.error_code) {
+            ErrorCode::None => self.on_heartbeat_success(response, now),
+            ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => self.rediscover_coordinator(now, random),
+            ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch => self.on_fenced(now, random),
+            // A group of which nobody is left may be forgotten. Whoever was in it joins anew, where Kafka's client gives up;
+            // of one that joins, it says that the group is of the other protocol.
+            ErrorCode::GroupIdNotFound if self.state == MemberState::Joined => self.on_fenced(now, random),
+            code if code.is_retriable() => self.back_off(now, random),
+            code => self.fail(code, response.error_message.as_ref().map(ToString::to_string)),
+        }
+    }
+
+    fn on_heartbeat_success(&mut self, response: &ConsumerGroupHeartbeatResponse, now: MonotonicMillis) {
+        self.session.record_success(now);
+        self.state = MemberState::Joined;
+        self.member_epoch = MemberEpoch(response.member_epoch);
+        if let Some(member_id) = &response.member_id {
+            // Before KIP-1082, the coordinator had the last word.
+            self.member_id = MemberId::from(member_id.as_str());
+        }
+        if let Ok(interval_ms @ 1..) = u64::try_from(response.heartbeat_interval_ms) {
+            self.heartbeat_interval = Duration::from_millis(interval_ms);
+        }
+        if let Some(assignment) = &response.assignment {
+            self.target = Some(parse_assignment(assignment));
+            self.metadata_checked = false;
+            self.prune_names();
+        }
+    }
+
+    /// The coordinator does not know the member any more, or has gone on without it: what it owns is lost, and it joins anew.
+    /// Soon, unless that was what it tried.
+    fn on_fenced(&mut self, now: MonotonicMillis, random: u64) {
+        let was_joining = self.state == MemberState::Joining;
+        self.reset();
+        if was_joining {
+            self.session.start_backoff(now, random);
+        }
+    }
+
+    /// The coordinator is looked for again, after a while.
+    pub(super) fn rediscover_coordinator(&mut self, now: MonotonicMillis, random: u64) {
+        self.session.clear_coordinator();
+        self.back_off(now, random);
+    }
+
+    /// Everything is said again, after a while.
+    fn back_off(&mut self, now: MonotonicMillis, random: u64) {
+        self.sent = None;
+        self.session.start_backoff(now, random);
+    }
+
+    /// The coordinator would say the same again.
+    pub(super) fn fail(&mut self, code: ErrorCode, message: Option<String>) {
+        let error = match code {
+            ErrorCode::FencedInstanceId => {
+                let instance_id = Arc::from(self.session.options().instance_id.as_deref().unwrap_or_default());
+                GroupError::Fenced { instance_id }
+            }
+            ErrorCode::UnsupportedVersion => {
+                // A pattern that was not understood need not be taken back, and could not be.
+                self.has_sent_pattern = false;
+                GroupError::Unsupported { message: message.unwrap_or_else(|| code.to_string()) }
+            }
+            code => GroupError::Rejected { code, message },
+        };
+        self.reset();
+        self.state = MemberState::Failed(error);
+    }
+}
+
+fn parse_assignment(assignment: &WireAssignment) -> Assignment {
+    let topics = assignment.topic_partitions.iter().filter(|topic| !topic.partitions.is_empty());
+    topics
+        .map(|topic| (TopicId(topic.topic_id), topic.partitions.iter().copied().map(PartitionIndex).collect()))
+        .collect()
+}

@@ -1,0 +1,596 @@
+//! The machine alone, then against a model of a leader behind a network that loses, delays and reorders.
+
+use super::*;
+use crate::error::CloseCause;
+use crate::fake::FakePartition;
+use crate::producer::outcome::{classify_code, classify_error};
+use bytes::Bytes;
+use proptest::prelude::*;
+use protocol::error_code::ErrorCode;
+use protocol::ids::{LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, Sequence};
+use std::collections::VecDeque;
+
+const BROKER: BrokerId = BrokerId(1);
+const DELIVERY_TIMEOUT_MS: u64 = 10_000;
+
+fn config() -> AccumulatorConfig {
+    AccumulatorConfig {
+        batch_bytes: 120,
+        request_bytes: 1000,
+        linger_ms: 0,
+        delivery_timeout_ms: DELIVERY_TIMEOUT_MS,
+        retries_max: u32::MAX,
+        in_flight_max: 5,
+        idempotent: true,
+        compression: Compression::None,
+    }
+}
+
+fn partition(index: i32) -> PartitionName {
+    PartitionName::new("orders", PartitionIndex(index))
+}
+
+fn leader(leader_epoch: i32) -> Leader {
+    Leader { broker: BROKER, leader_epoch: LeaderEpoch(leader_epoch) }
+}
+
+fn identity(producer_id: i64) -> ProducerIdAndEpoch {
+    ProducerIdAndEpoch { producer_id: ProducerId(producer_id), producer_epoch: ProducerEpoch(0) }
+}
+
+fn topic_id(bits: u128) -> TopicId {
+    TopicId(uuid::Uuid::from_u128(bits))
+}
+
+fn appended(base_offset: i64) -> AttemptResult {
+    AttemptResult::Appended { base_offset: Some(Offset(base_offset)), log_append_time: None }
+}
+
+fn rejected(code: ErrorCode) -> AttemptResult {
+    classify_code(code, ClientError::Broker { code, message: None })
+}
+
+fn disconnected() -> AttemptResult {
+    classify_error(ClientError::Closed { address: "b1".to_owned(), cause: CloseCause::Peer, sent: true })
+}
+
+/// A producer of records that are numbers, at a moment.
+struct Fixture {
+    batches: RecordAccumulator<u32>,
+    now: MonotonicMillis,
+    leader_epoch: i32,
+    topic_id: TopicId,
+    finished: Vec<CompletedBatch<u32>>,
+}
+
+impl Fixture {
+    fn new(config: AccumulatorConfig) -> Self {
+        let mut batches = RecordAccumulator::new(config);
+        batches.set_producer_id(identity(7));
+        Self { batches, now: MonotonicMillis(1000), leader_epoch: 1, topic_id: topic_id(1), finished: Vec::new() }
+    }
+
+    /// A record so large that each has a batch of its own.
+    fn send(&mut self, record: u32) {
+        self.send_to(0, record);
+    }
+
+    fn send_to(&mut self, index: i32, record: u32) {
+        let value = [record.to_be_bytes().to_vec(), vec![0; 60]].concat();
+        let parts = RecordParts { timestamp: WallMillis(0), key: None, value: Some(&value), headers: &[] };
+        self.batches.append(&partition(index), parts, record, self.now);
+    }
+
+    fn plan(&mut self) -> Vec<ProducerBatch<u32>> {
+        let route = LeaderRoute::Open(leader(self.leader_epoch), self.topic_id);
+        let mut plan = self.batches.plan(self.now, |_| route);
+        self.finished.append(&mut plan.finished);
+        plan.requests.into_iter().flat_map(|request| request.batches).collect()
+    }
+
+    fn respond(&mut self, batch: ProducerBatch<u32>, attempt: AttemptResult) {
+        let mut finished = self.batches.handle_response(BROKER, vec![(batch, attempt)], self.now, |_| 100);
+        self.finished.append(&mut finished);
+    }
+
+    fn advance(&mut self, millis: u64) {
+        self.now = self.now.plus(millis);
+    }
+
+    /// Each finished record with what became of it: its offset, "refused" or "unknown".
+    fn outcomes(&mut self) -> Vec<(u32, String)> {
+        let outcome = |finished: CompletedBatch<u32>| {
+            let outcomes = finished.records.iter().zip(0i64..).map(|(record, delta)| {
+                let outcome = match &finished.result {
+                    Ok((offset, _)) => format!("at {}", offset.map_or(-1, |offset| offset.0 + delta)),
+                    Err(error) if error.is_rejected() => "refused".to_owned(),
+                    Err(_) => "unknown".to_owned(),
+                };
+                (*record, outcome)
+            });
+            outcomes.collect::<Vec<_>>()
+        };
+        self.finished.drain(..).flat_map(outcome).collect()
+    }
+}
+
+/// Records and first sequences of batches.
+fn sequences(batches: &[ProducerBatch<u32>]) -> Vec<(u32, i16, i32)> {
+    let stamped = batches.iter().map(|batch| {
+        let stamp = batch.stamp.expect("an idempotent producer stamps each batch");
+        (batch.records[0], stamp.identity.producer_epoch.0, stamp.base_sequence.0)
+    });
+    stamped.collect()
+}
+
+/// A bench whose leader already remembers the producer: record 0 is at offset 0.
+fn acknowledged_fixture() -> Fixture {
+    let mut fixture = Fixture::new(config());
+    fixture.send(0);
+    let batch = fixture.plan().pop().expect("one batch");
+    fixture.respond(batch, appended(0));
+    assert_eq!(fixture.outcomes(), [(0, "at 0".to_owned())]);
+    fixture
+}
+
+#[test]
+fn batch_lingers_until_full() {
+    let mut fixture = Fixture::new(AccumulatorConfig { linger_ms: 50, batch_bytes: 200, ..config() });
+    fixture.send(1);
+    assert!(fixture.plan().is_empty());
+    fixture.send(2);
+    fixture.send(3);
+    assert_eq!(fixture.plan()[0].records, [1], "the next record did not fit, so the batch is full");
+    fixture.advance(50);
+    assert!(fixture.plan().is_empty(), "until the first is acknowledged there is no second");
+}
+
+#[test]
+fn flush_sends_lingering_batch_immediately() {
+    let mut fixture = Fixture::new(AccumulatorConfig { linger_ms: 50, batch_bytes: 10_000, ..config() });
+    fixture.send(1);
+    let newest = fixture.batches.begin_flush().expect("a batch waits");
+    let batch = fixture.plan().pop().expect("nothing lingers");
+    assert!(!fixture.batches.is_finished(newest));
+    fixture.respond(batch, appended(0));
+    assert!(fixture.batches.is_finished(newest));
+}
+
+#[test]
+fn accumulator_sends_nothing_until_producer_id_is_set() {
+    let mut batches: RecordAccumulator<u32> = RecordAccumulator::new(config());
+    let parts = RecordParts { timestamp: WallMillis(0), key: None, value: Some(b"x"), headers: &[] };
+    batches.append(&partition(0), parts, 1, MonotonicMillis(0));
+    let plan = batches.plan(MonotonicMillis(0), |_| LeaderRoute::Open(leader(1), TopicId::ZERO));
+    assert!(plan.requests.is_empty() && plan.needs_producer_id);
+    batches.set_producer_id(identity(7));
+    let plan = batches.plan(MonotonicMillis(0), |_| LeaderRoute::Open(leader(1), TopicId::ZERO));
+    assert!(plan.requests.len() == 1 && !plan.needs_producer_id);
+}
+
+#[test]
+fn partition_has_at_most_five_batches_in_flight() {
+    let mut fixture = acknowledged_fixture();
+    (1..=8).for_each(|record| fixture.send(record));
+    let sent = fixture.plan();
+    assert_eq!(sequences(&sent), [(1, 0, 1), (2, 0, 2), (3, 0, 3), (4, 0, 4), (5, 0, 5)]);
+    assert!(fixture.plan().is_empty());
+}
+
+#[test]
+fn request_carries_one_batch_per_partition() {
+    let mut fixture = Fixture::new(config());
+    (0..3).for_each(|index| fixture.send_to(index, 10 + index as u32));
+    let plan = fixture.batches.plan(fixture.now, |_| LeaderRoute::Open(leader(1), TopicId::ZERO));
+    assert_eq!(plan.requests.len(), 1);
+    assert_eq!(plan.requests[0].batches.len(), 3);
+}
+
+#[test]
+fn batch_is_retried_with_identical_bytes_after_disconnect() {
+    let mut fixture = acknowledged_fixture();
+    fixture.send(1);
+    let mut first = fixture.plan().pop().expect("one batch");
+    let bytes = first.encode();
+    fixture.respond(first, disconnected());
+    assert!(fixture.plan().is_empty(), "it waits");
+    fixture.advance(100);
+    let mut again = fixture.plan().pop().expect("one batch");
+    assert_eq!(again.encode(), bytes);
+}
+
+#[test]
+fn retry_skips_backoff_when_leader_epoch_increases() {
+    let mut fixture = acknowledged_fixture();
+    fixture.send(1);
+    let batch = fixture.plan().pop().expect("one batch");
+    fixture.respond(batch, rejected(ErrorCode::NotLeaderOrFollower));
+    assert!(fixture.plan().is_empty());
+    fixture.leader_epoch += 1;
+    assert_eq!(fixture.plan().len(), 1);
+}
+
+#[test]
+fn later_batches_wait_while_earlier_batch_is_retried() {
+    let mut fixture = acknowledged_fixture();
+    (1..=3).for_each(|record| fixture.send(record));
+    let mut sent = fixture.plan();
+    let third = sent.pop().expect("three");
+    let second = sent.pop().expect("three");
+    let first = sent.pop().expect("three");
+    fixture.respond(first, rejected(ErrorCode::NotEnoughReplicas));
+    fixture.respond(second, rejected(ErrorCode::OutOfOrderSequenceNumber));
+    fixture.respond(third, rejected(ErrorCode::OutOfOrderSequenceNumber));
+    fixture.advance(100);
+    let again = fixture.plan();
+    assert_eq!(sequences(&again), [(1, 0, 1)]);
+    again.into_iter().for_each(|batch| fixture.respond(batch, appended(1)));
+    assert_eq!(sequences(&fixture.plan()), [(2, 0, 2)]);
+}
+
+#[test]
+fn sequence_is_reused_when_newest_batch_is_rejected() {
+    let mut fixture = acknowledged_fixture();
+    fixture.send(1);
+    let batch = fixture.plan().pop().expect("one batch");
+    fixture.respond(batch, rejected(ErrorCode::MessageTooLarge));
+    fixture.send(2);
+    assert_eq!(sequences(&fixture.plan()), [(2, 0, 1)]);
+    assert_eq!(fixture.outcomes(), [(1, "refused".to_owned())]);
+}
+
+#[test]
+fn later_batches_retry_with_bumped_epoch_when_earlier_batch_is_rejected() {
+    let mut fixture = acknowledged_fixture();
+    (1..=3).for_each(|record| fixture.send(record));
+    let mut sent = fixture.plan();
+    let (third, second, first) = (sent.pop().expect("3"), sent.pop().expect("2"), sent.pop().expect("1"));
+    fixture.respond(first, rejected(ErrorCode::InvalidRecord));
+    fixture.respond(second, rejected(ErrorCode::OutOfOrderSequenceNumber));
+    assert!(fixture.plan().is_empty(), "the third is under way still");
+    fixture.respond(third, rejected(ErrorCode::OutOfOrderSequenceNumber));
+    assert_eq!(sequences(&fixture.plan()), [(2, 1, 0)], "one at a time until the leader remembers the new epoch");
+    assert_eq!(fixture.outcomes(), [(1, "refused".to_owned())]);
+}
+
+#[test]
+fn batch_is_not_retried_in_new_epoch_when_it_may_have_been_appended() {
+    let mut fixture = acknowledged_fixture();
+    (1..=3).for_each(|record| fixture.send(record));
+    let mut sent = fixture.plan();
+    let (third, second, first) = (sent.pop().expect("3"), sent.pop().expect("2"), sent.pop().expect("1"));
+    fixture.respond(first, rejected(ErrorCode::InvalidRecord));
+    fixture.respond(second, disconnected());
+    fixture.respond(third, rejected(ErrorCode::OutOfOrderSequenceNumber));
+    assert_eq!(sequences(&fixture.plan()), [(3, 1, 0)]);
+    assert_eq!(fixture.outcomes(), [(1, "refused".to_owned()), (2, "unknown".to_owned())]);
+}
+
+#[test]
+fn unsent_record_is_rejected_after_delivery_timeout() {
+    let mut fixture = Fixture::new(config());
+    fixture.send(1);
+    fixture.advance(DELIVERY_TIMEOUT_MS);
+    let mut plan = fixture.batches.plan(fixture.now, |_| LeaderRoute::Closed);
+    fixture.finished.append(&mut plan.finished);
+    assert_eq!(fixture.outcomes(), [(1, "refused".to_owned())]);
+    assert!(fixture.batches.is_empty());
+}
+
+#[test]
+fn sent_record_has_unknown_outcome_after_delivery_timeout() {
+    let mut fixture = acknowledged_fixture();
+    fixture.send(1);
+    let batch = fixture.plan().pop().expect("one batch");
+    fixture.advance(DELIVERY_TIMEOUT_MS - 50);
+    fixture.send(2);
+    fixture.respond(batch, disconnected());
+    fixture.advance(60);
+    assert_eq!(sequences(&fixture.plan()), [(2, 1, 0)], "the lost sequence is left behind");
+    assert_eq!(fixture.outcomes(), [(1, "unknown".to_owned())]);
+}
+
+#[test]
+fn accumulator_requests_new_producer_id_when_fenced() {
+    let mut fixture = acknowledged_fixture();
+    fixture.send(1);
+    let batch = fixture.plan().pop().expect("one batch");
+    fixture.respond(batch, rejected(ErrorCode::InvalidProducerEpoch));
+    fixture.advance(100);
+    let plan = fixture.batches.plan(fixture.now, |_| LeaderRoute::Open(leader(1), TopicId::ZERO));
+    assert!(plan.requests.is_empty() && plan.needs_producer_id);
+    fixture.batches.set_producer_id(identity(8));
+    let sent = fixture.plan();
+    assert_eq!(sent[0].stamp.map(|stamp| stamp.identity), Some(identity(8)));
+}
+
+#[test]
+fn batches_start_at_sequence_zero_in_order_when_topic_is_recreated() {
+    let mut fixture = acknowledged_fixture();
+    (1..=2).for_each(|record| fixture.send(record));
+    for batch in fixture.plan() {
+        fixture.respond(batch, rejected(ErrorCode::UnknownTopicId));
+    }
+    fixture.topic_id = topic_id(2);
+    fixture.advance(100);
+    assert!(fixture.plan().is_empty(), "it waits for another producer id");
+    fixture.batches.set_producer_id(identity(8));
+    for (record, sequence) in [(1, 0), (2, 1)] {
+        let mut sent = fixture.plan();
+        assert_eq!(sequences(&sent), [(record, 0, sequence)]);
+        fixture.respond(sent.remove(0), appended(i64::from(sequence)));
+    }
+    assert_eq!(fixture.outcomes(), [(1, "at 0".to_owned()), (2, "at 1".to_owned())]);
+}
+
+#[test]
+fn queue_detects_recreated_topic_after_route_without_topic_id() {
+    let mut fixture = acknowledged_fixture();
+    fixture.topic_id = TopicId::ZERO;
+    fixture.send(1);
+    let batch = fixture.plan().pop().expect("one batch");
+    fixture.respond(batch, appended(1));
+    fixture.topic_id = topic_id(2);
+    fixture.send(2);
+    assert!(fixture.plan().is_empty(), "it waits for another producer id");
+}
+
+#[test]
+fn batch_is_not_sent_under_another_sequence_when_its_topic_id_returns() {
+    let mut fixture = acknowledged_fixture();
+    fixture.send(1);
+    let batch = fixture.plan().pop().expect("one batch");
+    fixture.respond(batch, disconnected());
+    for (id, producer_id) in [(2, 8), (1, 9)] {
+        fixture.topic_id = topic_id(id);
+        assert!(fixture.plan().is_empty());
+        fixture.batches.set_producer_id(identity(producer_id));
+    }
+    fixture.advance(100);
+    assert!(fixture.plan().is_empty());
+    assert_eq!(fixture.outcomes(), [(1, "unknown".to_owned())]);
+}
+
+#[test]
+fn sequence_error_fails_batch_immediately_without_idempotence() {
+    let mut fixture = Fixture::new(AccumulatorConfig { idempotent: false, ..config() });
+    (1..=3).for_each(|record| fixture.send(record));
+    let mut sent = fixture.plan();
+    assert_eq!(sent.len(), 3);
+    let third = sent.pop().expect("three");
+    fixture.respond(third, rejected(ErrorCode::OutOfOrderSequenceNumber));
+    assert_eq!(fixture.outcomes(), [(3, "refused".to_owned())], "it means nothing without sequences");
+}
+
+/// What may happen next to a request under way, or to the producer. Of connections that are open, `usize` picks one.
+#[derive(Clone, Copy, Debug)]
+enum ModelEvent {
+    Send,
+    Plan,
+    /// The oldest request reaches the leader, and its answer stays away.
+    Append(usize),
+    /// The oldest request reaches the leader, if it has not yet, and is answered.
+    Respond(usize),
+    /// The oldest request reaches the leader, if it has not yet, and is answered with an error that may come after the append.
+    FailAfterAppend(usize),
+    /// The oldest request reaches the leader, which refuses it before the log.
+    Reject(usize, ErrorCode),
+    /// A connection breaks: everything on it fails; what was on the wire may still arrive, in order.
+    Disconnect(usize),
+    /// The oldest bytes of broken connections arrive.
+    DeliverLate,
+    /// The oldest bytes of broken connections are lost, and those behind them on their connection.
+    Lose,
+    Advance(u64),
+    /// What was not appended by the old leader will be refused by it; what is sent from now on goes to the new one.
+    NewLeader,
+}
+
+fn events() -> impl Strategy<Value = Vec<ModelEvent>> {
+    let one = prop_oneof![
+        6 => Just(ModelEvent::Send),
+        6 => Just(ModelEvent::Plan),
+        2 => (0usize..3).prop_map(ModelEvent::Append),
+        6 => (0usize..3).prop_map(ModelEvent::Respond),
+        1 => (0usize..3).prop_map(ModelEvent::FailAfterAppend),
+        1 => (0usize..3).prop_map(|at| ModelEvent::Reject(at, ErrorCode::NotEnoughReplicas)),
+        1 => (0usize..3).prop_map(|at| ModelEvent::Reject(at, ErrorCode::MessageTooLarge)),
+        1 => (0usize..3).prop_map(ModelEvent::Disconnect),
+        2 => Just(ModelEvent::DeliverLate),
+        1 => Just(ModelEvent::Lose),
+        3 => (1u64..400).prop_map(ModelEvent::Advance),
+        1 => Just(ModelEvent::Advance(DELIVERY_TIMEOUT_MS)),
+        1 => Just(ModelEvent::NewLeader),
+    ];
+    prop::collection::vec(one, 1..150)
+}
+
+/// A connection: what is under way on it, each with what the leader did with it.
+#[derive(Default)]
+struct ModelConnection {
+    batches: VecDeque<(ProducerBatch<u32>, Option<AttemptResult>)>,
+    leads_to_old_leader: bool,
+}
+
+/// A producer, its connections, and the log behind them.
+struct Model {
+    fixture: Fixture,
+    leader: FakePartition,
+    /// The last one is to the leader.
+    connections: Vec<ModelConnection>,
+    late: VecDeque<Vec<Bytes>>,
+    next: u32,
+    outcomes: BTreeMap<u32, String>,
+}
+
+impl Model {
+    fn new() -> Self {
+        Self {
+            fixture: Fixture::new(config()),
+            leader: FakePartition::new(BROKER),
+            connections: vec![ModelConnection::default()],
+            late: VecDeque::new(),
+            next: 0,
+            outcomes: BTreeMap::new(),
+        }
+    }
+
+    /// The leader takes the oldest request of a connection that it has not taken yet.
+    fn append(&mut self, at: usize) {
+        let at = at % self.connections.len();
+        let connection = &mut self.connections[at];
+        let Some((batch, attempt)) = connection.batches.iter_mut().find(|(_, attempt)| attempt.is_none()) else {
+            return;
+        };
+        *attempt = Some(if connection.leads_to_old_leader {
+            rejected(ErrorCode::NotLeaderOrFollower)
+        } else {
+            self.leader.append(&batch.encode()).map_or_else(rejected, |offset| appended(offset.0))
+        });
+    }
+
+    /// The oldest request of a connection is answered, as `change` makes it of what the leader did.
+    fn respond(&mut self, at: usize, change: impl FnOnce(AttemptResult) -> AttemptResult) {
+        let at = at % self.connections.len();
+        if matches!(self.connections[at].batches.front(), Some((_, None))) {
+            self.append(at);
+        }
+        if let Some((batch, attempt)) = self.connections[at].batches.pop_front() {
+            self.fixture.respond(batch, change(attempt.expect("the leader took it")));
+        }
+    }
+
+    fn apply(&mut self, event: ModelEvent) {
+        match event {
+            ModelEvent::Send => {
+                self.fixture.send(self.next);
+                self.next += 1;
+            }
+            ModelEvent::Plan => {
+                let sent = self.fixture.plan().into_iter().map(|batch| (batch, None));
+                self.connections.last_mut().expect("one leads to the leader").batches.extend(sent);
+            }
+            ModelEvent::Append(at) => self.append(at),
+            ModelEvent::Respond(at) => self.respond(at, |attempt| attempt),
+            ModelEvent::FailAfterAppend(at) => self.respond(at, |attempt| match attempt {
+                AttemptResult::Appended { .. } => rejected(ErrorCode::NotEnoughReplicasAfterAppend),
+                failed @ AttemptResult::Failed(_) => failed,
+            }),
+            ModelEvent::Reject(at, code) => {
+                let at = at % self.connections.len();
+                if matches!(self.connections[at].batches.front(), Some((_, None))) {
+                    let (batch, _) = self.connections[at].batches.pop_front().expect("it was just there");
+                    self.fixture.respond(batch, rejected(code));
+                }
+            }
+            ModelEvent::Disconnect(at) => {
+                let at = at % self.connections.len();
+                let broken = std::mem::take(&mut self.connections[at].batches);
+                let mut late = Vec::new();
+                for (mut batch, attempt) in broken {
+                    if attempt.is_none() {
+                        late.push(batch.encode());
+                    }
+                    self.fixture.respond(batch, disconnected());
+                }
+                self.late.push_back(late);
+                if at + 1 < self.connections.len() {
+                    self.connections.remove(at);
+                }
+            }
+            ModelEvent::DeliverLate => {
+                if let Some(mut connection) = self.late.pop_front().filter(|connection| !connection.is_empty()) {
+                    // Nobody hears the answer.
+                    let _ = self.leader.append(&connection.remove(0));
+                    self.late.push_back(connection);
+                }
+            }
+            ModelEvent::Lose => drop(self.late.pop_front()),
+            ModelEvent::Advance(millis) => self.fixture.advance(millis),
+            ModelEvent::NewLeader => {
+                self.fixture.leader_epoch += 1;
+                self.connections.last_mut().expect("one leads to the leader").leads_to_old_leader = true;
+                self.connections.push(ModelConnection::default());
+            }
+        }
+        let outcomes = self.fixture.outcomes();
+        for (record, outcome) in outcomes {
+            assert!(self.outcomes.insert(record, outcome).is_none(), "record {record} has one fate");
+        }
+    }
+
+    /// What a checker of histories would say.
+    fn check(&self) {
+        let number = |value: Bytes| u32::from_be_bytes(*value.first_chunk().expect("a number"));
+        let log: Vec<u32> = self.leader.values().into_iter().map(number).collect();
+        assert!(log.is_sorted_by(|one, next| one < next), "in order and once each: {log:?}");
+        for record in 0..self.next {
+            let at = log.iter().position(|known| *known == record);
+            match self.outcomes.get(&record).map(String::as_str) {
+                Some("refused") => assert_eq!(at, None, "record {record} was refused"),
+                Some("unknown") | None => {}
+                Some(offset) => assert_eq!(at.map(|at| format!("at {at}")).as_deref(), Some(offset), "record {record}"),
+            }
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 2000, ..ProptestConfig::default() })]
+
+    #[test]
+    fn idempotent_producer_appends_once_in_order_and_reports_correct_outcomes(events in events()) {
+        let mut model = Model::new();
+        for event in events {
+            model.apply(event);
+            model.check();
+        }
+        // The network heals: everything has a fate soon.
+        for _ in 0..400 {
+            model.apply(ModelEvent::Plan);
+            (0..model.connections.len()).for_each(|at| model.apply(ModelEvent::Respond(at)));
+            model.apply(ModelEvent::Advance(100));
+        }
+        while !model.late.is_empty() {
+            model.apply(ModelEvent::DeliverLate);
+        }
+        model.check();
+        prop_assert_eq!(model.outcomes.len(), model.next as usize, "each record has a fate");
+        prop_assert!(model.fixture.batches.is_empty());
+    }
+}
+
+/// Appended, but told otherwise, again and again: what comes behind must not push it out of the leader's memory.
+#[test]
+fn batch_stays_in_leader_deduplication_window_until_acknowledged() {
+    let mut model = Model::new();
+    model.apply(ModelEvent::Send);
+    model.apply(ModelEvent::Plan);
+    model.apply(ModelEvent::Respond(0));
+    (0..30).for_each(|_| model.apply(ModelEvent::Send));
+    for _ in 0..4 {
+        model.apply(ModelEvent::Plan);
+        model.apply(ModelEvent::FailAfterAppend(0));
+        (0..4).for_each(|_| model.apply(ModelEvent::Respond(0)));
+        model.apply(ModelEvent::Advance(100));
+    }
+    for _ in 0..60 {
+        model.apply(ModelEvent::Plan);
+        model.apply(ModelEvent::Respond(0));
+    }
+    model.check();
+    assert!(model.outcomes.values().all(|outcome| outcome.starts_with("at ")), "{:?}", model.outcomes);
+}
+
+#[test]
+fn model_leader_returns_original_offset_for_duplicate_batch() {
+    let mut fixture = acknowledged_fixture();
+    let mut model = FakePartition::new(BROKER);
+    fixture.send(1);
+    let mut batch = fixture.plan().pop().expect("one batch");
+    batch.stamp.as_mut().expect("stamped").base_sequence = Sequence(0);
+    let bytes = batch.encode();
+    assert_eq!(model.append(&bytes), Ok(Offset(0)));
+    assert_eq!(model.append(&bytes), Ok(Offset(0)), "a duplicate has the offset of the first");
+    assert_eq!(model.end(), Offset(1));
+}

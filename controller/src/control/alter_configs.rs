@@ -1,0 +1,417 @@
+//! Pure. Settings of topics, brokers, groups and client metrics subscriptions are changed: one by one, or all at once.
+//!
+//! As `ConfigurationControlManager`, `ControllerConfigurationValidator` and, for what Kafka leaves to the broker that was
+//! asked, `ConfigAdminManager`. Each resource of a request succeeds or fails alone, and as a whole.
+
+use super::configs::ApiError;
+use super::draft::MetadataDraft;
+use super::partitions;
+use metadata::config::effective::{ConfigLayers, broker_value};
+use metadata::config::keys::{self, ConfigScope, ConfigType};
+use metadata::config::values::parse_list;
+use metadata::config::{client_metrics, dynamic, group, limits, topic};
+use metadata::image::Image;
+use metadata::record::{ConfigResource, Record};
+use protocol::error_code::ErrorCode;
+use protocol::error_message;
+use protocol::ids::BrokerId;
+use protocol::messages::{
+    AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    StrBytes, alter_configs_request, alter_configs_response, incremental_alter_configs_request,
+    incremental_alter_configs_response,
+};
+use protocol::topic_name;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Kinds of resources on the wire (`ConfigResource.Type`).
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+const CLIENT_METRICS: i8 = 16;
+const GROUP: i8 = 32;
+/// The longest value that a setting may have, in bytes (`ConfigurationControlManager`).
+const VALUE_BYTES_MAX: usize = i16::MAX as usize;
+/// The most bytes of config records that one slice of a request may write. They all go into one Raft entry.
+const SLICE_RECORD_BYTES_MAX: usize = 8 << 20;
+/// What a record counts besides its strings, so that [`SLICE_RECORD_BYTES_MAX`] also bounds the number of records.
+const RECORD_OVERHEAD_BYTES: usize = 16;
+/// The setting that says which replicas are eligible.
+const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+
+/// What is to become of one setting (`AlterConfigOp.OpType`).
+enum ConfigOp<'a> {
+    Set(&'a str),
+    Delete,
+    Append(&'a str),
+    Subtract(&'a str),
+}
+
+/// One resource of a request, whichever API it came by.
+struct ResourceChanges<'a> {
+    resource_type: i8,
+    name: &'a str,
+    changes: Vec<(&'a str, Result<ConfigOp<'a>, InvalidOp>)>,
+    /// Whether what is not named is taken back.
+    replaces: bool,
+}
+
+/// Why a change is none.
+#[derive(Clone, Copy)]
+enum InvalidOp {
+    /// It has no value.
+    NullValue,
+    /// There is no such operation.
+    UnknownOperation(i8),
+}
+
+/// Replaces all settings of resources by those that are given (`legacyAlterConfigs`).
+///
+/// A resource's refusal is one of INVALID_REQUEST (42), INVALID_TOPIC_EXCEPTION (17), INVALID_CONFIG (40),
+/// UNKNOWN_TOPIC_OR_PARTITION (3), BROKER_ID_NOT_REGISTERED (102), UNSUPPORTED_VERSION (35), or POLICY_VIOLATION (44)
+/// if its records would take the request's slice beyond [`SLICE_RECORD_BYTES_MAX`].
+pub(super) fn legacy_alter(draft: &mut MetadataDraft<'_>, request: &AlterConfigsRequest) -> AlterConfigsResponse {
+    let requested: Vec<ResourceChanges<'_>> = request.resources.iter().map(parse_legacy).collect();
+    let response = |requested: &ResourceChanges<'_>, code: ErrorCode, message: Option<StrBytes>| {
+        alter_configs_response::AlterConfigsResourceResponse::default()
+            .with_resource_type(requested.resource_type)
+            .with_resource_name(StrBytes::from_string(requested.name.to_owned()))
+            .with_error_code(code.code())
+            .with_error_message(message)
+    };
+    let responses = alter_all(draft, &requested, response);
+    draft.discard_if(request.validate_only);
+    AlterConfigsResponse::default().with_responses(responses)
+}
+
+/// Changes single settings of resources (`incrementalAlterConfigs`, KIP-339); refusals as [`replace`]'s.
+pub(super) fn incremental_alter(
+    draft: &mut MetadataDraft<'_>,
+    request: &IncrementalAlterConfigsRequest,
+) -> IncrementalAlterConfigsResponse {
+    let requested: Vec<ResourceChanges<'_>> = request.resources.iter().map(parse_incremental).collect();
+    let response = |requested: &ResourceChanges<'_>, code: ErrorCode, message: Option<StrBytes>| {
+        incremental_alter_configs_response::AlterConfigsResourceResponse::default()
+            .with_resource_type(requested.resource_type)
+            .with_resource_name(StrBytes::from_string(requested.name.to_owned()))
+            .with_error_code(code.code())
+            .with_error_message(message)
+    };
+    let responses = alter_all(draft, &requested, response);
+    draft.discard_if(request.validate_only);
+    IncrementalAlterConfigsResponse::default().with_responses(responses)
+}
+
+fn parse_legacy(resource: &alter_configs_request::AlterConfigsResource) -> ResourceChanges<'_> {
+    let changes = resource.configs.iter().map(|config| {
+        let op = config.value.as_ref().map(|value| ConfigOp::Set(value.as_str()));
+        (config.name.as_str(), op.ok_or(InvalidOp::NullValue))
+    });
+    let name = resource.resource_name.as_str();
+    ResourceChanges { resource_type: resource.resource_type, name, changes: changes.collect(), replaces: true }
+}
+
+fn parse_incremental(resource: &incremental_alter_configs_request::AlterConfigsResource) -> ResourceChanges<'_> {
+    let changes = resource.configs.iter().map(|config| {
+        let op = match (config.config_operation, config.value.as_ref().map(|value| value.as_str())) {
+            (1, _) => Ok(ConfigOp::Delete),
+            (_, None) => Err(InvalidOp::NullValue),
+            (0, Some(value)) => Ok(ConfigOp::Set(value)),
+            (2, Some(value)) => Ok(ConfigOp::Append(value)),
+            (3, Some(value)) => Ok(ConfigOp::Subtract(value)),
+            (other, Some(_)) => Err(InvalidOp::UnknownOperation(other)),
+        };
+        (config.name.as_str(), op)
+    });
+    let name = resource.resource_name.as_str();
+    ResourceChanges { resource_type: resource.resource_type, name, changes: changes.collect(), replaces: false }
+}
+
+/// Alters each resource and shapes its outcome. One that is named twice is refused both times.
+fn alter_all<T>(
+    draft: &mut MetadataDraft<'_>,
+    requested: &[ResourceChanges<'_>],
+    response: impl Fn(&ResourceChanges<'_>, ErrorCode, Option<StrBytes>) -> T,
+) -> Vec<T> {
+    let mut occurrences: BTreeMap<_, usize> = BTreeMap::new();
+    for requested in requested {
+        *occurrences.entry(resource_key(requested)).or_default() += 1;
+    }
+    let mut remaining_bytes = SLICE_RECORD_BYTES_MAX;
+    let mut alter = |requested: &ResourceChanges<'_>, is_duplicate: bool| {
+        if is_duplicate {
+            return Err((ErrorCode::InvalidRequest, "Each resource must appear at most once.".to_owned()));
+        }
+        alter_one(draft, requested, &mut remaining_bytes)
+    };
+    requested
+        .iter()
+        .map(|requested| match alter(requested, occurrences[&resource_key(requested)] > 1) {
+            Ok(()) => response(requested, ErrorCode::None, None),
+            Err((code, message)) => response(requested, code, Some(error_message::truncated(&message))),
+        })
+        .collect()
+}
+
+/// What makes two resources the same one: `1` and `01` name one broker.
+fn resource_key<'a>(requested: &ResourceChanges<'a>) -> (i8, Result<i32, &'a str>) {
+    let broker_id = requested.name.parse::<i32>().ok().filter(|_| requested.resource_type == BROKER);
+    (requested.resource_type, broker_id.ok_or(requested.name))
+}
+
+fn alter_one(
+    draft: &mut MetadataDraft<'_>,
+    requested: &ResourceChanges<'_>,
+    remaining_bytes: &mut usize,
+) -> Result<(), ApiError> {
+    let changes = validate_ops(requested)?;
+    let resource = read_resource(requested)?;
+    check_metadata_version(draft.image(), &resource)?;
+    let before: BTreeMap<String, String> = draft
+        .image()
+        .configs
+        .for_resource(&resource)
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect();
+    let mut after = if requested.replaces { BTreeMap::new() } else { before.clone() };
+    for (name, op) in changes {
+        match apply_op(&resource, name, op, after.get(name).map(String::as_str))? {
+            Some(value) => after.insert(name.to_owned(), value),
+            None => after.remove(name),
+        };
+    }
+    match &resource {
+        ConfigResource::Topic(_) => {
+            topic::validate(&after)
+                .and_then(|()| limits::check_topic_change(draft.properties(), &before, &after))
+                .map_err(|error| (ErrorCode::InvalidConfig, error.to_string()))?;
+        }
+        // A broker's refusal is an INVALID_REQUEST in Kafka, too (KAFKA-13609).
+        ConfigResource::Broker(_) => {
+            dynamic::validate(&after)
+                .and_then(|()| limits::check_broker_change(draft.properties(), &before, &after))
+                .map_err(|error| (ErrorCode::InvalidRequest, error.to_string()))?;
+        }
+        ConfigResource::Group(_) => {
+            group::validate(&after, draft.properties())
+                .map_err(|error| (ErrorCode::InvalidConfig, error.to_string()))?;
+        }
+        ConfigResource::ClientMetrics(_) => {
+            client_metrics::validate(&after).map_err(|error| (error.error_code(), error.to_string()))?;
+        }
+    }
+    check_min_insync_replicas(&resource, requested, &before, &after)?;
+    check_exists(draft.image(), &resource)?;
+    let Some(rest) = remaining_bytes.checked_sub(record_bytes(requested.name, &before, &after)) else {
+        let why = "Excessively large config changes per request: alter fewer resources at once.";
+        return Err((ErrorCode::PolicyViolation, why.to_owned()));
+    };
+    *remaining_bytes = rest;
+    record(draft, &resource, &before, &after);
+    Ok(())
+}
+
+/// The approximate size of the config records that [`record`] writes. Each of them repeats the resource's name.
+fn record_bytes(resource_name: &str, before: &BTreeMap<String, String>, after: &BTreeMap<String, String>) -> usize {
+    let set = after.iter().filter(|(name, value)| before.get(*name) != Some(*value));
+    let deleted = before.keys().filter(|name| !after.contains_key(*name));
+    let sizes = set.map(|(name, value)| name.len() + value.len()).chain(deleted.map(String::len));
+    sizes.map(|bytes| RECORD_OVERHEAD_BYTES + resource_name.len() + bytes).sum()
+}
+
+/// The changes of a resource, each key once and each with what it needs (`ConfigAdminManager.preprocess`).
+fn validate_ops<'a>(requested: &'a ResourceChanges<'a>) -> Result<Vec<(&'a str, &'a ConfigOp<'a>)>, ApiError> {
+    let invalid = |message: String| Err((ErrorCode::InvalidRequest, message));
+    let names: BTreeSet<&str> = requested.changes.iter().map(|(name, _)| *name).collect();
+    if names.len() < requested.changes.len() {
+        return invalid("Error due to duplicate config keys".to_owned());
+    }
+    let without_value = |(name, op): &(&'a str, Result<ConfigOp<'a>, InvalidOp>)| {
+        matches!(op, Err(InvalidOp::NullValue)).then_some(*name)
+    };
+    let nulls: Vec<&str> = requested.changes.iter().filter_map(without_value).collect();
+    if !nulls.is_empty() {
+        return invalid(format!("Null value not supported for : {}", nulls.join(", ")));
+    }
+    let mut valid = Vec::with_capacity(requested.changes.len());
+    for (name, op) in &requested.changes {
+        match op {
+            Ok(op) => valid.push((*name, op)),
+            Err(InvalidOp::UnknownOperation(other)) => return invalid(format!("Unknown operations type {other}")),
+            Err(InvalidOp::NullValue) => unreachable!("{name} was refused above"),
+        }
+    }
+    Ok(valid)
+}
+
+fn read_resource(requested: &ResourceChanges<'_>) -> Result<ConfigResource, ApiError> {
+    let invalid = |message: &str| Err((ErrorCode::InvalidRequest, message.to_owned()));
+    match (requested.resource_type, requested.name) {
+        (TOPIC, "") => invalid("Default topic resources are not allowed."),
+        (TOPIC, name) => match topic_name::validate(name) {
+            Ok(()) => Ok(ConfigResource::Topic(name.to_owned())),
+            Err(why) => Err((ErrorCode::InvalidTopicException, format!("Topic name is invalid: {why}"))),
+        },
+        (BROKER, "") => Ok(ConfigResource::Broker(None)),
+        (BROKER, name) => match name.parse::<i32>() {
+            Ok(id) if id < 0 => invalid("Invalid negative broker ID."),
+            Ok(id) => Ok(ConfigResource::Broker(Some(BrokerId(id)))),
+            Err(_) => invalid("Unable to parse broker name as a base 10 number."),
+        },
+        (CLIENT_METRICS, "") => invalid("Subscription name can't be empty"),
+        (CLIENT_METRICS, name) => Ok(ConfigResource::ClientMetrics(name.to_owned())),
+        (GROUP, "") => invalid("Default group resources are not allowed."),
+        (GROUP, name) => Ok(ConfigResource::Group(name.to_owned())),
+        (other, _) => invalid(&format!("Unknown resource type {other}")),
+    }
+}
+
+/// Rejects a resource whose records a node of the finalized `metadata.version` cannot read.
+fn check_metadata_version(image: &Image, resource: &ConfigResource) -> Result<(), ApiError> {
+    let (needed, finalized) = (resource.metadata_version(), image.features.metadata_version());
+    if needed <= finalized {
+        return Ok(());
+    }
+    let why = format!(
+        "Configs of this resource type need metadata.version {needed}, and the cluster is at {finalized}: run \
+         `gregor cluster upgrade`."
+    );
+    Err((ErrorCode::UnsupportedVersion, why))
+}
+
+/// The value that a setting is to have, or none. What is appended is not there twice, and what is subtracted need not be
+/// there; both begin at the key's default where there is no value.
+fn apply_op(
+    resource: &ConfigResource,
+    name: &str,
+    op: &ConfigOp<'_>,
+    current: Option<&str>,
+) -> Result<Option<String>, ApiError> {
+    let (operation, given) = match op {
+        ConfigOp::Delete => return Ok(None),
+        ConfigOp::Set(value) => return check_value_size((*value).to_owned()).map(Some),
+        ConfigOp::Append(given) => ("APPEND", given),
+        ConfigOp::Subtract(given) => ("SUBTRACT", given),
+    };
+    let scope = match resource {
+        ConfigResource::Topic(_) => ConfigScope::Topic,
+        ConfigResource::Broker(_) => ConfigScope::Broker,
+        ConfigResource::Group(_) => ConfigScope::Group,
+        ConfigResource::ClientMetrics(_) => ConfigScope::ClientMetrics,
+    };
+    let Some(key) = keys::find(scope, name).filter(|key| key.kind == ConfigType::List) else {
+        let why = format!("Can't {operation} to key {name} because its type is not LIST.");
+        return Err((ErrorCode::InvalidConfig, why));
+    };
+    let mut parts: Vec<&str> = parse_list(current.or(key.default).unwrap_or_default()).collect();
+    if matches!(op, ConfigOp::Append(_)) {
+        let mut present: BTreeSet<&str> = parts.iter().copied().collect();
+        parts.extend(parse_list(given).filter(|part| present.insert(part)));
+    } else {
+        // Each given item removes one occurrence, as Java's `List.remove` does.
+        let mut to_remove = BTreeMap::<&str, usize>::new();
+        parse_list(given).for_each(|part| *to_remove.entry(part).or_default() += 1);
+        parts.retain(|part| match to_remove.get_mut(part) {
+            Some(count @ 1..) => {
+                *count -= 1;
+                false
+            }
+            _ => true,
+        });
+    }
+    check_value_size(parts.join(",")).map(Some)
+}
+
+fn check_value_size(value: String) -> Result<String, ApiError> {
+    if value.len() <= VALUE_BYTES_MAX {
+        return Ok(value);
+    }
+    let why = format!(
+        "The configuration value cannot be added because it exceeds the maximum value size of {VALUE_BYTES_MAX} bytes."
+    );
+    Err((ErrorCode::InvalidConfig, why))
+}
+
+/// Gives all nodes one `min.insync.replicas`, this controller's, unless there is one: a leader that waits for fewer than the
+/// controllers think would acknowledge what nobody else has, and then be replaced
+/// (`ConfigurationControlManager.maybeGenerateElrSafetyRecords`).
+pub(super) fn set_cluster_min_isr(draft: &mut MetadataDraft<'_>) {
+    if runtime::mutant!("S39") {
+        runtime::mutant_diverged!("S39");
+        return;
+    }
+    let name = MIN_INSYNC_REPLICAS.to_owned();
+    let (image, all) = (draft.image(), ConfigResource::Broker(None));
+    let mut records = Vec::new();
+    if image.configs.get(&all, MIN_INSYNC_REPLICAS).is_none() {
+        let own = broker_value(&ConfigLayers::for_broker(image, draft.properties(), None), MIN_INSYNC_REPLICAS);
+        let value = own.map(|own| own.value);
+        records.push(Record::Config { resource: all, name: name.clone(), value });
+    }
+    for (resource, configs) in image.configs.iter() {
+        if matches!(resource, ConfigResource::Broker(Some(_))) && configs.contains_key(MIN_INSYNC_REPLICAS) {
+            records.push(Record::Config { resource: resource.clone(), name: name.clone(), value: None });
+        }
+    }
+    partitions::update_elrs_before(draft, &ConfigResource::Broker(None), &records);
+    records.into_iter().for_each(|record| draft.push(record));
+}
+
+/// Who is eligible to lead follows from one `min.insync.replicas` a topic, which every node must know: no single broker
+/// has one of its own, and the one of all brokers stays once it is given (KIP-966).
+fn check_min_insync_replicas(
+    resource: &ConfigResource,
+    requested: &ResourceChanges<'_>,
+    before: &BTreeMap<String, String>,
+    after: &BTreeMap<String, String>,
+) -> Result<(), ApiError> {
+    let named = requested.changes.iter().any(|(name, _)| *name == MIN_INSYNC_REPLICAS);
+    let removed = before.contains_key(MIN_INSYNC_REPLICAS) && !after.contains_key(MIN_INSYNC_REPLICAS);
+    let reject = |why: &str| Err((ErrorCode::InvalidConfig, format!("{why} while ELR is enabled.")));
+    match resource {
+        ConfigResource::Broker(Some(_)) if named => reject("Broker-level min.insync.replicas cannot be altered"),
+        ConfigResource::Broker(None) if removed => reject("Cluster-level min.insync.replicas cannot be removed"),
+        ConfigResource::Broker(_)
+        | ConfigResource::Topic(_)
+        | ConfigResource::Group(_)
+        | ConfigResource::ClientMetrics(_) => Ok(()),
+    }
+}
+
+fn check_exists(image: &Image, resource: &ConfigResource) -> Result<(), ApiError> {
+    match resource {
+        ConfigResource::Topic(name) if image.topic_by_name(name).is_none() => {
+            Err((ErrorCode::UnknownTopicOrPartition, format!("The topic '{name}' does not exist.")))
+        }
+        ConfigResource::Broker(Some(id)) if image.broker(*id).is_none() => {
+            Err((ErrorCode::BrokerIdNotRegistered, format!("No broker with id {id} found.")))
+        }
+        ConfigResource::Topic(_)
+        | ConfigResource::Broker(_)
+        | ConfigResource::Group(_)
+        | ConfigResource::ClientMetrics(_) => Ok(()),
+    }
+}
+
+/// Records what differs, and what follows from it: who is no longer eligible is forgotten *before* fewer replicas are
+/// enough.
+fn record(
+    draft: &mut MetadataDraft<'_>,
+    resource: &ConfigResource,
+    before: &BTreeMap<String, String>,
+    after: &BTreeMap<String, String>,
+) {
+    let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
+    let differing = names.into_iter().filter(|name| before.get(*name) != after.get(*name));
+    let records: Vec<Record> = differing
+        .map(|name| Record::Config { resource: resource.clone(), name: name.clone(), value: after.get(name).cloned() })
+        .collect();
+    let changes = |key: &str| records.iter().any(|record| matches!(record, Record::Config { name, .. } if name == key));
+    if changes(MIN_INSYNC_REPLICAS) {
+        partitions::update_elrs_before(draft, resource, &records);
+    }
+    for record in records {
+        draft.push(record);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,176 @@
+//! What a controller does for its Raft in the background: it joins the quorum, writes snapshots by size, and stops when it must.
+
+use super::{
+    Raft,
+    admission::{self, AdmissionDecision, Participation, RaftProgress},
+    types::Vote,
+    voter::VoterStage,
+};
+use crate::event::ControllerEvent;
+use openraft::{
+    errors::{InitializeError, RaftError},
+    raft::VoteRequest,
+};
+use protocol::ids::BrokerId;
+use runtime::{observe::emit, time};
+use std::{collections::BTreeMap, error::Error, time::Duration};
+
+/// How often a controller that does not vote yet asks the others, or looks at its log.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How often it logs which voters it waits for.
+const WARNING_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long a new cluster waits for a voter that does not respond. It may be starting too, with the metadata of an old one.
+const LATE_VOTER_WAIT: Duration = Duration::from_secs(1);
+
+type BackgroundError = Box<dyn Error + Send + Sync>;
+
+impl Raft {
+    /// Runs until Raft is stopped, or until this controller fails: then it stops Raft, and [`Self::failure`] says why.
+    pub async fn run_background_tasks(&self) {
+        let mut failure = self.voter.failure.subscribe();
+        let stop = self.voter.stop.listener();
+        let work = futures_util::future::try_join3(self.join(), self.snapshot_by_size(), self.compare_histories());
+        runtime::select! {
+            _ = failure.wait_for(Option::is_some) => {}
+            () = stop.requested() => return,
+            Err(error) = work => {
+                let reason = self.failure().unwrap_or_else(|| error.to_string());
+                self.voter.failure.send_replace(Some(reason));
+            }
+        }
+        self.stop().await;
+    }
+
+    /// Stops Raft for good, for this reason.
+    pub async fn fail(&self, reason: String) {
+        self.voter.failure.send_replace(Some(reason));
+        self.stop().await;
+    }
+
+    async fn join(&self) -> Result<(), BackgroundError> {
+        if !self.voter.is_voting() {
+            if let Some(floor) = self.discover().await? {
+                self.catch_up(floor).await?;
+            }
+            self.voter.participation.send_replace(Participation::Voting);
+            self.raft.runtime_config().elect(true);
+        }
+        emit(|| ControllerEvent::Voting);
+        self.initialize().await
+    }
+
+    /// Exchanges statuses at the start and in each new term: that is where histories diverge, also under an open connection.
+    async fn compare_histories(&self) -> Result<(), BackgroundError> {
+        let mut end = self.applied().watch_end();
+        let term_id = || self.applied().image().history().position().term_id;
+        loop {
+            let compared = term_id();
+            self.peers.statuses().await;
+            while term_id() == compared {
+                end.changed().await.map_err(|_| "the state machine has stopped")?;
+            }
+        }
+    }
+
+    /// Asks the other voters until it is known what this controller must catch up with; `None` in a new cluster.
+    async fn discover(&self) -> Result<Option<RaftProgress>, BackgroundError> {
+        let (mut others, mut warned_at) = (BTreeMap::new(), time::now());
+        let (mut majority_since, mut is_stored) = (None, false);
+        loop {
+            others.append(&mut self.peers.statuses().await);
+            let own = self.voter.status();
+            // It was counted as a voter, and has lost its log: no voter may be removed until it has caught up.
+            if !is_stored
+                && !own.has_history
+                && others.values().any(|other| other.voters == own.voters && other.has_history)
+            {
+                self.voter.store(VoterStage::CatchingUp).await?;
+                is_stored = true;
+            }
+            match admission::admit(&own, &others) {
+                AdmissionDecision::Bootstrap => {
+                    let all_responded = others.len() + 1 == self.quorum.voters.len();
+                    if all_responded || majority_since.get_or_insert_with(time::now).elapsed() >= LATE_VOTER_WAIT {
+                        return Ok(None);
+                    }
+                }
+                AdmissionDecision::CatchUp(floor) => return Ok(Some(floor)),
+                AdmissionDecision::WaitFor(missing) if warned_at.elapsed() >= WARNING_INTERVAL => {
+                    warned_at = time::now();
+                    tracing::warn!(
+                        "this controller does not vote yet, because its metadata log is empty or its voters changed: start \
+                         controllers {missing} with the same controller.quorum.voters, with an empty directory if theirs is lost"
+                    );
+                }
+                AdmissionDecision::WaitFor(_) => {}
+            }
+            time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn catch_up(&self, floor: RaftProgress) -> Result<(), BackgroundError> {
+        runtime::reachable!("controller: a voter catches up before it votes");
+        // First the file: a log with a vote is not empty any more.
+        self.voter.store(VoterStage::CatchingUp).await?;
+        // It may have voted in that term before. A vote for no node rejects every candidate of the term, and all older leaders.
+        while self.log.progress().term < floor.term {
+            let abstention = VoteRequest::new(Vote::new(floor.term, BrokerId::NONE), self.log.progress().last);
+            if !self.raft.vote(abstention).await?.vote_granted {
+                time::sleep(POLL_INTERVAL).await;
+            }
+        }
+        let mut last = floor.last;
+        while self.log.progress().last < last {
+            self.voter.participation.send_replace(Participation::CatchingUp(last));
+            let reached = async move {
+                while self.log.progress().last < last {
+                    time::sleep(POLL_INTERVAL).await;
+                }
+            };
+            // The voter that had the entry may have lost it since.
+            let rediscovered = async {
+                time::sleep(WARNING_INTERVAL).await;
+                tracing::warn!("this controller does not vote yet: it has not caught up with the quorum");
+                self.discover().await
+            };
+            runtime::select! {
+                () = reached => {}
+                floor = rediscovered => last = last.min(floor?.and_then(|floor| floor.last)),
+            }
+        }
+        self.voter.store(VoterStage::Voting).await?;
+        tracing::info!("controller caught up with the quorum, and votes");
+        Ok(())
+    }
+
+    /// Makes the configured voters the first entry of an empty log. Every controller may do so: the entry is the same.
+    /// But they would all ask for votes at once, so each waits a little longer than the one before it.
+    async fn initialize(&self) -> Result<(), BackgroundError> {
+        let rank = self.quorum.voters.range(..self.quorum.node_id).count();
+        time::sleep(self.options.election_timeout_max * 2 * u32::try_from(rank).unwrap_or(u32::MAX)).await;
+        if self.raft.is_initialized().await? {
+            return Ok(());
+        }
+        match self.raft.initialize(self.quorum.voter_set().0).await {
+            // Another controller was faster.
+            Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// openraft counts entries, and the log is held in memory: a few large entries need a snapshot too.
+    async fn snapshot_by_size(&self) -> Result<(), BackgroundError> {
+        loop {
+            self.machine.wait_for_bytes_since_snapshot(self.options.snapshot_bytes).await;
+            let applied = self.machine.last_applied();
+            // A trigger is ignored while an earlier snapshot is being written.
+            while self.raft.metrics().borrow().snapshot < applied {
+                self.raft.trigger().snapshot().await?;
+                time::sleep(POLL_INTERVAL).await;
+            }
+            self.raft.trigger().purge_log(applied.map_or(0, |applied| applied.index)).await?;
+            time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Pure. Partitions spread as evenly as can be over members that ask for different topics:
+//! `UniformHeterogeneousAssignmentBuilder`.
+//!
+//! What can stay stays; what is free goes to whoever has least; then partitions move, one topic at a time, from who has most to
+//! who has least, until no single move makes anything more even.
+
+use super::{GroupSpec, by_topic};
+use crate::ids::MemberId;
+use crate::record::TopicPartitions;
+use protocol::ids::{PartitionIndex, TopicId};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How often all topics are gone through to make things more even (`MAX_ITERATION_COUNT`): one round is nearly always enough,
+/// and a bound is better than a coordinator that does nothing else.
+const ROUNDS_MAX: usize = 16;
+
+/// A member, by its place among the members.
+type MemberIndex = usize;
+
+/// An assignment in the making.
+struct AssignmentBuilder {
+    /// How many partitions each member has.
+    loads: Vec<usize>,
+    /// Whose each partition is.
+    owners: BTreeMap<TopicId, BTreeMap<PartitionIndex, MemberIndex>>,
+}
+
+impl AssignmentBuilder {
+    /// What can stay where it is.
+    fn retained(group: &GroupSpec) -> Self {
+        let retained = group.retained();
+        let mut builder = Self { loads: vec![0; retained.len()], owners: BTreeMap::new() };
+        for (member, partitions) in retained.into_iter().enumerate() {
+            for (topic, partition) in partitions {
+                builder.assign(topic, partition, member);
+            }
+        }
+        builder
+    }
+
+    fn assign(&mut self, topic: TopicId, partition: PartitionIndex, member: MemberIndex) {
+        self.loads[member] += 1;
+        if let Some(before) = self.owners.entry(topic).or_default().insert(partition, member) {
+            self.loads[before] -= 1;
+        }
+    }
+
+    /// The members, ordered by how much they have.
+    fn ranked(&self, members: impl IntoIterator<Item = MemberIndex>) -> BTreeSet<(usize, MemberIndex)> {
+        members.into_iter().map(|member| (self.loads[member], member)).collect()
+    }
+
+    /// Gives the topic's partitions that nobody has to whoever has least.
+    fn assign_remaining(&mut self, group: &GroupSpec, topic: TopicId, subscribers: &[MemberIndex]) {
+        let mut ranked = self.ranked(subscribers.iter().copied());
+        for partition in group.partitions(topic) {
+            if self.owners.get(&topic).is_some_and(|owners| owners.contains_key(&partition)) {
+                continue;
+            }
+            let (_, least) = ranked.pop_first().expect("a topic without subscribers is not assigned");
+            self.assign(topic, partition, least);
+            ranked.insert((self.loads[least], least));
+        }
+    }
+
+    /// Moves partitions of the topic from who has most to who has least while that makes things more even; whether any moved.
+    fn balance_topic(&mut self, topic: TopicId, subscribers: &[MemberIndex]) -> bool {
+        let mut held: BTreeMap<MemberIndex, Vec<PartitionIndex>> = BTreeMap::new();
+        for (partition, member) in self.owners.get(&topic).into_iter().flatten() {
+            held.entry(*member).or_default().push(*partition);
+        }
+        let mut receivers = self.ranked(subscribers.iter().copied());
+        let mut donors = self.ranked(held.keys().copied());
+        let mut moved = false;
+        while let (Some((least, to)), Some((most, from))) = (receivers.first().copied(), donors.last().copied()) {
+            if most <= least + 1 {
+                break;
+            }
+            let partitions = held.get_mut(&from).expect("who gives holds some");
+            let partition = partitions.pop().expect("who gives holds some");
+            let has_more = !partitions.is_empty();
+            held.entry(to).or_default().push(partition);
+            self.assign(topic, partition, to);
+            moved = true;
+            donors.remove(&(most, from));
+            donors.remove(&(least, to));
+            receivers.remove(&(most, from));
+            receivers.remove(&(least, to));
+            receivers.extend(self.ranked([from, to]));
+            donors.extend(self.ranked(has_more.then_some(from).into_iter().chain([to])));
+        }
+        moved
+    }
+}
+
+/// As even a spread as the subscriptions allow.
+pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, TopicPartitions> {
+    let mut builder = AssignmentBuilder::retained(group);
+    let topics = ordered_topics(group);
+    for (topic, subscribers) in &topics {
+        builder.assign_remaining(group, *topic, subscribers);
+    }
+    for _ in 0..ROUNDS_MAX {
+        let mut moved = false;
+        for (topic, subscribers) in &topics {
+            moved |= builder.balance_topic(*topic, subscribers);
+        }
+        if !moved {
+            break;
+        }
+    }
+    let mut assignment: Vec<Vec<(TopicId, PartitionIndex)>> = vec![Vec::new(); group.members.len()];
+    for (topic, owners) in builder.owners {
+        for (partition, member) in owners {
+            assignment[member].push((topic, partition));
+        }
+    }
+    group.members.keys().cloned().zip(assignment.into_iter().map(by_topic)).collect()
+}
+
+/// The topics that somebody asks for, each with who does: first those with many partitions for each who asks, then those with
+/// few who ask, so that what can go to many is left for the end.
+fn ordered_topics(group: &GroupSpec) -> Vec<(TopicId, Vec<MemberIndex>)> {
+    let mut subscribers: BTreeMap<TopicId, Vec<MemberIndex>> = BTreeMap::new();
+    for (member, spec) in group.members.values().enumerate() {
+        for topic in spec.topics.iter().filter(|topic| group.partition_counts.contains_key(topic)) {
+            subscribers.entry(*topic).or_default().push(member);
+        }
+    }
+    let mut topics: Vec<_> = subscribers.into_iter().collect();
+    let count = |topic: &TopicId| group.partition_counts.get(topic).copied().unwrap_or(0);
+    topics.sort_by(|(a, members_a), (b, members_b)| {
+        // Partitions a subscriber, compared without a division.
+        let each_a = count(a) * members_b.len();
+        let each_b = count(b) * members_a.len();
+        Reverse(each_a).cmp(&Reverse(each_b)).then(members_a.len().cmp(&members_b.len())).then(a.cmp(b))
+    });
+    topics
+}

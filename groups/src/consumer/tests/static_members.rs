@@ -1,0 +1,114 @@
+//! Members that keep their place over a restart (KIP-345 as KIP-848 has it).
+
+use super::harness::{ConsumerFixture, as_instance, join, request};
+use crate::consumer::{HeartbeatRequest, MemberTimeout};
+use protocol::error_code::ErrorCode;
+
+fn two() -> ConsumerFixture {
+    let mut fixture = ConsumerFixture::new(&[("t", 2)]);
+    fixture.send_ok(&as_instance(join("a", &["t"]), "i1"));
+    fixture.send_ok(&as_instance(join("b", &["t"]), "i2"));
+    fixture.send_owned("a", 1, &[("t", &[0])]);
+    fixture.send_owned("b", 2, &[]);
+    fixture.check("Stable 2/2\na @2 stable [t-0]\nb @2 stable [t-1]");
+    fixture
+}
+
+#[test]
+fn static_member_keeps_assignment_during_temporary_leave() {
+    let mut fixture = two();
+    assert_eq!(fixture.send_ok(&as_instance(request("b", -2), "i2")), "b @-2");
+    fixture.check("Reconciling 2/2\na @2 stable [t-0]\nb @-2 stable [t-1]");
+    // Nothing changes for the others, and nothing when it is back, under whichever id.
+    assert_eq!(fixture.send_owned("a", 2, &[("t", &[0])]), "a @2");
+    assert_eq!(fixture.send_ok(&as_instance(join("c", &["t"]), "i2")), "c @2 [t-1]");
+    fixture.check("Stable 2/2\na @2 stable [t-0]\nc @2 stable [t-1]");
+    assert_eq!(fixture.send_err(&as_instance(request("b", 2), "i2")), ErrorCode::FencedInstanceId);
+    assert_eq!(fixture.send_err(&as_instance(request("b", -1), "i2")), ErrorCode::FencedInstanceId);
+    assert_eq!(fixture.send_err(&request("b", 2)), ErrorCode::UnknownMemberId);
+}
+
+#[test]
+fn static_member_can_return_with_same_member_id() {
+    let mut fixture = two();
+    fixture.send_ok(&as_instance(request("b", -2), "i2"));
+    assert_eq!(fixture.send_ok(&as_instance(join("b", &["t"]), "i2")), "b @2 [t-1]");
+    fixture.check("Stable 2/2\na @2 stable [t-0]\nb @2 stable [t-1]");
+}
+
+#[test]
+fn old_epoch_is_fenced_after_temporary_leave() {
+    let mut fixture = two();
+    fixture.send_ok(&as_instance(request("b", -2), "i2"));
+    assert_eq!(fixture.send_err(&as_instance(request("b", 2), "i2")), ErrorCode::FencedMemberEpoch);
+}
+
+#[test]
+fn join_is_rejected_when_instance_id_is_unreleased() {
+    let mut fixture = two();
+    assert_eq!(fixture.send_err(&as_instance(join("c", &["t"]), "i2")), ErrorCode::UnreleasedInstanceId);
+}
+
+#[test]
+fn static_member_can_rejoin_with_own_member_id_without_leaving() {
+    let mut fixture = two();
+    assert_eq!(fixture.send_ok(&as_instance(join("b", &["t"]), "i2")), "b @2 [t-1]");
+}
+
+#[test]
+fn static_member_is_removed_when_session_expires_after_temporary_leave() {
+    let mut fixture = two();
+    fixture.advance(40_000);
+    fixture.send_owned("a", 2, &[("t", &[0])]);
+    fixture.send_ok(&as_instance(request("b", -2), "i2"));
+    // Its session is the one that it had.
+    assert_eq!(fixture.advance(5_000), [("b".into(), MemberTimeout::Session)]);
+    assert_eq!(fixture.send_owned("a", 2, &[("t", &[0])]), "a @3 [t-0 t-1]");
+    assert_eq!(fixture.send_ok(&as_instance(join("c", &["t"]), "i2")), "c @4 []");
+}
+
+#[test]
+fn permanent_leave_releases_partitions_of_static_member() {
+    let mut fixture = two();
+    fixture.send_ok(&as_instance(request("b", -1), "i2"));
+    assert_eq!(fixture.send_owned("a", 2, &[("t", &[0])]), "a @3 [t-0 t-1]");
+}
+
+#[test]
+fn temporary_leave_completes_pending_revocation() {
+    let mut fixture = ConsumerFixture::new(&[("t", 2)]);
+    fixture.send_ok(&as_instance(join("a", &["t"]), "i1"));
+    fixture.send_ok(&join("b", &["t"]));
+    fixture.send_owned("a", 1, &[("t", &[0, 1])]);
+    fixture.send_ok(&as_instance(request("a", -2), "i1"));
+    assert_eq!(fixture.send_owned("b", 2, &[]), "b @2 [t-1]");
+    // It has no time to give anything back in any more.
+    fixture.advance(31_000);
+    fixture.send_owned("b", 2, &[("t", &[1])]);
+    assert_eq!(fixture.send_ok(&as_instance(join("c", &["t"]), "i1")), "c @2 [t-0]");
+}
+
+#[test]
+fn static_member_is_reassigned_when_it_returns_with_new_subscription() {
+    let mut fixture = ConsumerFixture::new(&[("t", 2), ("u", 1)]);
+    fixture.send_ok(&as_instance(join("a", &["t"]), "i1"));
+    fixture.send_ok(&as_instance(request("a", -2), "i1"));
+    assert_eq!(fixture.send_ok(&as_instance(join("c", &["u"]), "i1")), "c @2 [u-0]");
+    fixture.check("Stable 2/2\nc @2 stable [u-0]");
+}
+
+#[test]
+fn replacement_member_inherits_rack_and_assignor() {
+    let mut fixture = ConsumerFixture::new(&[("t", 2)]);
+    let rack = Some("r".to_owned());
+    fixture.send_ok(&as_instance(
+        HeartbeatRequest { rack, assignor: Some("range".to_owned()), ..join("a", &["t"]) },
+        "i1",
+    ));
+    fixture.send_ok(&as_instance(request("a", -2), "i1"));
+    fixture.send_ok(&as_instance(join("c", &["t"]), "i1"));
+    let member = &fixture.state().members()["c"];
+    assert_eq!((member.rack.as_deref(), member.assignor.as_deref()), (Some("r"), Some("range")));
+    assert_eq!(fixture.state().members().len(), 1);
+    assert_eq!(fixture.state().static_member(&"i1".into()), Some(&"c".into()));
+}

@@ -1,0 +1,134 @@
+//! Pure. What a log says of its groups, before anybody's clock runs: what any two readings of it must agree about, whichever of
+//! its records a compaction had taken out before.
+
+use super::{Group, GroupShard};
+use crate::{
+    consumer::ReplicatedGroupState,
+    ids::GroupId,
+    offsets::{GroupOffsets, OffsetStore},
+    record::ClassicGroupValue,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// See the module. Made by [`GroupShard::recorded`].
+#[derive(Clone, Debug, PartialEq)]
+pub struct ReplayedState {
+    classic: BTreeMap<GroupId, ClassicGroupValue>,
+    consumer: BTreeMap<GroupId, ReplicatedGroupState>,
+    offsets: OffsetStore,
+}
+
+/// All of one group, to be compared and told of.
+#[derive(Debug, PartialEq)]
+struct GroupView<'a> {
+    classic: Option<&'a ClassicGroupValue>,
+    consumer: Option<&'a ReplicatedGroupState>,
+    offsets: Option<&'a GroupOffsets>,
+}
+
+impl ReplayedState {
+    fn view(&self, group: &GroupId) -> GroupView<'_> {
+        GroupView {
+            classic: self.classic.get(group),
+            consumer: self.consumer.get(group),
+            offsets: self.offsets.for_group(group),
+        }
+    }
+
+    fn groups(&self) -> impl Iterator<Item = &GroupId> {
+        self.classic.keys().chain(self.consumer.keys()).chain(self.offsets.groups())
+    }
+
+    /// The first group about which this is not what another reading says, with what is said of it here and there.
+    pub fn difference(&self, other: &Self) -> Option<String> {
+        let groups: BTreeSet<&GroupId> = self.groups().chain(other.groups()).collect();
+        let differs = |group: &&GroupId| self.view(group) != other.view(group);
+        let group = groups.into_iter().find(differs)?;
+        Some(format!("{group} is {:?} here and {:?} there", self.view(group), other.view(group)))
+    }
+}
+
+impl GroupShard {
+    /// Whether anything is known of a group, while the log is read.
+    pub fn has_loaded(&self, group: &GroupId) -> bool {
+        self.loading.contains_key(group) || self.groups.contains_key(group) || self.offsets.for_group(group).is_some()
+    }
+
+    /// What the log says, after [`Self::load`] has taken all of it and before [`Self::loaded`].
+    pub fn replayed_state(&self) -> ReplayedState {
+        let classic = self.loading.iter().filter(|(group, _)| !self.groups.contains_key(*group));
+        let consumer = self.groups.iter().filter_map(|(id, group)| match group {
+            Group::Consumer(group) => Some((id.clone(), group.state().clone())),
+            Group::Classic(_) => None,
+        });
+        ReplayedState {
+            classic: classic.map(|(group, value)| (group.clone(), value.clone())).collect(),
+            consumer: consumer.collect(),
+            offsets: self.offsets.clone(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        ids::{Generation, GroupEpoch},
+        record::{CommittedOffset, ConsumerGroupValue, Record},
+        shard::GroupCoordinatorConfig,
+    };
+    use protocol::ids::{Offset, PartitionIndex, WallMillis};
+
+    fn replay(records: &[Record]) -> ReplayedState {
+        let mut shard = GroupShard::new(GroupCoordinatorConfig::default());
+        records.iter().for_each(|record| shard.load(record.clone()));
+        shard.replayed_state()
+    }
+
+    fn offset(at: i64) -> Record {
+        let (group, topic, partition) = ("a".into(), "orders".into(), PartitionIndex(0));
+        let (leader_epoch, metadata, expires_at) = (None, String::new(), None);
+        let value = CommittedOffset {
+            offset: Offset(at),
+            leader_epoch,
+            metadata,
+            committed_at: WallMillis(0),
+            expires_at,
+            topic_id: None,
+        };
+        Record::Offset { group, topic, partition, value: Some(value) }
+    }
+
+    fn classic(value: Option<i32>) -> Record {
+        let value = value.map(|generation| ClassicGroupValue {
+            protocol_type: "consumer".into(),
+            generation: Generation(generation),
+            protocol: None,
+            leader: None,
+            state_since: None,
+            members: vec![],
+        });
+        Record::ClassicGroup { group: "b".into(), value }
+    }
+
+    fn consumer(epoch: i32) -> Record {
+        let value = Some(ConsumerGroupValue { epoch: GroupEpoch(epoch), metadata_hash: 0, empty_since: None });
+        Record::ConsumerGroup { group: "b".into(), value }
+    }
+
+    #[test]
+    fn difference_ignores_overwritten_records_and_detects_changed_values() {
+        let all = replay(&[offset(1), classic(Some(4)), offset(2), classic(Some(5)), classic(None), consumer(6)]);
+        assert_eq!(all.difference(&replay(&[offset(2), consumer(6)])), None);
+        // Where the deletion of the classic group was forgotten before the group itself was.
+        assert_eq!(all.difference(&replay(&[classic(Some(4)), consumer(6), offset(2)])), None);
+        for other in [&[offset(1), consumer(6)][..], &[consumer(6)], &[offset(2), consumer(7)], &[offset(2)]] {
+            assert!(all.difference(&replay(other)).is_some());
+        }
+        let before = replay(&[classic(Some(4))]);
+        assert!(
+            before.difference(&replay(&[classic(Some(5))])).is_some_and(|difference| difference.starts_with("b is "))
+        );
+        assert!(before.difference(&replay(&[])).is_some());
+    }
+}

@@ -1,0 +1,195 @@
+//! Pure. The story of a recorded run as text: a column for each node, and one for clients, operators and faults.
+
+use crate::recording::{FIRST_CLIENT, ProcessState, RecordedEvent, RecordingEntry, RunPhase, SIMULATOR};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write,
+};
+
+/// What of a run is told.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EventLogFilter {
+    /// Only what happened to this node, and what the world did.
+    pub node: Option<i32>,
+    /// Only what is about this partition, and what is about none.
+    pub partition: Option<String>,
+}
+
+const TIME_WIDTH: usize = 9;
+/// All columns together, where nodes are few; each column has at least [`COLUMN_WIDTH_MIN`].
+const PAGE_WIDTH: usize = 150;
+const COLUMN_WIDTH_MIN: usize = 24;
+
+/// Tells the story from where the timeline began; of a run that never came so far, from its beginning.
+pub fn format_event_log(entries: &[RecordingEntry], filter: &EventLogFilter) -> String {
+    let is_start = |entry: &RecordingEntry| entry.what == RecordedEvent::Phase { phase: RunPhase::Timeline };
+    let begin = entries.iter().position(is_start).unwrap_or(0);
+    let began_at = entries.get(begin).map_or(0, |entry| entry.at);
+    let nodes: BTreeSet<i32> = entries
+        .iter()
+        .filter(|entry| matches!(entry.what, RecordedEvent::Process { .. }))
+        .map(|entry| entry.node)
+        .filter(|node| filter.node.is_none_or(|only| only == *node))
+        .collect();
+    let columns: Vec<i32> = nodes.into_iter().chain([SIMULATOR]).collect();
+    let width = (PAGE_WIDTH / columns.len()).max(COLUMN_WIDTH_MIN);
+    let headers = columns.iter().map(|node| match *node {
+        SIMULATOR => "clients and the world".to_owned(),
+        node => format!("node {node}"),
+    });
+    let mut text = row(&format!("{:>TIME_WIDTH$}", "seconds"), &headers.collect::<Vec<_>>(), width);
+    for entry in initial_states(&entries[..begin]).into_iter().chain(&entries[begin..]) {
+        let Some(description) = description(entry, filter) else { continue };
+        let at = entry.at.saturating_sub(began_at) as f64 / 1e9;
+        let time = format!("{at:>TIME_WIDTH$.3}");
+        if let RecordedEvent::Violation { .. } = entry.what {
+            let _ = writeln!(text, "{time}  {description}");
+            continue;
+        }
+        let owner = if entry.node >= FIRST_CLIENT { SIMULATOR } else { entry.node };
+        let Some(column) = columns.iter().position(|node| *node == owner) else { continue };
+        for (number, line) in wrapped(&description, width - 2).into_iter().enumerate() {
+            let time = if number == 0 { time.clone() } else { " ".repeat(TIME_WIDTH) };
+            let mut cells = vec![String::new(); column];
+            cells.push(line);
+            text.push_str(&row(&time, &cells, width));
+        }
+    }
+    text
+}
+
+/// What the controllers had committed of each partition when the timeline began.
+fn initial_states(entries: &[RecordingEntry]) -> Vec<&RecordingEntry> {
+    let mut last: BTreeMap<&str, &RecordingEntry> = BTreeMap::new();
+    for entry in entries {
+        if let RecordedEvent::Committed { partition, .. } = &entry.what {
+            last.insert(partition, entry);
+        }
+    }
+    last.into_values().collect()
+}
+
+fn row(time: &str, cells: &[String], width: usize) -> String {
+    let cells: String = cells.iter().map(|cell| format!("{cell:<width$}")).collect();
+    format!("{}\n", format!("{time}  {cells}").trim_end())
+}
+
+/// What a story says of an entry; nothing of most.
+fn description(entry: &RecordingEntry, filter: &EventLogFilter) -> Option<String> {
+    let is_selected = |partition: &str| filter.partition.as_deref().is_none_or(|only| only == partition);
+    match &entry.what {
+        RecordedEvent::Fault { what, .. } => Some(format!("FAULT: {what}")),
+        RecordedEvent::FaultEnd { fault, .. } => Some(format!("{fault} is over")),
+        RecordedEvent::Process { state } => Some(
+            match state {
+                ProcessState::Started => "starts",
+                ProcessState::Killed => "IS KILLED",
+                ProcessState::LostPower => "LOSES POWER",
+                ProcessState::EndedItself => "ENDS ITSELF",
+                ProcessState::Stopped => "has stopped",
+            }
+            .to_owned(),
+        ),
+        RecordedEvent::Committed { partition, leader, leader_epoch, isr } if is_selected(partition) => {
+            let leader = leader.map_or("nobody".to_owned(), |leader| leader.to_string());
+            let isr: Vec<String> = isr.iter().map(ToString::to_string).collect();
+            Some(format!("{partition}: {leader} leads in epoch {leader_epoch}, isr {}", isr.join(",")))
+        }
+        RecordedEvent::Observed { partition, what, notable: true, .. } => match partition {
+            Some(partition) if !is_selected(partition) => None,
+            Some(partition) => Some(format!("{partition}: {what}")),
+            None => Some(what.clone()),
+        },
+        RecordedEvent::Phase { phase: RunPhase::Timeline } => Some("the timeline begins".into()),
+        RecordedEvent::Phase { phase: RunPhase::Healed } => Some("EVERYTHING IS HEALED".into()),
+        RecordedEvent::Phase { phase: RunPhase::Settled } => Some("every partition is whole".into()),
+        RecordedEvent::Violation { invariant, what } => Some(format!("BROKEN {invariant}: {what}")),
+        _ => None,
+    }
+}
+
+/// Lines of at most so many characters, broken between words where that can be.
+fn wrapped(text: &str, width: usize) -> Vec<String> {
+    let mut lines = vec![String::new()];
+    for word in text.split(' ') {
+        let line = lines.last_mut().expect("there is always a line");
+        if line.is_empty() {
+            line.push_str(word);
+        } else if line.chars().count() + 1 + word.chars().count() <= width {
+            line.push(' ');
+            line.push_str(word);
+        } else {
+            lines.push(format!("  {word}"));
+        }
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn event(at_ms: u64, node: i32, partition: Option<&str>, what: &str) -> RecordingEntry {
+        let partition = partition.map(str::to_owned);
+        let what = RecordedEvent::Observed { event: "observed".into(), partition, what: what.into(), notable: true };
+        RecordingEntry { at: at_ms * 1_000_000, node, what }
+    }
+
+    fn entries() -> Vec<RecordingEntry> {
+        let started =
+            |node| RecordingEntry { at: 0, node, what: RecordedEvent::Process { state: ProcessState::Started } };
+        let nodes = vec![1, 2];
+        let fault = RecordedEvent::Fault { id: 1, fault: "partition".into(), what: "cut 1 from 2".into(), nodes };
+        let killed = RecordedEvent::Process { state: ProcessState::Killed };
+        let (partition, isr) = ("orders-0".into(), vec![1, 2]);
+        let committed = RecordedEvent::Committed { partition, leader: Some(1), leader_epoch: 0, isr };
+        let violation = RecordedEvent::Violation { invariant: "acked_is_kept".into(), what: "it is gone".into() };
+        let mut entries = vec![
+            started(1),
+            started(2),
+            event(900, 1, None, "is before the story"),
+            RecordingEntry { at: 950_000_000, node: SIMULATOR, what: committed },
+            RecordingEntry {
+                at: 1_000_000_000,
+                node: SIMULATOR,
+                what: RecordedEvent::Phase { phase: RunPhase::Timeline },
+            },
+            RecordingEntry { at: 2_000_000_000, node: SIMULATOR, what: fault },
+            RecordingEntry { at: 2_500_000_000, node: 2, what: killed },
+            event(
+                2_600,
+                1,
+                Some("orders-0"),
+                "asks for isr 1 instead of 1,2, for the other one has not fetched for long",
+            ),
+            event(2_700, 1, Some("orders-1"), "leads"),
+            event(2_800, 1_002, None, "deletes everything"),
+        ];
+        entries.push(RecordingEntry { at: 3_000_000_000, node: SIMULATOR, what: violation });
+        entries
+    }
+
+    #[test]
+    fn event_log_has_one_column_per_node() {
+        insta::assert_snapshot!(format_event_log(&entries(), &EventLogFilter::default()));
+    }
+
+    #[test]
+    fn filter_keeps_selected_entries_faults_and_violations() {
+        let of_node = format_event_log(&entries(), &EventLogFilter { node: Some(2), partition: None });
+        assert!(
+            of_node.contains("IS KILLED") && of_node.contains("FAULT") && !of_node.contains("orders-1"),
+            "{of_node}"
+        );
+        let of_partition =
+            format_event_log(&entries(), &EventLogFilter { node: None, partition: Some("orders-1".into()) });
+        assert!(of_partition.contains("orders-1: leads") && !of_partition.contains("asks for isr"), "{of_partition}");
+        assert!(of_partition.contains("BROKEN acked_is_kept"));
+    }
+
+    #[test]
+    fn wrapped_lines_fit_column_width() {
+        let lines = wrapped("one two three four five six seven eight nine ten", 12);
+        assert!(lines.iter().all(|line| line.len() <= 14) && lines.len() > 3, "{lines:?}");
+    }
+}

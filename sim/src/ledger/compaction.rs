@@ -1,0 +1,214 @@
+//! Pure. What cleaners took out of logs. The ledger keeps every log as it was written: what a cleaner took out was there, and is
+//! put back wherever a log is told of without it. Whether it might be taken out is for claims 63 and 65 to judge.
+
+use super::{Batch, Ledger, Replica};
+use crate::event::NamedPartition;
+use protocol::ids::{Offset, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
+use storage::event::CleanedBatch;
+
+/// What was taken out of the replicas of one partition.
+#[derive(Clone, Debug, Default)]
+pub struct CompactionHistory {
+    /// The batches that are gone somewhere, as they were written.
+    removed_batches: BTreeMap<Offset, Batch>,
+    /// Where batches began that are or were gone somewhere, those of older logs included: another replica may still have such a log.
+    ever_removed: BTreeSet<Offset>,
+    /// The CRC with which a batch was written, by its first offset and the CRC that it has got.
+    original_crcs: BTreeMap<(Offset, u32), u32>,
+    /// The records that are gone somewhere.
+    removed: BTreeSet<Offset>,
+}
+
+impl CompactionHistory {
+    /// A replica was cleaned from one offset to another. What was gone there of an older log, which an unclean election has ended,
+    /// was never in this one.
+    pub(super) fn observe(&mut self, replica: &Replica, (from, to): (Offset, Offset), batches: &[CleanedBatch]) {
+        let log = &replica.log;
+        let is_older = |batch: &Batch| log.containing(batch.base_offset).is_some_and(|held| held != batch);
+        let older: Vec<Offset> =
+            self.removed_between(from, to).filter(is_older).map(|batch| batch.base_offset).collect();
+        for base_offset in older {
+            self.removed_batches.remove(&base_offset);
+        }
+        for cleaned in batches {
+            self.removed.extend(&cleaned.removed);
+            let Some(batch) = log.at(cleaned.base_offset) else {
+                if let Some((crc, original)) = cleaned.crc.zip(replica.missing_crcs.get(&cleaned.base_offset)) {
+                    self.original_crcs.insert((cleaned.base_offset, crc), *original);
+                }
+                continue;
+            };
+            match cleaned.crc {
+                Some(crc) => drop(self.original_crcs.insert((batch.base_offset, crc), batch.crc)),
+                None => {
+                    self.ever_removed.insert(batch.base_offset);
+                    self.removed_batches.insert(batch.base_offset, *batch);
+                }
+            }
+        }
+    }
+
+    /// A batch as it was written.
+    pub(super) fn as_written(&self, batch: Batch) -> Batch {
+        Batch { crc: self.written_crc(batch.base_offset, batch.crc), ..batch }
+    }
+
+    /// The CRC with which the batch at this offset was written that has this one now.
+    pub(super) fn written_crc(&self, base_offset: Offset, crc: u32) -> u32 {
+        self.original_crcs.get(&(base_offset, crc)).copied().unwrap_or(crc)
+    }
+
+    /// The batches that are gone somewhere, of those that begin in `[from, to)`.
+    pub(super) fn removed_between(&self, from: Offset, to: Offset) -> impl Iterator<Item = Batch> {
+        let range = if from < to { from..to } else { from..from };
+        self.removed_batches.range(range).map(|(_, batch)| *batch)
+    }
+
+    /// Where the records begin that are gone somewhere and lie right before an offset; the offset itself where none does.
+    pub fn removed_run_start(&self, before: Offset) -> Offset {
+        let mut start = before;
+        for offset in self.removed.range(..before).rev() {
+            if offset.plus(1) != start {
+                break;
+            }
+            start = *offset;
+        }
+        start
+    }
+
+    /// Whether the batch that begins here is gone somewhere.
+    pub fn is_batch_removed(&self, base_offset: Offset) -> bool {
+        self.ever_removed.contains(&base_offset)
+    }
+}
+
+impl Ledger {
+    /// What cleaners took out of a partition.
+    pub fn cleaned(&self, partition: TopicPartition) -> Option<&CompactionHistory> {
+        self.cleaned.get(&partition)
+    }
+
+    /// Whether there are committed records in `[from, to)` that no replica has deleted and no cleaner took out.
+    pub fn has_records(&self, tp: TopicPartition, from: Offset, to: Offset) -> bool {
+        let from = from.max(self.deleted.get(&tp).copied().unwrap_or(Offset::ZERO));
+        let Some(log) = self.committed.get(&tp).map(|committed| &committed.log) else { return false };
+        let is_removed = |offset| self.cleaned.get(&tp).is_some_and(|cleaned| cleaned.removed.contains(&offset));
+        let batches = log.containing(from).into_iter().chain(log.between(from.plus(1), to));
+        let mut offsets = batches.flat_map(|batch| batch.base_offset.max(from).0..=batch.last_offset.0).map(Offset);
+        offsets.any(|offset| offset < to && !is_removed(offset))
+    }
+
+    /// The CRC with which the batch at this offset was written that has this one now.
+    pub fn written_crc(&self, partition: TopicPartition, base_offset: Offset, crc: u32) -> u32 {
+        self.cleaned.get(&partition).map_or(crc, |cleaned| cleaned.written_crc(base_offset, crc))
+    }
+
+    /// Whether a cleaner took any record out of any replica, by the names that clients know.
+    pub fn is_any_removed(&self, tp: &NamedPartition) -> bool {
+        self.cleaned.get(&tp.by_id()).is_some_and(|cleaned| !cleaned.removed.is_empty())
+    }
+
+    /// Whether a cleaner took this record out of any replica, by the names that clients know.
+    pub fn is_removed(&self, tp: &NamedPartition, offset: Offset) -> bool {
+        let cleaned = self.cleaned.get(&tp.by_id());
+        cleaned.is_some_and(|cleaned| cleaned.removed.contains(&offset))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::invariants::fixture::{Fixture, NoInvariant, orders};
+    use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
+    use storage::event::{AppendOrigin, CleanedBatch, LogEvent};
+
+    /// A leader with four batches, of which a cleaner took out the second and changed the third.
+    fn compacted_leader() -> Fixture<NoInvariant> {
+        let fixture = Fixture::new(NoInvariant).cluster().lead(1, 1, 0);
+        let fixture = (0..4).fold(fixture, |fixture, at| fixture.append(1, at, 1, at as u32, AppendOrigin::Leader));
+        let fixture = fixture.high_watermark(1, 1, 4, &[1, 2, 3], &[1, 2, 3]);
+        let batch = |at, crc| CleanedBatch { base_offset: Offset(at), last_offset: Offset(at), crc, removed: vec![] };
+        let batches = vec![batch(1, None), batch(2, Some(77))];
+        fixture.log(1, LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(3), batches })
+    }
+
+    fn matches_committed(mut fixture: Fixture<NoInvariant>, broker: i32) -> bool {
+        fixture.ledger.matches_committed(BrokerId(broker), orders(), Offset(4)).is_ok()
+    }
+
+    #[test]
+    fn replica_of_compacted_log_matches_committed_log() {
+        let copy = |batches: &[(i64, u32)]| {
+            let append =
+                |fixture: Fixture<_>, (at, crc): &(i64, u32)| fixture.append(2, *at, 1, *crc, AppendOrigin::Follower);
+            matches_committed(batches.iter().fold(compacted_leader(), append), 2)
+        };
+        assert!(matches_committed(compacted_leader(), 1));
+        assert!(copy(&[(0, 0), (1, 1), (2, 2), (3, 3)]));
+        assert!(copy(&[(0, 0), (2, 77), (3, 3)]));
+        assert!(!copy(&[(0, 0), (2, 78), (3, 3)]));
+        assert!(!copy(&[(0, 0), (3, 3)]));
+    }
+
+    #[test]
+    fn ledger_keeps_original_crc_when_batch_in_missing_range_is_compacted() {
+        let (partition, from, to) = (orders(), Offset(3), Offset(4));
+        let opened =
+            LogEvent::Opened { partition, log_start_offset: Offset(0), log_end_offset: to, truncated_bytes: 0 };
+        let batches = vec![CleanedBatch { base_offset: from, last_offset: from, crc: Some(88), removed: vec![] }];
+        let missing = compacted_leader().log(1, LogEvent::Missing { partition, from, to }).log(1, opened);
+        let ledger = missing.log(1, LogEvent::Cleaned { partition, from, to, batches }).ledger;
+        assert_eq!([88, 89].map(|crc| ledger.written_crc(partition, from, crc)), [3, 89]);
+    }
+
+    #[test]
+    fn has_records_ignores_compacted_and_deleted_records() {
+        let removed = vec![Offset(1), Offset(3)];
+        let batch = CleanedBatch { base_offset: Offset(1), last_offset: Offset(1), crc: None, removed };
+        let event = LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(4), batches: vec![batch] };
+        let fixture = compacted_leader().log(1, event);
+        let has =
+            |fixture: &Fixture<NoInvariant>, from, to| fixture.ledger.has_records(orders(), Offset(from), Offset(to));
+        assert!(has(&fixture, 0, 4) && has(&fixture, 1, 3) && has(&fixture, 2, 4));
+        assert!(!has(&fixture, 1, 2) && !has(&fixture, 3, 4) && !has(&fixture, 4, 4));
+        let fixture = fixture.log(1, LogEvent::StartAdvanced { partition: orders(), to: Offset(3), kept_bytes: 0 });
+        assert!(!has(&fixture, 0, 4));
+    }
+
+    #[test]
+    fn compaction_history_drops_removed_batches_of_superseded_log() {
+        let two_records = LogEvent::Appended {
+            partition: orders(),
+            base_offset: Offset(1),
+            last_offset: Offset(2),
+            leader_epoch: LeaderEpoch(2),
+            crc: 8,
+            producer_id: ProducerId::NONE,
+            producer_epoch: ProducerEpoch::NONE,
+            base_sequence: Sequence::NONE,
+            origin: AppendOrigin::Leader,
+        };
+        let remove_batch = |at, last| {
+            let (base_offset, last_offset) = (Offset(at), Offset(last));
+            let batches = vec![CleanedBatch { base_offset, last_offset, crc: None, removed: vec![] }];
+            LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(3), batches }
+        };
+        let fixture = (0..4)
+            .fold(Fixture::new(NoInvariant).cluster(), |fixture, at| fixture.append(1, at, 1, 0, AppendOrigin::Leader));
+        let fixture = fixture.log(1, remove_batch(2, 2)).truncate(1, 4, 1).log(1, two_records).append(
+            1,
+            3,
+            2,
+            9,
+            AppendOrigin::Leader,
+        );
+        let fixture = fixture.log(1, remove_batch(1, 2));
+        let removed_batches =
+            fixture.ledger.cleaned(orders()).map(|cleaned| cleaned.removed_between(Offset(0), Offset(3)).collect());
+        let removed_batches: Vec<_> = removed_batches.expect("something was cleaned");
+        assert_eq!(
+            removed_batches.iter().map(|batch| (batch.base_offset, batch.leader_epoch.0)).collect::<Vec<_>>(),
+            [(Offset(1), 2)]
+        );
+    }
+}

@@ -1,0 +1,241 @@
+//! Pure. What each event says, in a sentence whose subject is the node: for people who have never seen the code.
+
+use crate::{
+    event::{ClientEvent, MemberAction, MemberEvent, PartitionName},
+    observed::AnyEvent,
+};
+use broker::event::ReplicaEvent;
+use controller::event::ControllerEvent;
+use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use runtime::observe::Event;
+use std::collections::BTreeSet;
+use storage::event::LogEvent;
+
+/// A sentence about an event.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EventText {
+    /// The event in one word.
+    pub event: &'static str,
+    /// Of which partition, as brokers know it.
+    pub partition: Option<TopicPartition>,
+    /// The sentence.
+    pub what: String,
+    /// Whether it belongs into a story of a page.
+    pub notable: bool,
+}
+
+/// Tells an event.
+pub fn describe(event: AnyEvent<'_>) -> EventText {
+    match event {
+        AnyEvent::Log(event) => log(event),
+        AnyEvent::Replica(event) => replica(event),
+        AnyEvent::Controller(event) => controller(event),
+        AnyEvent::Client(event) => client(event),
+        AnyEvent::Member(event) => member(event),
+        AnyEvent::Simulator(event) => {
+            EventText { event: event.kind(), partition: None, what: format!("{event:?}"), notable: true }
+        }
+    }
+}
+
+fn list(brokers: &BTreeSet<BrokerId>) -> String {
+    brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}
+
+fn log(event: &LogEvent) -> EventText {
+    let text = |partition: &TopicPartition, notable, what| EventText {
+        event: event.kind(),
+        partition: Some(*partition),
+        what,
+        notable,
+    };
+    match event {
+        LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes } => {
+            let torn = if *truncated_bytes > 0 { format!(", {truncated_bytes} torn bytes cut") } else { String::new() };
+            text(partition, true, format!("opens its log: offsets {log_start_offset} to {log_end_offset}{torn}"))
+        }
+        LogEvent::Missing { partition, from, to } => {
+            text(partition, true, format!("lacks its records from {from} to {to}"))
+        }
+        LogEvent::Recovered { partition, base_offset, last_offset, leader_epoch, .. } => {
+            text(partition, false, format!("finds {base_offset} to {last_offset} of epoch {leader_epoch} in its log"))
+        }
+        LogEvent::Appended { partition, base_offset, last_offset, leader_epoch, origin, .. } => {
+            let role = if *origin == storage::event::AppendOrigin::Leader { "leader" } else { "follower" };
+            let what = format!("appends {base_offset} to {last_offset} in epoch {leader_epoch} as {role}");
+            text(partition, false, what)
+        }
+        LogEvent::Truncated { partition, to, from } => {
+            text(partition, true, format!("cuts its log from {from} back to {to}"))
+        }
+        LogEvent::Emptying { partition, at } => text(partition, true, format!("is to begin its log anew at {at}")),
+        LogEvent::Restarted { partition, at } => text(partition, true, format!("begins its log anew at {at}")),
+        LogEvent::Synced { partition, up_to } => text(partition, false, format!("has all below {up_to} on its device")),
+        LogEvent::Failed { partition, .. } => text(partition, true, "cannot write its log".into()),
+        LogEvent::StartAdvanced { partition, to, .. } => text(partition, false, format!("keeps nothing below {to}")),
+        LogEvent::Cleaned { partition, from, to, batches } => {
+            let removed: usize = batches.iter().map(|batch| batch.removed.len()).sum();
+            text(partition, true, format!("cleans its log from {from} to {to}, of {removed} records"))
+        }
+        LogEvent::Deleted { partition } => text(partition, true, "deletes its log".into()),
+        LogEvent::Epochs { partition, entries } => {
+            let epochs: Vec<String> =
+                entries.iter().map(|entry| format!("{} from {}", entry.leader_epoch, entry.start_offset)).collect();
+            text(partition, false, format!("knows the leader epochs {}", epochs.join(", ")))
+        }
+    }
+}
+
+fn replica(event: &ReplicaEvent) -> EventText {
+    let text = |partition: Option<&TopicPartition>, notable, what| EventText {
+        event: event.kind(),
+        partition: partition.copied(),
+        what,
+        notable,
+    };
+    match event {
+        ReplicaEvent::Registered { broker_epoch } => {
+            text(None, true, format!("is registered with broker epoch {broker_epoch}"))
+        }
+        ReplicaEvent::MetadataApplied { offset, record } => {
+            let record = format!("{record:?}");
+            let name = record.split([' ', '{', '(']).next().unwrap_or_default();
+            text(None, false, format!("learns metadata {offset}: {name}"))
+        }
+        ReplicaEvent::MetadataSnapshot { next, .. } | ReplicaEvent::MetadataImage { next, .. } => {
+            text(None, false, format!("knows all metadata before {next}"))
+        }
+        ReplicaEvent::BecameLeader { partition, leader_epoch, isr, high_watermark, .. } => {
+            let isr = list(isr);
+            let what = format!("leads in epoch {leader_epoch}: isr {isr}, high watermark {high_watermark}");
+            text(Some(partition), true, what)
+        }
+        ReplicaEvent::BecameFollower { partition, leader_epoch, leader, log_end_offset, .. } => {
+            let leader = leader.map_or("nobody".to_owned(), |leader| leader.to_string());
+            let what = format!("follows {leader} in epoch {leader_epoch}: log ends at {log_end_offset}");
+            text(Some(partition), true, what)
+        }
+        ReplicaEvent::HighWatermark { partition, high_watermark, .. } => {
+            text(Some(partition), false, format!("has the high watermark {high_watermark}"))
+        }
+        ReplicaEvent::FollowerFetched { partition, follower, fetch_offset, .. } => {
+            text(Some(partition), false, format!("is asked by {follower} for {fetch_offset}"))
+        }
+        ReplicaEvent::IsrProposed { partition, isr, proposed, .. } => {
+            text(Some(partition), true, format!("asks for isr {} instead of {}", list(proposed), list(isr)))
+        }
+        ReplicaEvent::IsrCommitted { partition, isr, .. } => {
+            text(Some(partition), true, format!("is told that the isr is {}", list(isr)))
+        }
+        ReplicaEvent::ProduceDelayed { partition, required, .. } => {
+            text(Some(partition), false, format!("holds an answer until the high watermark is {required}"))
+        }
+        ReplicaEvent::ProduceDelayEnded { partition, required } => {
+            text(Some(partition), false, format!("no longer holds the answer for {required}"))
+        }
+        ReplicaEvent::Acknowledged { partition, base_offset, last_offset, acks, high_watermark, .. } => {
+            text(Some(partition), false, acknowledged(*base_offset, *last_offset, *acks, *high_watermark))
+        }
+        ReplicaEvent::OutOfRange { partition, offset, .. } => {
+            text(Some(partition), true, format!("refuses offset {offset} as out of range"))
+        }
+        ReplicaEvent::Diverged { partition, truncated_to, .. } => {
+            text(Some(partition), true, format!("finds that its log diverges, and keeps what is below {truncated_to}"))
+        }
+        ReplicaEvent::Quarantined { partition, from } => {
+            text(Some(partition), true, format!("sets its records aside from {from} on"))
+        }
+        ReplicaEvent::CorruptionFound { partition } => text(Some(partition), true, "finds its log damaged".into()),
+        ReplicaEvent::CoordinatorLoaded { partition, leader_epoch, end, .. } => {
+            text(Some(partition), true, format!("coordinates groups in epoch {leader_epoch}: read up to {end}"))
+        }
+        ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, records, .. } => {
+            text(Some(partition), false, groups_written(records, *base_offset, *leader_epoch))
+        }
+        ReplicaEvent::CorruptBatch { partition } => text(Some(partition), true, "is sent a broken batch".into()),
+        ReplicaEvent::Stopped { partition } => text(Some(partition), true, "stops".into()),
+    }
+}
+
+fn acknowledged(base_offset: Offset, last_offset: Offset, acks: i16, high_watermark: Offset) -> String {
+    let acks = if acks < 0 { "all".to_owned() } else { acks.to_string() };
+    format!("acknowledges {base_offset} to {last_offset} (acks={acks}, high watermark {high_watermark})")
+}
+
+fn controller(event: &ControllerEvent) -> EventText {
+    let text = |notable, what| EventText { event: event.kind(), partition: None, what, notable };
+    match event {
+        ControllerEvent::Voting => text(false, "votes in the quorum".into()),
+        ControllerEvent::Activated { term } => text(true, format!("is the active controller, in term {term}")),
+        ControllerEvent::Resigned { term } => text(true, format!("is no longer the active controller of term {term}")),
+        ControllerEvent::Applied { offset, .. } => text(false, format!("has committed metadata {offset}")),
+        ControllerEvent::SnapshotInstalled { next, .. } => {
+            text(true, format!("takes a snapshot with all metadata before {next}"))
+        }
+        ControllerEvent::BrokerDead { broker_id, refused } => {
+            let why = if *refused { "it refuses connections" } else { "it is silent" };
+            text(true, format!("takes broker {broker_id} for dead: {why}"))
+        }
+    }
+}
+
+fn client(event: &ClientEvent) -> EventText {
+    let text = |notable, what| EventText { event: event.kind(), partition: None, what, notable };
+    match event {
+        ClientEvent::SendInvoked { tag, .. } => text(false, format!("sends record {tag}")),
+        ClientEvent::SendAcknowledged { tag, offset: Some(offset), .. } => {
+            text(false, format!("is told that record {tag} is at {offset}"))
+        }
+        ClientEvent::SendAcknowledged { tag, offset: None, .. } => text(false, format!("is done with record {tag}")),
+        ClientEvent::SendRejected { tag, error, .. } => text(false, format!("is refused record {tag}: {error}")),
+        ClientEvent::SendUnknown { tag, .. } => text(false, format!("does not know whether record {tag} was written")),
+        ClientEvent::DeletionInvoked { before, .. } => {
+            let what = before.map_or("all that is committed".to_owned(), |before| format!("what is below {before}"));
+            text(true, format!("deletes {what}"))
+        }
+        ClientEvent::DeletionAcknowledged { low_watermark, .. } => {
+            text(true, format!("is told that nothing below {low_watermark} is kept"))
+        }
+        ClientEvent::Polled { offset, tag, .. } => text(false, format!("reads record {tag} at {offset}")),
+        ClientEvent::PolledForeign { offset, .. } => text(false, format!("reads a record of another's at {offset}")),
+        ClientEvent::PolledCorrupt { offset, .. } => text(true, format!("gets a damaged batch at {offset}")),
+        ClientEvent::RawSent { request, .. } => text(true, format!("sends {request}")),
+        ClientEvent::RawReplied { request, reply, .. } => text(true, format!("has a reply to {request}: {reply}")),
+    }
+}
+
+fn groups_written(records: &[groups::record::Record], at: Offset, leader_epoch: LeaderEpoch) -> String {
+    let groups: BTreeSet<&str> = records.iter().map(|record| &**record.group()).collect();
+    let groups = groups.into_iter().collect::<Vec<_>>().join(", ");
+    format!("writes of {groups} at {at}, in epoch {leader_epoch}")
+}
+
+fn member(event: &MemberEvent) -> EventText {
+    let who = &event.member;
+    let list = |partitions: Vec<&PartitionName>| match partitions.as_slice() {
+        [] => "nothing".to_owned(),
+        some => some.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
+    };
+    let names = list(event.action.partitions());
+    let (notable, what) = match &event.action {
+        MemberAction::CommitsFirst => (true, format!("as {who} commits everything before it processes it")),
+        MemberAction::Assigned { generation, .. } => {
+            (true, format!("as {who} takes {names} in generation {generation}"))
+        }
+        MemberAction::Revoked { lost: false, .. } => (true, format!("as {who} gives up {names}")),
+        MemberAction::Revoked { lost: true, .. } => (true, format!("as {who} has lost {names}")),
+        MemberAction::CommitInvoked { attempt, .. } => (false, format!("as {who} commits {names} ({attempt})")),
+        MemberAction::CommitAcknowledged { attempt, .. } => {
+            (false, format!("as {who} is told that {attempt} is committed"))
+        }
+        MemberAction::FetchInvoked { .. } => (false, format!("as {who} asks where its group is in {names}")),
+        MemberAction::FetchCompleted { offsets, .. } => {
+            let at = offsets.iter().map(|(names, (offset, _))| format!("{names} at {offset}")).collect::<Vec<_>>();
+            (false, format!("as {who} is told where its group is: {}", at.join(", ")))
+        }
+        MemberAction::Rejected { error } => (true, format!("as {who} is refused: {error}")),
+        MemberAction::StoppedPolling => (true, format!("as {who} stops polling")),
+        MemberAction::Ended => (true, format!("as {who} goes")),
+    };
+    EventText { event: event.kind(), partition: None, what, notable }
+}

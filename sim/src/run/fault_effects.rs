@@ -1,0 +1,67 @@
+//! Every kind of fault does something: a run with it goes another way than the same run without, in what brokers, controllers
+//! and clients say, and not only in that the fault is told of.
+
+use super::*;
+use crate::faults::hold;
+
+/// Somebody writes, deletes, reads; segments are small and soon deleted, so that clocks and closed segments matter.
+const SCENARIO: &str = r#"
+title = "One fault"
+lasts = "12s"
+[cluster]
+combined = false
+log_directories = 2
+[cluster.properties]
+"log.retention.check.interval.ms" = "500"
+[[topic]]
+name = "orders"
+[topic.configs]
+"segment.bytes" = "1024"
+"retention.ms" = "60000"
+[[workload]]
+kind = "produce"
+topic = "orders"
+rate_per_s = 40
+[[workload]]
+kind = "consume"
+topic = "orders"
+"#;
+
+/// What everybody said in a run, but the world.
+fn node_events(scenario: &Scenario) -> (RunOutcome, Vec<String>) {
+    let outcome = run(scenario, 1, RunOptions { keep: Some(0..u64::MAX), ..RunOptions::default() });
+    assert!(outcome.failure.is_none(), "{:?} {:?}", outcome.failure, outcome.event_log);
+    let is_simulator_event = |line: &&String| line.contains(" n0 ");
+    let others = outcome.kept.iter().filter(|line| !is_simulator_event(line));
+    // Without the number of the event, which counts what the world says too.
+    let node_events = others.filter_map(|line| line.split_once(' ')).map(|(_, rest)| rest.to_owned()).collect();
+    (outcome, node_events)
+}
+
+#[test]
+fn every_fault_kind_changes_node_or_client_events() {
+    let fault_free = Scenario::parse(SCENARIO).expect("a valid file");
+    let (_, without) = node_events(&fault_free);
+    let mut ineffective = Vec::new();
+    for kind in faults::all() {
+        let is_for_controllers =
+            ["replace-metadata-disk", "restore-metadata-disk", "voters-changed"].contains(&kind.name);
+        let node = if is_for_controllers { "active controller" } else { "leader of orders-0" };
+        let step = TimelineStep {
+            at: Some(TimeSpan::millis(4_000)),
+            fault: Some(kind.name.into()),
+            node: Some(node.into()),
+            lasts: Some(TimeSpan::millis(3_000)),
+            // At its most a loss leaves a connection asleep for longer than a cluster may take to become whole, as TCP does.
+            strength: kind.strength.map(|(least, most)| (most / 2).max(least)),
+            api: kind.name.starts_with("hold-").then(|| hold::APIS[1].into()),
+            ..TimelineStep::default()
+        };
+        let (outcome, with) = node_events(&Scenario { timeline: vec![step], ..fault_free.clone() });
+        assert_eq!(outcome.faults.get(kind.name), Some(&1), "{} does not begin", kind.name);
+        if with == without {
+            ineffective.push(kind.name);
+        }
+    }
+    assert_eq!(ineffective, Vec::<&str>::new());
+}

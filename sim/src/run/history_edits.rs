@@ -1,0 +1,287 @@
+//! One clean history of a whole cluster, edited by hand in one place at a time: the right checker must go red each time.
+//! What the checkers are told by hand-made stories proves their rules; this proves that they are asked, with real events.
+
+use super::*;
+use crate::{
+    event::{ClientEvent, MemberEvent, PartitionName, RecordTag},
+    invariants::InvariantChecker,
+    observed::{AnyEvent, ObservedEvent},
+};
+use broker::event::ReplicaEvent;
+use controller::event::ControllerEvent;
+use metadata::record::Record;
+use protocol::ids::{BrokerId, Offset};
+use runtime::{observe::EventEnvelope, sync::Lock};
+use std::{any::Any, sync::Arc};
+use storage::event::{AppendOrigin, LogEvent};
+
+mod members;
+
+const SCENARIO: &str = r#"
+title = "A leader dies and comes back"
+lasts = "9s"
+timeline = [{ at = "3s", fault = "kill", node = "leader of orders-0", lasts = "3s" }]
+[[topic]]
+name = "orders"
+[[workload]]
+kind = "produce"
+topic = "orders"
+[[workload]]
+kind = "consume"
+topic = "orders"
+"#;
+
+#[derive(Clone, Debug)]
+enum OwnedEvent {
+    Log(LogEvent),
+    Replica(ReplicaEvent),
+    Controller(ControllerEvent),
+    Client(ClientEvent),
+    Member(MemberEvent),
+    Simulator(ClusterEvent),
+}
+
+#[derive(Clone, Debug)]
+struct HistoryEntry {
+    at: u64,
+    broker: BrokerId,
+    event: OwnedEvent,
+}
+
+type History = Vec<HistoryEntry>;
+
+fn to_entry(envelope: &EventEnvelope, event: &dyn observe::Event) -> Option<HistoryEntry> {
+    let any: &dyn Any = event;
+    let event = if let Some(event) = any.downcast_ref::<LogEvent>() {
+        OwnedEvent::Log(event.clone())
+    } else if let Some(event) = any.downcast_ref::<ReplicaEvent>() {
+        OwnedEvent::Replica(event.clone())
+    } else if let Some(event) = any.downcast_ref::<ControllerEvent>() {
+        OwnedEvent::Controller(event.clone())
+    } else if let Some(event) = any.downcast_ref::<ClientEvent>() {
+        OwnedEvent::Client(event.clone())
+    } else if let Some(event) = any.downcast_ref::<MemberEvent>() {
+        OwnedEvent::Member(event.clone())
+    } else {
+        OwnedEvent::Simulator(any.downcast_ref::<ClusterEvent>()?.clone())
+    };
+    // Nodes are numbered as they are added, and brokers are the first.
+    Some(HistoryEntry { at: envelope.at, broker: BrokerId(envelope.node.0 as i32), event })
+}
+
+/// What happened in a run that holds.
+fn clean_history(scenario: &str) -> History {
+    let scenario = Scenario::parse(scenario).expect("a valid file");
+    let history: Arc<Lock<History>> = Arc::new(Lock::new(255, Vec::new()));
+    let run = simulation::run(1, simulation::SimOptions::default(), {
+        let history = Arc::clone(&history);
+        move || {
+            simulation::subscribe(Box::new(move |envelope, event| history.lock().extend(to_entry(envelope, event))));
+            play(scenario, None, false, None)
+        }
+    });
+    assert!(run.result.is_ok_and(|outcome| outcome.failure.is_none()), "the run holds");
+    let history = std::mem::take(&mut *history.lock());
+    assert_eq!(first_violation(&history), None);
+    history
+}
+
+#[test]
+fn just_true_lists_only_conditions_that_became_true_during_run() {
+    let scenario = Scenario::parse(SCENARIO).expect("a valid file");
+    let conditions = run(&scenario, 1, RunOptions::default()).just_true;
+    // Nobody has been elected since the beginning, so there is no epoch to wait for.
+    let [condition] = &*conditions[&0] else { panic!("{conditions:?}") };
+    assert!(condition.starts_with("high_watermark(orders-0) >= "), "{condition}");
+    assert!(StepCondition::parse(condition).is_ok() && !condition.ends_with(" 0"), "{condition}");
+}
+
+/// Which claim a history breaks first.
+fn first_violation(history: &History) -> Option<&'static str> {
+    let mut checker = InvariantChecker::default();
+    for (ordinal, HistoryEntry { at, broker, event }) in history.iter().enumerate() {
+        let event = match event {
+            OwnedEvent::Log(event) => AnyEvent::Log(event),
+            OwnedEvent::Replica(event) => AnyEvent::Replica(event),
+            OwnedEvent::Controller(event) => AnyEvent::Controller(event),
+            OwnedEvent::Client(event) => AnyEvent::Client(event),
+            OwnedEvent::Member(event) => AnyEvent::Member(event),
+            OwnedEvent::Simulator(event) => AnyEvent::Simulator(event),
+        };
+        checker.observe(&ObservedEvent { at: *at, ordinal: ordinal as u64, broker: *broker, event });
+    }
+    checker.end(&RunEnd { unsettled: None, drained: true });
+    checker.violation.map(|violation| violation.invariant)
+}
+
+/// The places of events, and the one in the middle of them.
+fn middle(history: &History, is_match: impl Fn(&OwnedEvent) -> bool) -> usize {
+    let all: Vec<usize> = (0..history.len()).filter(|at| is_match(&history[*at].event)).collect();
+    *all.get(all.len() / 2).expect("the history has such an event")
+}
+
+fn is_drained(event: &OwnedEvent) -> bool {
+    matches!(event, OwnedEvent::Client(ClientEvent::Polled { reader: ClientEvent::DRAIN, .. }))
+}
+
+fn polled(entry: &mut HistoryEntry) -> (&mut Offset, &mut RecordTag) {
+    match &mut entry.event {
+        OwnedEvent::Client(ClientEvent::Polled { offset, tag, .. }) => (offset, tag),
+        other => panic!("{other:?} is no poll"),
+    }
+}
+
+fn lose_record(history: &mut History) {
+    let at = middle(history, is_drained);
+    history.remove(at);
+}
+
+fn duplicate_record(history: &mut History) {
+    let at = middle(history, is_drained);
+    let mut duplicate = history[at].clone();
+    polled(&mut duplicate).0.0 += 10_000;
+    let last = history.len() - history.iter().rev().position(|entry| is_drained(&entry.event)).expect("there are some");
+    history.insert(last, duplicate);
+}
+
+fn swap_two_records(history: &mut History) {
+    let one = middle(history, is_drained);
+    let other = one + 1 + history[one + 1..].iter().position(|entry| is_drained(&entry.event)).expect("more follow");
+    let tag = *polled(&mut history[one]).1;
+    *polled(&mut history[one]).1 = std::mem::replace(polled(&mut history[other]).1, tag);
+}
+
+fn reject_record_that_is_read(history: &mut History) {
+    let at = middle(history, |event| matches!(event, OwnedEvent::Client(ClientEvent::SendAcknowledged { .. })));
+    let OwnedEvent::Client(ClientEvent::SendAcknowledged { to, tag, .. }) = &history[at].event else { unreachable!() };
+    let rejected = ClientEvent::SendRejected { to: to.clone(), tag: *tag, error: "NOT_ENOUGH_REPLICAS".into() };
+    history[at].event = OwnedEvent::Client(rejected);
+}
+
+fn inflate_high_watermark(history: &mut History) {
+    let is_from_leader =
+        |event: &OwnedEvent| matches!(event, OwnedEvent::Replica(ReplicaEvent::HighWatermark { leading: true, .. }));
+    let at = middle(history, is_from_leader);
+    let OwnedEvent::Replica(ReplicaEvent::HighWatermark { high_watermark, .. }) = &mut history[at].event else {
+        unreachable!()
+    };
+    high_watermark.0 += 5;
+}
+
+fn acknowledge_early(history: &mut History) {
+    let at = middle(history, |event| matches!(event, OwnedEvent::Replica(ReplicaEvent::Acknowledged { acks: -1, .. })));
+    let OwnedEvent::Replica(ReplicaEvent::Acknowledged { last_offset, .. }) = &mut history[at].event else {
+        unreachable!()
+    };
+    last_offset.0 += 5;
+}
+
+fn elect_two_leaders_in_one_epoch(history: &mut History) {
+    let first = |is_match: fn(&ReplicaEvent) -> bool| {
+        let is_match = |entry: &HistoryEntry| matches!(&entry.event, OwnedEvent::Replica(event) if is_match(event));
+        history.iter().position(is_match).expect("a leader has followers")
+    };
+    let leads = first(|event| matches!(event, ReplicaEvent::BecameLeader { .. }));
+    let follows = first(|event| matches!(event, ReplicaEvent::BecameFollower { .. }));
+    history[follows].event = history[leads].event.clone();
+}
+
+fn alter_follower_batch(history: &mut History) {
+    let is_replicated = |event: &OwnedEvent| {
+        matches!(event, OwnedEvent::Log(LogEvent::Appended { origin: AppendOrigin::Follower, .. }))
+    };
+    let at = middle(history, is_replicated);
+    let OwnedEvent::Log(LogEvent::Appended { crc, .. }) = &mut history[at].event else { unreachable!() };
+    *crc ^= 1;
+}
+
+fn append_as_second_leader(history: &mut History) {
+    let is_replicated = |event: &OwnedEvent| {
+        matches!(event, OwnedEvent::Log(LogEvent::Appended { origin: AppendOrigin::Follower, .. }))
+    };
+    let at = middle(history, is_replicated);
+    let OwnedEvent::Log(LogEvent::Appended { origin, .. }) = &mut history[at].event else { unreachable!() };
+    *origin = AppendOrigin::Leader;
+}
+
+fn lose_records_in_recovery(history: &mut History) {
+    let is_reopened = |entry: &HistoryEntry| match &entry.event {
+        OwnedEvent::Log(LogEvent::Opened { log_end_offset, .. }) => log_end_offset.0 > 2,
+        _ => false,
+    };
+    let at = history.iter().position(is_reopened).expect("the killed broker opens its log again");
+    let OwnedEvent::Log(LogEvent::Opened { log_end_offset, .. }) = &mut history[at].event else { unreachable!() };
+    log_end_offset.0 -= 2;
+}
+
+fn truncate_committed_records(history: &mut History) {
+    let is_from_leader =
+        |event: &OwnedEvent| matches!(event, OwnedEvent::Replica(ReplicaEvent::HighWatermark { leading: true, .. }));
+    let at = middle(history, is_from_leader);
+    let OwnedEvent::Replica(ReplicaEvent::HighWatermark { partition, log_end_offset, .. }) = history[at].event else {
+        unreachable!()
+    };
+    let truncation = LogEvent::Truncated { partition, to: Offset(1), from: log_end_offset };
+    let entry = HistoryEntry { event: OwnedEvent::Log(truncation), ..history[at].clone() };
+    history.insert(at + 1, entry);
+}
+
+fn alter_controller_record(history: &mut History) {
+    let is_change = |event: &OwnedEvent| match event {
+        OwnedEvent::Controller(ControllerEvent::Applied { record, .. }) => {
+            matches!(**record, Record::PartitionChange { .. })
+        }
+        _ => false,
+    };
+    // The last of the three to apply it.
+    let at = history.iter().rposition(|entry| is_change(&entry.event)).expect("a leader was elected");
+    let OwnedEvent::Controller(ControllerEvent::Applied { record, .. }) = &mut history[at].event else {
+        unreachable!()
+    };
+    *record = Arc::new(Record::FenceBroker { broker_id: BrokerId(1), broker_epoch: protocol::ids::BrokerEpoch(1) });
+}
+
+fn read_uncommitted_record(history: &mut History) {
+    let is_read = |entry: &HistoryEntry| matches!(entry.event, OwnedEvent::Client(ClientEvent::Polled { .. }));
+    let is_sent = |entry: &HistoryEntry| matches!(entry.event, OwnedEvent::Client(ClientEvent::SendInvoked { .. }));
+    let (read, sent) = (history.iter().position(is_read), history.iter().position(is_sent));
+    let read = history.remove(read.expect("the consumer reads"));
+    history.insert(sent.expect("the producer writes") + 1, read);
+}
+
+/// An edit, and the checkers of which one has to notice.
+type Edit = (fn(&mut History), &'static [&'static str]);
+
+const EDITS: &[Edit] = &[
+    (lose_record, &["acked_is_kept", "polls_in_order"]),
+    (duplicate_record, &["one_offset_per_value"]),
+    (swap_two_records, &["one_value_per_offset", "one_offset_per_value", "send_order"]),
+    (reject_record_that_is_read, &["refused_is_never_seen"]),
+    (inflate_high_watermark, &["high_watermark_is_covered"]),
+    (acknowledge_early, &["acknowledged_is_replicated"]),
+    (elect_two_leaders_in_one_epoch, &["epochs_advance"]),
+    (append_as_second_leader, &["one_leader_per_epoch"]),
+    (alter_follower_batch, &["one_leader_per_epoch", "prefixes_agree", "follower_copies_its_leader"]),
+    (lose_records_in_recovery, &["recovery_keeps_synced"]),
+    (truncate_committed_records, &["no_truncation_of_committed"]),
+    (alter_controller_record, &["metadata_prefixes_agree"]),
+    (read_uncommitted_record, &["reads_are_committed"]),
+];
+
+#[test]
+fn invariants_catch_every_edit_of_clean_history() {
+    assert_edits_are_caught(SCENARIO, EDITS);
+}
+
+fn assert_edits_are_caught(scenario: &str, edits: &[Edit]) {
+    let clean_history = clean_history(scenario);
+    for (number, (edit, expected)) in edits.iter().enumerate() {
+        let mut history = clean_history.clone();
+        edit(&mut history);
+        let violation = first_violation(&history);
+        assert!(
+            violation.is_some_and(|name| expected.contains(&name)),
+            "edit {number}: {violation:?}, not {expected:?}"
+        );
+    }
+}

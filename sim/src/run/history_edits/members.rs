@@ -1,0 +1,236 @@
+//! The same for what members of a group ask and are told, and for what its coordinators write.
+
+use super::*;
+use crate::event::MemberAction;
+use groups::{
+    ids::{Generation, GroupEpoch},
+    record::Record as GroupRecord,
+    shard::{GroupCoordinatorConfig, GroupShard},
+};
+use std::sync::Arc;
+
+const GROUP: &str = r#"
+title = "Two members read while their coordinators die"
+lasts = "30s"
+timeline = [
+  { at = "8s", fault = "kill", node = "leader of __consumer_offsets-0", lasts = "2s" },
+  { at = "16s", fault = "kill", node = "leader of __consumer_offsets-1", lasts = "2s" },
+]
+[[topic]]
+name = "orders"
+partitions = 2
+[[workload]]
+kind = "produce"
+topic = "orders"
+[[workload]]
+kind = "group"
+topic = "orders"
+clients = 2
+"#;
+
+/// The last event of a member that `pick` makes something of.
+fn last<'a, T>(history: &'a mut History, pick: impl FnMut(&'a mut MemberAction) -> Option<T>) -> T {
+    let events = history.iter_mut().rev().filter_map(|entry| match &mut entry.event {
+        OwnedEvent::Member(event) => Some(&mut event.action),
+        _ => None,
+    });
+    events.filter_map(pick).next().expect("there is such an event")
+}
+
+fn rewind_committed_offset(history: &mut History) {
+    last(history, |what| match what {
+        MemberAction::FetchCompleted { offsets, .. } => {
+            let (offset, _) = offsets.values_mut().next()?;
+            offset.0 -= 1;
+            Some(())
+        }
+        _ => None,
+    });
+}
+
+fn drop_acknowledged_commit(history: &mut History) {
+    let accepted = last(history, |what| match what {
+        MemberAction::CommitAcknowledged { attempt, .. } => Some(*attempt),
+        _ => None,
+    });
+    let text = format!(".{accepted}");
+    let is_match = |record: &GroupRecord| matches!(record, GroupRecord::Offset { value: Some(value), .. } if value.metadata.ends_with(&text));
+    let is_written = |entry: &HistoryEntry| match &entry.event {
+        OwnedEvent::Replica(ReplicaEvent::GroupsWritten { records, .. }) => records.iter().any(is_match),
+        _ => false,
+    };
+    history.retain(|entry| !is_written(entry));
+}
+
+fn skip_record(history: &mut History) {
+    let is_member_poll = |event: &OwnedEvent| match event {
+        OwnedEvent::Client(ClientEvent::Polled { reader, .. }) => {
+            *reader >= ClientEvent::FIRST_MEMBER && *reader != ClientEvent::DRAIN
+        }
+        _ => false,
+    };
+    let at = middle(history, is_member_poll);
+    let OwnedEvent::Client(ClientEvent::Polled { tag: skipped, .. }) = history[at].event else { unreachable!() };
+    // Nobody reads it again either.
+    history.retain(|entry| {
+        !is_member_poll(&entry.event)
+            || !matches!(&entry.event, OwnedEvent::Client(ClientEvent::Polled { tag, .. }) if *tag == skipped)
+    });
+}
+
+fn reset_generation(history: &mut History) {
+    let is_group = |record: &GroupRecord| matches!(record, GroupRecord::ClassicGroup { value: Some(_), .. });
+    edit_last_batch(history, is_group, |record| {
+        if let GroupRecord::ClassicGroup { value: Some(value), .. } = record {
+            value.generation = Generation(0);
+        }
+    });
+}
+
+fn give_partition_two_owners(history: &mut History) {
+    let both = PartitionName { topic: "orders".into(), partition: protocol::ids::PartitionIndex(0) };
+    for entry in history.iter_mut() {
+        if let OwnedEvent::Member(MemberEvent { action: MemberAction::Assigned { partitions, .. }, .. }) =
+            &mut entry.event
+            && !partitions.is_empty()
+        {
+            *partitions = vec![both.clone()];
+        }
+    }
+}
+
+fn accept_stale_generation_commit(history: &mut History) {
+    *last(history, |what| match what {
+        MemberAction::CommitAcknowledged { generation, .. } => Some(generation),
+        _ => None,
+    }) = 0;
+    // Any commit in a later generation would show that the member had reached it.
+    for entry in history.iter_mut() {
+        if let OwnedEvent::Member(MemberEvent { action: MemberAction::CommitInvoked { generation, .. }, .. }) =
+            &mut entry.event
+        {
+            *generation = 0;
+        }
+    }
+    // Nor was any member given partitions in a later one.
+    let mut earlier = 0;
+    for entry in history.iter_mut() {
+        if let OwnedEvent::Member(MemberEvent { action: MemberAction::Assigned { generation, .. }, .. }) =
+            &mut entry.event
+        {
+            earlier -= 1;
+            *generation = earlier;
+        }
+    }
+}
+
+fn write_before_loading(history: &mut History) {
+    let is_loaded =
+        |entry: &HistoryEntry| matches!(entry.event, OwnedEvent::Replica(ReplicaEvent::CoordinatorLoaded { .. }));
+    history.retain(|entry| !is_loaded(entry));
+}
+
+fn load_empty_state(history: &mut History) {
+    for entry in history.iter_mut() {
+        if let OwnedEvent::Replica(ReplicaEvent::CoordinatorLoaded { recorded, .. }) = &mut entry.event {
+            *recorded = Arc::new(GroupShard::new(GroupCoordinatorConfig::default()).replayed_state());
+        }
+    }
+}
+
+fn delete_offsets_of_active_group(history: &mut History) {
+    edit_last_batch(
+        history,
+        |record| matches!(record, GroupRecord::Offset { value: Some(_), .. }),
+        |record| {
+            if let GroupRecord::Offset { value, .. } = record {
+                *value = None;
+            }
+        },
+    );
+}
+
+const EDITS: &[Edit] = &[
+    (rewind_committed_offset, &["commits_are_kept"]),
+    (drop_acknowledged_commit, &["commits_are_kept"]),
+    (skip_record, &["groups_skip_nothing"]),
+    (reset_generation, &["generations_advance"]),
+    (give_partition_two_owners, &["one_owner"]),
+    (accept_stale_generation_commit, &["commits_are_fenced"]),
+    (write_before_loading, &["one_coordinator"]),
+    (load_empty_state, &["coordinator_is_its_log"]),
+    (delete_offsets_of_active_group, &["offsets_stay"]),
+];
+
+fn process_record_twice(history: &mut History) {
+    let at = middle(history, |event| match event {
+        OwnedEvent::Client(ClientEvent::Polled { reader, .. }) => {
+            *reader >= ClientEvent::FIRST_MEMBER && *reader != ClientEvent::DRAIN
+        }
+        _ => false,
+    });
+    let duplicate = history[at].clone();
+    history.insert(at + 1, duplicate);
+}
+
+#[test]
+fn invariants_catch_duplicate_processing_under_at_most_once() {
+    let at_most_once = GROUP.replace("clients = 2\n", "clients = 2\ndelivers = \"at-most-once\"\n");
+    assert_edits_are_caught(&at_most_once, &[(process_record_twice, &["processed_once"])]);
+}
+
+/// The last batch of a coordinator in which `is_it` finds something, to change.
+fn edit_last_batch(history: &mut History, is_match: impl Fn(&GroupRecord) -> bool, change: impl Fn(&mut GroupRecord)) {
+    let found = history.iter_mut().rev().find_map(|entry| match &mut entry.event {
+        OwnedEvent::Replica(ReplicaEvent::GroupsWritten { records, .. }) if records.iter().any(&is_match) => {
+            Some(records)
+        }
+        _ => None,
+    });
+    let records = found.expect("there is such a batch");
+    let mut changed = records.to_vec();
+    changed.iter_mut().filter(|record| is_match(record)).for_each(change);
+    *records = changed.into();
+}
+
+fn overlap_assignments(history: &mut History) {
+    for entry in history.iter_mut() {
+        let OwnedEvent::Replica(ReplicaEvent::GroupsWritten { records, .. }) = &mut entry.event else { continue };
+        let mut changed = records.to_vec();
+        for record in &mut changed {
+            if let GroupRecord::CurrentAssignment { value: Some(value), .. } = record {
+                let all = [0, 1].map(protocol::ids::PartitionIndex);
+                value.assigned.values_mut().for_each(|some| some.extend(all));
+            }
+        }
+        *records = changed.into();
+    }
+}
+
+fn reset_group_epoch(history: &mut History) {
+    let is_epoch = |record: &GroupRecord| matches!(record, GroupRecord::ConsumerGroup { value: Some(_), .. });
+    edit_last_batch(history, is_epoch, |record| {
+        if let GroupRecord::ConsumerGroup { value: Some(value), .. } = record {
+            value.epoch = GroupEpoch(0);
+        }
+    });
+}
+
+const CONSUMER_PROTOCOL_EDITS: &[Edit] = &[
+    (rewind_committed_offset, &["commits_are_kept"]),
+    (skip_record, &["groups_skip_nothing"]),
+    (reset_group_epoch, &["generations_advance"]),
+    (overlap_assignments, &["one_owner"]),
+    (accept_stale_generation_commit, &["commits_are_fenced"]),
+];
+
+#[test]
+fn invariants_catch_every_edit_of_consumer_protocol_history() {
+    let consumer_protocol = GROUP.replace("clients = 2\n", "clients = 2\nassigning = \"coordinator\"\n");
+    assert_edits_are_caught(&consumer_protocol, CONSUMER_PROTOCOL_EDITS);
+}
+
+#[test]
+fn invariants_catch_every_edit_of_classic_group_history() {
+    assert_edits_are_caught(GROUP, EDITS);
+}

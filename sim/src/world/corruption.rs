@@ -1,0 +1,314 @@
+//! Bits that flip at rest: in closed segments, where nobody looks until somebody reads.
+
+use super::SimCluster;
+use crate::event::ClusterEvent;
+use protocol::{
+    ids::{BrokerId, Offset, PartitionIndex, TopicPartition},
+    record_batch::{BatchHeader, batches, check_crc},
+};
+use runtime::{
+    observe,
+    simulation::disk::{FileCorruption, SimDisk},
+};
+
+/// What a disk writes at once.
+const SECTOR: u64 = 512;
+
+/// Bytes at the beginning of a batch that its CRC does not cover: base offset, length, leader epoch, magic.
+const HEADER_BYTES: u64 = 17;
+
+/// Where the leader epoch lies in a batch.
+const EPOCH_AT: u64 = 12;
+
+/// The size of an entry of a gap index. It begins with a batch's position (`u32`) and its base offset (`i64`), and ends with
+/// the next batch's base offset (`i64`).
+const GAP_ENTRY_BYTES: usize = 24;
+
+/// Which segments of a log may be damaged.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SegmentKind {
+    Closed,
+    Active,
+}
+
+/// A segment of a partition that may be damaged within the fault budget.
+struct Candidate {
+    disk: SimDisk,
+    name: String,
+    tp: TopicPartition,
+    path: String,
+}
+
+impl SimCluster {
+    /// Flips one bit of one closed segment on a machine's disk; which one is a function of `pick`. Answers what was hit.
+    ///
+    /// # Errors
+    /// Where the machine holds no closed segment whose records are in sync elsewhere, within the fault budget.
+    pub fn flip_bit(&mut self, id: i32, pick: u64) -> Result<String, &'static str> {
+        self.corrupt(id, pick, SegmentKind::Closed, "a bit flips", |bytes, at| {
+            let (position, bit) = (at / 8 % bytes.len() as u64, (at % 8) as u8);
+            Some((position, FileCorruption::FlipBit { position, bit }))
+        })
+    }
+
+    /// Flips one bit of what no CRC covers, half of the time in the last batch of the segment; else as [`World::flip_bit`]. On a
+    /// machine whose process has ended it is the leader epoch of the last batch of a log: nothing that follows shows that it rotted.
+    ///
+    /// # Errors
+    /// As [`World::flip_bit`].
+    pub fn flip_header_bit(&mut self, id: i32, pick: u64) -> Result<String, &'static str> {
+        let is_down = self.hosts.get(&id).is_some_and(|host| !host.running);
+        if is_down {
+            return self.corrupt(id, pick, SegmentKind::Active, "a bit of the last leader epoch flips", |bytes, at| {
+                let epoch_at = batch_starts(bytes).last()? + EPOCH_AT;
+                let epoch = bytes.get(epoch_at as usize..)?.first_chunk().map(|epoch| i32::from_be_bytes(*epoch))?;
+                // It becomes a later one: an earlier one shows.
+                let bit = (0..31).map(|bit| (at + bit) % 31).find(|bit| epoch & 1 << bit == 0)?;
+                let (position, bit) = (epoch_at + 3 - bit / 8, (bit % 8) as u8);
+                Some((position, FileCorruption::FlipBit { position, bit }))
+            });
+        }
+        self.corrupt(id, pick, SegmentKind::Closed, "a bit of a batch's header flips", |bytes, at| {
+            let (at, bit) = (at / 8, (at % 8) as u8);
+            let starts = batch_starts(bytes);
+            let batch = if at.is_multiple_of(2) { starts.len() - 1 } else { (at / 2) as usize % starts.len() };
+            let position = starts[batch] + at / 2 / starts.len() as u64 % HEADER_BYTES;
+            (position < bytes.len() as u64).then_some((position, FileCorruption::FlipBit { position, bit }))
+        })
+    }
+
+    /// Overwrites a sector of one closed segment with an earlier or later one of the same file; which one is a function of
+    /// `pick`. Answers what was hit.
+    ///
+    /// # Errors
+    /// As [`World::flip_bit`], and where the bytes are the same.
+    pub fn misdirect_write(&mut self, id: i32, pick: u64) -> Result<String, &'static str> {
+        self.corrupt(id, pick, SegmentKind::Closed, "a sector is overwritten", |bytes, at| {
+            let sectors = (bytes.len() as u64).div_ceil(SECTOR);
+            let (from, step) = (at % sectors, at / sectors % sectors.saturating_sub(1).max(1));
+            let (from, to) = (from * SECTOR, (from + 1 + step) % sectors * SECTOR);
+            let count = SECTOR.min((bytes.len() as u64).saturating_sub(from.max(to))) as usize;
+            let (from_at, to_at) = (from as usize, to as usize);
+            let pairs = bytes[from_at..from_at + count].iter().zip(&bytes[to_at..to_at + count]);
+            let first = pairs.into_iter().position(|(new, old)| new != old)? as u64;
+            let mut corrupted = bytes.to_vec();
+            corrupted.copy_within(from_at..from_at + count, to_at);
+            is_detected(bytes, &corrupted).then_some((to + first, FileCorruption::Misdirect { from, to }))
+        })
+    }
+
+    /// Damages one segment, chosen by `pick`. `damage` is told the file and a number to choose by, and answers which
+    /// byte is the first that changes, and how.
+    fn corrupt(
+        &mut self,
+        id: i32,
+        pick: u64,
+        kind: SegmentKind,
+        what: &str,
+        corruption: impl Fn(&[u8], u64) -> Option<(u64, FileCorruption)>,
+    ) -> Result<String, &'static str> {
+        let has_own_disks = self.log_directories(id) > 0 && !self.disks.swapped.contains(&id);
+        has_own_disks.then_some(()).ok_or("it keeps no partitions")?;
+        let disks = &self.hosts[&id].log_disks;
+        let all: Vec<Candidate> = disks.iter().flat_map(|disk| self.segments(id, disk, kind)).collect();
+        let Candidate { disk, name, tp, path } =
+            all.get(pick as usize % all.len().max(1)).ok_or("nothing there may be damaged within the fault budget")?;
+        let bytes = disk.written(path).filter(|bytes| !bytes.is_empty()).ok_or("the file is empty")?;
+        let at = (pick / all.len() as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 16;
+        let (position, corruption) = corruption(&bytes, at).ok_or("it would change nothing")?;
+        if matches!(corruption, FileCorruption::FlipBit { position, bit } if is_undetectable(disk, path, &bytes, position, bit))
+        {
+            return Err("the batch would move within a gap, and its gap index entry is not durable");
+        }
+        let offset = offset_at(&bytes, position);
+        disk.corrupt(path, corruption);
+        let corrupted = disk.written(path).unwrap_or_default();
+        let others = changed_offsets(&bytes, &corrupted).filter(|at| *at != offset);
+        for offset in std::iter::once(offset).chain(others) {
+            observe::emit(|| ClusterEvent::Corrupted { broker: id, partition: *tp, offset });
+        }
+        Ok(format!("{what} in {name} on {id}, at offset {offset}"))
+    }
+
+    fn segments(&self, id: i32, disk: &SimDisk, kind: SegmentKind) -> Vec<Candidate> {
+        let shared = self.shared.borrow();
+        let ledger = &shared.checker.ledger;
+        let at_risk = self.disks.at_risk();
+        let files = disk.files();
+        let segments: Vec<(&str, &str)> =
+            files.iter().filter_map(|path| path.strip_suffix(".log")?.split_once('/')).collect();
+        // Sorted by path: the last of each directory is the one that is written to.
+        let is_last = |at: usize| segments.get(at + 1).is_none_or(|next| next.0 != segments[at].0);
+        let wanted = (0..segments.len()).filter(|at| is_last(*at) == (kind == SegmentKind::Active));
+        let found = wanted.map(|at| segments[at]).filter_map(|(directory, segment)| {
+            let (topic, partition) = directory.rsplit_once('-')?;
+            let topic_id = ledger.image.topic_by_name(topic)?.id;
+            let tp = TopicPartition { topic_id, partition: PartitionIndex(partition.parse().ok()?) };
+            let metadata = disk.written(&format!("{directory}/partition.metadata"))?;
+            let has_topic_id = String::from_utf8_lossy(&metadata).contains(&topic_id.to_string());
+            let path = format!("{directory}/{segment}.log");
+            let allowed = has_topic_id && ledger.may_corrupt(BrokerId(id), tp, &at_risk);
+            allowed.then(|| Candidate { disk: disk.clone(), name: directory.to_owned(), tp, path })
+        });
+        found.collect()
+    }
+}
+
+/// Whether whoever reads a damaged segment, or recovers it, comes to something broken before it comes to anything that was never
+/// written there. The CRC of a batch leaves its offset out, so that the rest of another one of the same length may stand behind it:
+/// Kafka and gregor take that for what was written.
+fn is_detected(written: &[u8], corrupted: &[u8]) -> bool {
+    let valid = valid_bytes(corrupted);
+    corrupted.get(..valid) == written.get(..valid)
+}
+
+/// Whether a flip moves a batch within a gap before the batch's entry in the gap index is durable: from a roll, a repair or a swap
+/// until the next sync. A power loss could then leave no record of the original offset, and no broker could detect the flip.
+fn is_undetectable(disk: &SimDisk, path: &str, segment: &[u8], position: u64, bit: u8) -> bool {
+    let stem = path.strip_suffix(".log").expect("it is a segment");
+    let base = stem.rsplit_once('/').and_then(|(_, name)| name.parse().ok()).map_or(Offset::ZERO, Offset);
+    let Some((start, offset)) = moved_within_gap(segment, base, position, bit) else { return false };
+    let entry = [&(start as u32).to_be_bytes()[..], &offset.0.to_be_bytes()[..]].concat();
+    let moved = offset.0 ^ (1_i64 << (8 * (7 - (position - start)) + u64::from(bit)));
+    // An entry from before a truncation may name an earlier next batch.
+    let detects = |found: &[u8]| {
+        found.starts_with(&entry) && moved < i64::from_be_bytes(found[16..].try_into().expect("eight bytes"))
+    };
+    let has_entry = |index: Vec<u8>| index.chunks_exact(GAP_ENTRY_BYTES).any(detects);
+    let index = format!("{stem}.gapindex");
+    !(disk.durable(&index).is_some_and(has_entry) && disk.written(&index).is_some_and(has_entry))
+}
+
+/// The position and the base offset of the batch to which a flipped bit gives another base offset that still lies between its
+/// neighbours, as in a compacted log. The segment begins at `base`, and ends with its last batch.
+fn moved_within_gap(segment: &[u8], base: Offset, position: u64, bit: u8) -> Option<(u64, Offset)> {
+    let mut headers = batches(segment).map_while(Result::ok).map(|(header, _)| header);
+    let (mut start, mut lowest) = (0, base);
+    let mut header = headers.next()?;
+    while position >= start + header.size() as u64 {
+        (start, lowest) = (start + header.size() as u64, header.next_offset());
+        header = headers.next()?;
+    }
+    // The base offset is the first eight bytes, big-endian.
+    let byte = 7_u64.checked_sub(position - start)?;
+    let moved = header.base_offset.0 ^ (1_i64 << (8 * byte + u64::from(bit)));
+    let end = headers.next().map_or(header.next_offset(), |next| next.base_offset);
+    let fits = moved >= lowest.0 && moved.saturating_add(i64::from(header.last_offset_delta)) < end.0;
+    fits.then_some((start, header.base_offset))
+}
+
+/// How many bytes at the beginning of a segment are whole batches, one behind the other.
+fn valid_bytes(segment: &[u8]) -> usize {
+    let (mut bytes, mut end) = (0, Offset::ZERO);
+    for (header, batch) in batches(segment).map_while(Result::ok) {
+        let is_next = header.base_offset >= end && header.last_offset_delta >= 0;
+        if !is_next || check_crc(&header, batch).is_err() {
+            break;
+        }
+        (bytes, end) = (bytes + header.size(), header.next_offset());
+    }
+    bytes
+}
+
+/// Where the batches of a segment begin; at least one does.
+fn batch_starts(segment: &[u8]) -> Vec<u64> {
+    let mut starts = vec![0];
+    for (header, _) in batches(segment).map_while(Result::ok) {
+        starts.push(starts.last().expect("it begins somewhere") + header.size() as u64);
+    }
+    // The last one ends where the segment does.
+    starts.truncate((starts.len() - 1).max(1));
+    starts
+}
+
+/// The first offsets of the batches of a segment that are not the same in a damaged copy of it.
+fn changed_offsets(segment: &[u8], corrupted: &[u8]) -> impl Iterator<Item = Offset> {
+    let mut at = 0;
+    let of_batch = move |(header, _): (BatchHeader, _)| {
+        let range = at..at + header.size();
+        at = range.end;
+        (segment.get(range.clone()) != corrupted.get(range)).then_some(header.base_offset)
+    };
+    batches(segment).map_while(Result::ok).filter_map(of_batch)
+}
+
+/// First offset of the batch that holds this byte of a segment.
+fn offset_at(segment: &[u8], position: u64) -> Offset {
+    let mut at = 0;
+    let mut offset = Offset::ZERO;
+    for batch in batches(segment) {
+        let Ok((header, _)) = batch else { break };
+        offset = header.base_offset;
+        at += header.size() as u64;
+        if position < at {
+            break;
+        }
+    }
+    offset
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::{
+        compression::Compression,
+        ids::{ProducerEpoch, ProducerId, Sequence, WallMillis},
+        record_batch::BatchBuilder,
+    };
+
+    fn batch(offset: i64, value: u8) -> Vec<u8> {
+        let mut batch = BatchBuilder::new(Compression::None);
+        batch.push(WallMillis(0), None, Some(&[value]), &[]);
+        let mut bytes = batch.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE).to_vec();
+        bytes[..8].copy_from_slice(&offset.to_be_bytes());
+        bytes
+    }
+
+    #[test]
+    fn corruption_is_undetected_only_when_it_forms_valid_batch() {
+        let (one, other) = (batch(0, 1), batch(1, 2));
+        let segment = [one.clone(), other.clone()].concat();
+        // The rest of the first, with its CRC, behind the offset of the second.
+        let header = HEADER_BYTES as usize;
+        let misdirected = [&one[..], &other[..header], &one[header..]].concat();
+        assert!(misdirected != segment && !is_detected(&segment, &misdirected));
+        // Recovery cuts at what is broken, and keeps what is before.
+        let (longer, invalid) = ([&segment[..], &one].concat(), [&misdirected[..], &one[1..]].concat());
+        assert!(!is_detected(&longer, &invalid));
+        let flipped = |at: usize| {
+            let mut flipped = segment.clone();
+            flipped[at] ^= 1;
+            flipped
+        };
+        assert!(is_detected(&segment, &flipped(segment.len() - 2)), "a record");
+        assert!(is_detected(&segment, &flipped(one.len() + 7)), "an offset");
+        assert!(is_detected(&segment, &flipped(one.len() + 11)), "a length");
+        assert!(is_detected(&segment, &segment[..segment.len() - 1]));
+    }
+
+    #[test]
+    fn changed_offsets_lists_every_batch_in_overwritten_range() {
+        let segment = [batch(0, 1), batch(1, 2), batch(2, 3), batch(3, 4)].concat();
+        let mut corrupted = segment.clone();
+        let size = segment.len() / 4;
+        corrupted[size + 9..3 * size - 9].fill(0);
+        assert_eq!(changed_offsets(&segment, &corrupted).collect::<Vec<_>>(), [1, 2].map(Offset));
+        assert_eq!(changed_offsets(&segment, &segment).count(), 0);
+    }
+
+    #[test]
+    fn flip_moves_batch_within_gap_only_if_it_stays_between_its_neighbours() {
+        let segment = [batch(9, 1), batch(10, 2), batch(13, 3)].concat();
+        let second = segment.len() as u64 / 3;
+        let bits = (0..3 * second).flat_map(|position| (0..8).map(move |bit| (position, bit)));
+        let moves = |(position, bit): &(u64, u8)| moved_within_gap(&segment, Offset(8), *position, *bit).is_some();
+        assert_eq!(bits.filter(moves).collect::<Vec<_>>(), [(7, 0), (second + 7, 0), (2 * second + 7, 0)]);
+    }
+
+    #[test]
+    fn batch_starts_returns_one_position_per_batch() {
+        let (one, other) = (batch(0, 1), batch(1, 2));
+        assert_eq!(batch_starts(&[one.clone(), other].concat()), [0, one.len() as u64]);
+        assert_eq!(batch_starts(b"nothing"), [0]);
+    }
+}

@@ -1,0 +1,269 @@
+//! A log in which something is not what was written: what is sound is kept, the rest is set aside.
+//!
+//! Records are then missing in the middle of the log, and a file says which ([`crate::log::Gap`]). Readers go on after the gap, as after
+//! compaction. The gap comes to lie within a segment: between two segments nothing is ever missing, so that a segment that is
+//! lost later is noticed.
+//!
+//! Each repair is durable before the log is loaded again, in an order in which a crash between two steps leaves the same damage or less.
+
+use super::{
+    leftovers::{COMPACTED_BY_KAFKA, mark_gaps},
+    remove_if_present,
+    survey::SegmentSurvey,
+};
+use crate::{
+    error::LogError,
+    gap_index::GAP_INDEX,
+    log::Gap,
+    segment::{HeaderIterator, stem},
+    stray::{StrayCopy, for_each_chunk},
+};
+use protocol::ids::{Offset, TopicPartition};
+use runtime::{
+    disk::{Disk, File, OpenMode},
+    task,
+};
+
+/// What is wrong with a log.
+#[derive(Clone, Debug)]
+pub(super) enum LogDefect {
+    /// No segment has the records from one offset to another, where the next segment begins, or the log ends.
+    Missing { from: Offset, to: Option<Offset> },
+    /// The file of this segment holds something that is not sound.
+    Corrupt { base: Offset, survey: SegmentSurvey, next: Option<Offset>, was_durable: bool },
+    /// From this position on the file of a segment has what the next segment has, and that is newer.
+    Superseded { base: Offset, position: u64 },
+    /// The file that is named for this offset has records that the segment before it has.
+    Misplaced(Offset),
+    /// Nothing: offsets are missing between batches, for the log was compacted, and nothing says so.
+    Compacted,
+}
+
+/// Why a log is not loaded.
+pub(super) enum LoadError {
+    Log(LogError),
+    /// It is, once this is repaired.
+    NeedsRepair(LogDefect),
+}
+
+impl From<LogError> for LoadError {
+    fn from(error: LogError) -> Self {
+        Self::Log(error)
+    }
+}
+
+impl From<LogDefect> for LoadError {
+    fn from(defect: LogDefect) -> Self {
+        Self::NeedsRepair(defect)
+    }
+}
+
+impl LogDefect {
+    /// The first offset of the first segment that the repair changes.
+    pub fn start_offset(&self) -> Offset {
+        match self {
+            Self::Corrupt { base: offset, .. }
+            | Self::Superseded { base: offset, .. }
+            | Self::Missing { from: offset, .. }
+            | Self::Misplaced(offset) => *offset,
+            Self::Compacted => Offset::ZERO,
+        }
+    }
+}
+
+/// Keeps what is sound, and sets aside what was on the device and is not.
+///
+/// # Errors
+/// `NoSpaceToRepair`; otherwise when the disk refuses.
+pub(super) async fn repair(
+    disk: &Disk,
+    directory: &str,
+    partition: TopicPartition,
+    defect: LogDefect,
+) -> Result<(), LogError> {
+    runtime::reachable!("a damaged log was repaired");
+    let at = defect.start_offset();
+    let repaired = Repair { disk, directory, partition }.run(defect).await;
+    repaired.map_err(|error| match error.is_disk_full() {
+        // The others in the log directory are as good as ever.
+        true => LogError::NoSpaceToRepair { path: format!("{}.log", stem(directory, at)) },
+        false => error,
+    })
+}
+
+struct Repair<'a> {
+    disk: &'a Disk,
+    directory: &'a str,
+    partition: TopicPartition,
+}
+
+impl Repair<'_> {
+    async fn run(&self, defect: LogDefect) -> Result<(), LogError> {
+        let directory = self.directory;
+        match defect {
+            LogDefect::Missing { from, to } => {
+                tracing::error!(directory, %from, ?to, "records are missing from a log: a segment is gone, or has lost its end");
+                self.record_gap(from, to).await?;
+                match to {
+                    None => drop(self.open(from, OpenMode::Create)?),
+                    Some(to) if self.can_rebase(to, from) => self.rebase(to, from)?,
+                    // The log begins where it did.
+                    Some(_) => drop(self.open(from, OpenMode::Create)?),
+                }
+                self.sync_directory().await
+            }
+            LogDefect::Compacted => {
+                let marker = mark_gaps(self.disk, directory)?;
+                let failed = |error| LogError::io("write", directory, error);
+                marker.write_at(COMPACTED_BY_KAFKA, 0).map_err(failed)?;
+                marker.sync().await.map_err(failed)?;
+                self.sync_directory().await
+            }
+            LogDefect::Misplaced(base) => {
+                let path = self.path(base);
+                tracing::error!(path, "a segment has records that are in the one before it, and is set aside");
+                self.quarantine(base).await?;
+                remove_if_present(self.disk, &path)?;
+                self.remove_indexes(base)?;
+                self.sync_directory().await
+            }
+            LogDefect::Superseded { base, position } => {
+                tracing::warn!(path = self.path(base), position, "a segment is truncated to where the next one begins");
+                self.truncate(base, position).await
+            }
+            LogDefect::Corrupt { base, survey, next, was_durable } => {
+                let (from, to) = (survey.first.next_offset, survey.gap_end_offset(next));
+                tracing::error!(
+                    path = self.path(base), position = survey.first.end, %from, ?to,
+                    "records are missing from a log: they are not what was written"
+                );
+                if to != Some(from) {
+                    self.record_gap(from, to).await?;
+                }
+                if was_durable {
+                    self.quarantine(base).await?;
+                }
+                self.split(base, survey).await
+            }
+        }
+    }
+
+    fn path(&self, base: Offset) -> String {
+        format!("{}.log", stem(self.directory, base))
+    }
+
+    fn open(&self, base: Offset, mode: OpenMode) -> Result<File, LogError> {
+        let path = self.path(base);
+        self.disk.open(&path, mode).map_err(|error| LogError::io("open", path, error))
+    }
+
+    /// First of all: what is missing must not be taken for compacted.
+    async fn record_gap(&self, from: Offset, to: Option<Offset>) -> Result<(), LogError> {
+        let gap = Gap { from, to: to.unwrap_or(Offset(i64::MAX)), is_accepted: false };
+        gap.persist(self.disk, self.directory).await?;
+        let marker = mark_gaps(self.disk, self.directory)?;
+        marker.sync().await.map_err(|error| LogError::io("sync", self.directory, error))
+    }
+
+    /// Copies a segment's file to where an operator finds it.
+    async fn quarantine(&self, base: Offset) -> Result<(), LogError> {
+        let file = self.open(base, OpenMode::Existing)?;
+        let mut copy = StrayCopy::new(self.disk, self.directory, self.partition, u64::MAX);
+        let copied = task::blocking(move || {
+            let copied = for_each_chunk(&file, 0, u64::MAX, |bytes| copy.append(base, bytes));
+            (copy, copied)
+        });
+        let (mut copy, copied) = copied.await.map_err(|error| LogError::io("copy", self.directory, error))?;
+        let done = match copied {
+            Ok(()) => copy.finish().await,
+            Err(error) => Err(error),
+        };
+        if done.is_err() {
+            // Another attempt writes another copy.
+            let _ = copy.discard();
+        }
+        done
+    }
+
+    /// Cuts a segment after its first sound batches, and makes a segment of those behind.
+    async fn split(&self, base: Offset, survey: SegmentSurvey) -> Result<(), LogError> {
+        let from = survey.first.next_offset;
+        if !survey.rest.is_empty() {
+            self.write_remainder(base, from, &survey).await?;
+        }
+        if from > base || survey.rest.is_empty() {
+            self.truncate(base, survey.first.end).await?;
+        }
+        self.remove_indexes(from)?;
+        self.remove_indexes(base)?;
+        self.sync_directory().await
+    }
+
+    /// Writes the sound batches of a segment behind the first that is missing to a file of their own, which may take its place.
+    async fn write_remainder(&self, base: Offset, from: Offset, survey: &SegmentSurvey) -> Result<(), LogError> {
+        let file = self.open(base, OpenMode::Existing)?;
+        let (path, runs) = (self.path(from), survey.rest.clone());
+        let tmp_path = format!("{path}.tmp");
+        let to = self.disk.open(&tmp_path, OpenMode::Create);
+        let to = to.map_err(|error| LogError::io("create", &tmp_path, error))?;
+        to.truncate(0).map_err(|error| LogError::io("truncate", &tmp_path, error))?;
+        let into = to.clone();
+        let append = move |bytes: &[u8]| {
+            into.append(bytes).map(drop).map_err(|error| LogError::io("append to", "a segment", error))
+        };
+        let copied = task::blocking(move || {
+            runs.iter().try_for_each(|run| for_each_chunk(&file, run.position, run.end, &append))
+        });
+        let copied = copied.await.map_err(|error| LogError::io("copy", self.directory, error))?;
+        if copied.is_err() {
+            remove_if_present(self.disk, &tmp_path)?;
+        }
+        copied?;
+        to.sync().await.map_err(|error| LogError::io("sync", &tmp_path, error))?;
+        self.disk.rename(&tmp_path, &path).map_err(|error| LogError::io("rename", &tmp_path, error))?;
+        self.sync_directory().await
+    }
+
+    async fn truncate(&self, base: Offset, to: u64) -> Result<(), LogError> {
+        let file = self.open(base, OpenMode::Existing)?;
+        file.truncate(to).map_err(|error| LogError::io("truncate", self.path(base), error))?;
+        file.sync().await.map_err(|error| LogError::io("sync", self.path(base), error))?;
+        self.remove_indexes(base)
+    }
+
+    /// Whether the indexes of a segment would have room for its last offset if it began earlier.
+    fn can_rebase(&self, base: Offset, earlier: Offset) -> bool {
+        let Ok(file) = self.open(base, OpenMode::Existing) else { return false };
+        let mut headers =
+            HeaderIterator::new(file.clone(), stem(self.directory, base).into(), 0, file.len().unwrap_or(0));
+        let mut last = base;
+        while let Ok(Some((header, _))) = headers.next() {
+            last = last.max(header.last_offset());
+        }
+        last.0 - earlier.0 <= i64::from(i32::MAX)
+    }
+
+    /// Lets a segment begin earlier than its first batch.
+    fn rebase(&self, from: Offset, to: Offset) -> Result<(), LogError> {
+        let path = self.path(from);
+        self.disk.rename(&path, &self.path(to)).map_err(|error| LogError::io("rename", path, error))?;
+        self.remove_indexes(to)?;
+        // No batch has changed its position, and the gap index may be the only evidence that one has changed its offset.
+        let [old, new] = [from, to].map(|base| format!("{}.{GAP_INDEX}", stem(self.directory, base)));
+        if self.disk.exists(&old) {
+            self.disk.rename(&old, &new).map_err(|error| LogError::io("rename", &old, error))?;
+        }
+        self.remove_indexes(from)
+    }
+
+    fn remove_indexes(&self, base: Offset) -> Result<(), LogError> {
+        let stem = stem(self.directory, base);
+        let mut suffixes = ["index", "timeindex", "txnindex", GAP_INDEX].into_iter();
+        suffixes.try_for_each(|suffix| remove_if_present(self.disk, &format!("{stem}.{suffix}")))
+    }
+
+    async fn sync_directory(&self) -> Result<(), LogError> {
+        let synced = self.disk.sync_directory(self.directory).await;
+        synced.map_err(|error| LogError::io("sync", self.directory, error))
+    }
+}

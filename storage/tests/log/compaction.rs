@@ -1,0 +1,1024 @@
+//! A cleaned log says of every key what it said before; and whatever is left of an interrupted cleaning, it opens.
+
+use crate::support::*;
+use proptest::prelude::*;
+use protocol::{
+    compression::Compression,
+    ids::{LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, WallMillis},
+    record_batch::{BatchBuilder, BatchHeader, Record, batches, check_crc, crc32c, patch, records},
+};
+use runtime::{
+    disk::{Disk, OpenMode},
+    simulation::{
+        self,
+        disk::{DiskFaults, FileCorruption},
+        now_ns, sleep_until_ns,
+    },
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::Future,
+};
+use storage::{CleanError, CleanedSegment, CleanerConfig, Log, LogCompaction, LogConfig, LogError, RecoveryMode};
+
+const DELETE_RETENTION_MS: i64 = 500;
+
+fn compacted() -> LogConfig {
+    LogConfig {
+        compacts: true,
+        deletes: false,
+        min_cleanable_dirty_ratio: 0.0,
+        delete_retention_ms: DELETE_RETENTION_MS,
+        ..tiny_config()
+    }
+}
+
+/// A batch as it lies, with its records.
+#[derive(Clone, Debug, PartialEq)]
+struct StoredBatch {
+    header: BatchHeader,
+    bytes: Vec<u8>,
+    records: Vec<Record>,
+}
+
+/// Everything in a log, every CRC checked.
+fn contents(log: &Log) -> Vec<StoredBatch> {
+    let (mut stored, mut at) = (Vec::<StoredBatch>::new(), log.log_start_offset());
+    while at < log.log_end_offset() {
+        let read = log.read(at, log.log_end_offset(), 300, true).expect("it is there");
+        read.check().expect("it is sound");
+        assert!(!read.slice.is_empty() && read.next_offset > at, "a read at {at} gives something");
+        for batch in batches(&read.slice.read().expect("it can be read")) {
+            let (header, bytes) = batch.expect("whole");
+            check_crc(&header, bytes).expect("sound");
+            assert!(stored.last().is_none_or(|last| last.header.next_offset() <= header.base_offset), "in order");
+            stored.push(StoredBatch {
+                header,
+                bytes: bytes.to_vec(),
+                records: records(bytes, 1 << 20).expect("sound"),
+            });
+        }
+        at = read.next_offset;
+    }
+    stored
+}
+
+type Key = Vec<u8>;
+
+/// Records of data, each with the producer of its batch.
+fn data(stored: &[StoredBatch]) -> impl Iterator<Item = (&StoredBatch, &Record)> + Clone {
+    let data_batches = stored.iter().filter(|batch| !batch.header.is_control());
+    data_batches.flat_map(|batch| batch.records.iter().map(move |record| (batch, record)))
+}
+
+/// Which records were aborted, as a consumer finds out: by the marker that follows.
+fn aborted(stored: &[StoredBatch]) -> BTreeSet<Offset> {
+    let (mut aborted_offsets, mut open): (BTreeSet<Offset>, BTreeMap<ProducerId, Vec<Offset>>) = Default::default();
+    for batch in stored.iter().filter(|batch| batch.header.is_transactional()) {
+        let pending = open.entry(batch.header.producer_id).or_default();
+        if !batch.header.is_control() {
+            pending.extend(batch.records.iter().map(|record| record.offset));
+        } else if let Some(record) = batch.records.first() {
+            let offsets = std::mem::take(pending);
+            if record.key.as_deref().is_some_and(|key| key[3] == 0) {
+                aborted_offsets.extend(offsets);
+            }
+        }
+    }
+    aborted_offsets
+}
+
+/// The newest record of each key, without what was aborted.
+fn latest_records(stored: &[StoredBatch]) -> BTreeMap<Key, Record> {
+    let aborted = aborted(stored);
+    let visible = data(stored).filter(|(_, record)| !aborted.contains(&record.offset));
+    visible.map(|(_, record)| (record.key.clone().expect("a key").to_vec(), record.clone())).collect()
+}
+
+/// What it says to whoever only wants values.
+fn values(stored: &[StoredBatch]) -> BTreeMap<Key, Record> {
+    latest_records(stored).into_iter().filter(|(_, record)| record.value.is_some()).collect()
+}
+
+fn keyed(
+    codec: Compression,
+    producer: (i64, i16, i32),
+    transactional: bool,
+    pairs: &[(u8, bool)],
+    timestamp: i64,
+) -> Vec<u8> {
+    let mut builder = BatchBuilder::new(codec);
+    if transactional {
+        builder = builder.transactional();
+    }
+    for (at, (key, has_value)) in pairs.iter().enumerate() {
+        let value = format!("value {timestamp} {at}");
+        builder.push(WallMillis(timestamp), Some(&[*key]), has_value.then_some(value.as_bytes()), &[]);
+    }
+    builder.finish(ProducerId(producer.0), ProducerEpoch(producer.1), Sequence(producer.2)).to_vec()
+}
+
+fn put(log: &mut Log, pairs: &[(u8, bool)], timestamp: i64) {
+    leader_append(log, keyed(Compression::None, (-1, -1, -1), false, pairs, timestamp), 0).expect("a healthy disk");
+}
+
+fn marker(producer: (i64, i16), committed: bool, timestamp: i64) -> Vec<u8> {
+    let mut builder = BatchBuilder::new(Compression::None).transactional();
+    builder.push(WallMillis(timestamp), Some(&[0, 0, 0, u8::from(committed)]), Some(&[0, 0, 0, 0, 0, 1]), &[]);
+    let mut bytes = builder.finish(ProducerId(producer.0), ProducerEpoch(producer.1), Sequence(-1)).to_vec();
+    let mut header = header(&bytes);
+    header.attributes |= 0x20;
+    header.write(&mut bytes);
+    header.crc = crc32c(&bytes[21..]);
+    header.write(&mut bytes);
+    bytes
+}
+
+/// Appends a batch at the end as it came from the leader.
+fn append_as_follower(log: &mut Log, mut batch: Vec<u8>) {
+    patch(&mut batch, log.log_end_offset(), LeaderEpoch(0));
+    log.append_as_follower(&batch).expect("a healthy disk");
+}
+
+async fn swap(log: &mut Log, disk: &Disk, segment: CleanedSegment) -> Result<(), CleanError> {
+    segment.sync().await?;
+    log.swap_in(segment)?.remove(disk)?;
+    Ok(())
+}
+
+/// What the broker does with a log that is due.
+async fn clean(
+    log: &mut Log,
+    disk: &Disk,
+    cleaner: CleanerConfig,
+    high_watermark: Offset,
+    now: i64,
+) -> Option<LogCompaction> {
+    let mut cleaning = log.begin_compaction(cleaner, high_watermark, WallMillis(now)).expect("it is compacted");
+    if !cleaning.cleanable().is_due(log.config()) {
+        return None;
+    }
+    cleaning.prepare().expect("it can be read");
+    while let Some(segment) = cleaning.clean_next().expect("it can be written") {
+        swap(log, disk, segment).await.expect("a healthy disk");
+    }
+    log.end_compaction(&cleaning).expect("it is the same log").await.expect("a healthy disk");
+    log.mark_compacted(&cleaning).expect("it is the same log");
+    Some(cleaning)
+}
+
+/// As [`clean`], of a log that is committed to its end.
+async fn compact_all(log: &mut Log, disk: &Disk, cleaner: CleanerConfig, now: i64) -> Option<LogCompaction> {
+    let high_watermark = log.log_end_offset();
+    clean(log, disk, cleaner, high_watermark, now).await
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    Put { producer: i64, pairs: Vec<(u8, bool)>, codec: Compression },
+    Transact { producer: i64, pairs: Vec<(u8, bool)> },
+    EndTransaction { producer: i64, committed: bool },
+    Roll,
+    Clean { small: bool, percent: i64 },
+    Reopen { clean: bool, without_snapshots: bool },
+    AdvanceTime { ms: i64 },
+}
+
+fn steps() -> impl Strategy<Value = Vec<Step>> {
+    let pairs = || proptest::collection::vec((0..9u8, proptest::bool::weighted(0.75)), 1..5);
+    let codec = prop::sample::select(vec![Compression::None, Compression::None, Compression::Lz4, Compression::Gzip]);
+    let step = prop_oneof![
+        8 => (-1..2i64, pairs(), codec).prop_map(|(producer, pairs, codec)| Step::Put { producer, pairs, codec }),
+        3 => (10..12i64, pairs()).prop_map(|(producer, pairs)| Step::Transact { producer, pairs }),
+        3 => (10..12i64, any::<bool>()).prop_map(|(producer, committed)| Step::EndTransaction { producer, committed }),
+        2 => Just(Step::Roll),
+        4 => (proptest::bool::weighted(0.2), 50..130i64).prop_map(|(small, percent)| Step::Clean { small, percent }),
+        2 => (any::<bool>(), any::<bool>()).prop_map(|(clean, without_snapshots)| Step::Reopen { clean, without_snapshots }),
+        3 => (0..400i64).prop_map(|ms| Step::AdvanceTime { ms }),
+    ];
+    proptest::collection::vec(step, 1..70)
+}
+
+/// What is known of the log's past.
+#[derive(Default)]
+struct CompactionHistory {
+    now: i64,
+    /// When each tombstone was first come across by a cleaning.
+    tombstone_seen_at: BTreeMap<Offset, i64>,
+    compactions: usize,
+}
+
+fn next_sequence(log: &Log, producer: i64) -> i32 {
+    let last = log.producers().get(ProducerId(producer)).and_then(|entry| entry.last_batch().copied());
+    last.map_or(0, |last| last.last_sequence.0 + 1)
+}
+
+async fn take_step(log: &mut Log, disk: &Disk, history: &mut CompactionHistory, step: Step) {
+    history.now += 1;
+    match step {
+        Step::Put { producer, pairs, codec } => {
+            let identity = if producer < 0 { (-1, -1, -1) } else { (producer, 0, next_sequence(log, producer)) };
+            leader_append(log, keyed(codec, identity, false, &pairs, history.now), 0).expect("a healthy disk");
+        }
+        Step::Transact { producer, pairs } => {
+            let identity = (producer, 0, next_sequence(log, producer));
+            leader_append(log, keyed(Compression::None, identity, true, &pairs, history.now), 0)
+                .expect("a healthy disk");
+        }
+        Step::EndTransaction { producer, committed } => {
+            append_as_follower(log, marker((producer, 0), committed, history.now));
+        }
+        Step::Roll => assert!(log.roll(NOW).is_ok()),
+        Step::AdvanceTime { ms } => history.now += ms,
+        Step::Clean { small, percent } => {
+            let high_watermark = Offset((log.log_end_offset().0 * percent / 100).min(log.log_end_offset().0));
+            let memory = if small { 100 } else { 1 << 20 };
+            let cleaner =
+                CleanerConfig { dedupe_buffer_bytes: memory, io_buffer_bytes: 64, ..CleanerConfig::default() };
+            let before = contents(log);
+            let ends = (log.log_start_offset(), log.log_end_offset());
+            if let Some(cleaning) = clean(log, disk, cleaner, high_watermark, history.now).await {
+                assert_eq!((log.log_start_offset(), log.log_end_offset()), ends);
+                check_compacted(&before, &contents(log), &cleaning, history, high_watermark);
+                history.compactions += 1;
+            }
+        }
+        Step::Reopen { clean, without_snapshots } => reopen(log, disk, clean, without_snapshots).await,
+    }
+}
+
+async fn reopen(log: &mut Log, disk: &Disk, clean: bool, without_snapshots: bool) {
+    let (before, producers) = (contents(log), log.producers().clone());
+    let stable = log.last_stable_offset(log.log_end_offset());
+    let first_dirty = log.first_dirty_offset();
+    let recovery = if clean {
+        log.close().expect("a healthy disk").await.expect("a healthy disk");
+        RecoveryMode::Clean
+    } else {
+        RecoveryMode::Unclean { recovery_point: log.recovery_point() }
+    };
+    if without_snapshots {
+        for entry in disk.list(DIRECTORY).expect("it is there") {
+            if entry.name.ends_with(".snapshot") {
+                disk.remove_file(&format!("{DIRECTORY}/{}", entry.name)).expect("it is there");
+            }
+        }
+    }
+    // The topic's settings are not known when a log is opened.
+    let mut opened = open(disk, LogConfig { compacts: false, ..compacted() }, recovery).await.expect("it opens");
+    assert_eq!(contents(&opened), before);
+    assert_eq!(opened.last_stable_offset(opened.log_end_offset()), stable);
+    let summary = |state: &storage::ProducerState| -> Vec<_> {
+        let entries = state.iter().map(|(id, entry)| {
+            let last = entry.last_batch().map(|last| (last.last_sequence, last.last_offset, last.offset_delta));
+            (id, entry.producer_epoch, entry.transaction_first_offset, last)
+        });
+        entries.filter(|(.., last)| last.is_some()).collect()
+    };
+    assert_eq!(
+        summary(opened.producers()),
+        summary(&producers),
+        "a retry is known for one, and the next one for the next"
+    );
+    opened.set_config(compacted());
+    opened.set_first_dirty_offset(first_dirty);
+    *log = opened;
+}
+
+fn check_compacted(
+    before: &[StoredBatch],
+    after: &[StoredBatch],
+    cleaning: &LogCompaction,
+    history: &mut CompactionHistory,
+    high_watermark: Offset,
+) {
+    let (bound, end) = (cleaning.cleanable().first_uncleanable, cleaning.end());
+    assert!(bound <= high_watermark.max(cleaning.cleanable().first_dirty) && end <= bound, "{end} <= {bound}");
+    // Nothing at the bound or beyond is touched.
+    let beyond = |stored: &[StoredBatch]| -> Vec<_> {
+        let beyond = stored.iter().filter(|batch| batch.header.last_offset() >= bound);
+        beyond.map(|batch| (batch.header.base_offset, batch.header.crc)).collect()
+    };
+    assert_eq!(beyond(after), beyond(before));
+    // What is there was there, as it is.
+    let records_before: BTreeMap<Offset, &Record> = data(before).map(|(_, record)| (record.offset, record)).collect();
+    for (_, record) in data(after) {
+        assert_eq!(records_before.get(&record.offset), Some(&record));
+    }
+    let headers: BTreeMap<Offset, &StoredBatch> =
+        before.iter().map(|batch| (batch.header.base_offset, batch)).collect();
+    for batch in after {
+        let old_header = headers[&batch.header.base_offset].header;
+        let new_header = batch.header;
+        assert_eq!(
+            (new_header.last_offset(), new_header.leader_epoch, new_header.producer_id),
+            (old_header.last_offset(), old_header.leader_epoch, old_header.producer_id)
+        );
+        assert_eq!(
+            (new_header.base_sequence, new_header.producer_epoch),
+            (old_header.base_sequence, old_header.producer_epoch)
+        );
+    }
+    assert_eq!(values(after), values(before), "each key has the value that it had");
+    check_duplicates(after, end);
+    check_tombstones(before, after, end, history);
+    check_transactions(before, after, end);
+}
+
+/// Below where the cleaning came to, a key has one record.
+fn check_duplicates(after: &[StoredBatch], end: Offset) {
+    let mut seen = BTreeSet::new();
+    for (_, record) in data(after).filter(|(_, record)| record.offset < end) {
+        assert!(seen.insert(record.key.clone()), "{record:?} is the only one of its key");
+    }
+}
+
+fn check_tombstones(before: &[StoredBatch], after: &[StoredBatch], end: Offset, history: &mut CompactionHistory) {
+    let (retained, aborted) = (data(after).map(|(_, record)| record.offset).collect::<BTreeSet<_>>(), aborted(before));
+    let in_range = data(before).filter(|(_, record)| record.offset < end && !aborted.contains(&record.offset));
+    let newest: BTreeMap<_, _> = in_range.clone().map(|(_, record)| (&record.key, record.offset)).collect();
+    // A batch has one horizon, and so gets it once it was come across as a whole.
+    let whole = in_range.filter(|(batch, _)| batch.header.last_offset() < end);
+    for (_, record) in whole.filter(|(_, record)| record.value.is_none()) {
+        if retained.contains(&record.offset) {
+            let first_seen = *history.tombstone_seen_at.entry(record.offset).or_insert(history.now);
+            let batch = after.iter().find(|batch| batch.records.contains(record)).expect("it is there");
+            let horizon = batch.header.delete_horizon().expect("it was given one");
+            assert!(history.now < horizon.0, "at {} it is over since {horizon}", history.now);
+            assert_eq!(horizon.0, first_seen + DELETE_RETENTION_MS);
+        } else if newest[&record.key] == record.offset {
+            let first_seen = history.tombstone_seen_at.get(&record.offset);
+            let is_expired = first_seen.is_some_and(|first_seen| history.now >= first_seen + DELETE_RETENTION_MS);
+            assert!(is_expired, "{record:?} goes at {} and was first seen at {first_seen:?}", history.now);
+        }
+    }
+}
+
+/// A transaction of which something is left has its marker, and nothing that was aborted is left.
+fn check_transactions(before: &[StoredBatch], after: &[StoredBatch], end: Offset) {
+    let aborted_offsets = aborted(before);
+    assert!(data(after).all(|(_, record)| record.offset >= end || !aborted_offsets.contains(&record.offset)));
+    let open = |stored: &[StoredBatch]| {
+        let mut open = BTreeMap::new();
+        for batch in stored.iter().filter(|batch| batch.header.is_transactional()) {
+            if !batch.header.is_control() {
+                open.entry(batch.header.producer_id).or_insert(batch.header.base_offset);
+            } else if !batch.records.is_empty() {
+                open.remove(&batch.header.producer_id);
+            }
+        }
+        open
+    };
+    assert_eq!(open(after), open(before), "a transaction that was over is over");
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(200))]
+    #[test]
+    fn compaction_preserves_latest_value_of_each_key(steps in steps(), seed: u64) {
+        simulated(seed, |disk, _| async move {
+            let (mut log, mut history) = (create(&disk, compacted()).await, CompactionHistory::default());
+            for step in steps {
+                take_step(&mut log, &disk, &mut history, step).await;
+            }
+            reopen(&mut log, &disk, false, true).await;
+        });
+    }
+}
+
+/// A log of several segments in which keys were written again and again, durable, with an active segment that has records.
+async fn dirty_log(disk: &Disk, config: LogConfig) -> Log {
+    let mut log = create(disk, config).await;
+    for at in 0..60 {
+        let other = if at % 10 == 3 { 100 + at } else { at % 3 + 10 };
+        put(&mut log, &[(at % 7, at % 5 != 0), (other, true)], i64::from(at));
+    }
+    assert!(log.segment_count() > 5);
+    log.flush().await.expect("a healthy disk");
+    log
+}
+
+/// Cleans until the power goes, at the so-manieth wait for the device and so far into it. Notes what the log was after each
+/// swap, and how many of those are certainly on the device.
+async fn compact_until_power_loss(
+    log: &mut Log,
+    now: i64,
+    (fail_at, within): (u64, u64),
+    states: &mut Vec<Vec<StoredBatch>>,
+) -> (usize, bool) {
+    let mut waits = 0;
+    let mut completes = async |task: std::pin::Pin<Box<dyn Future<Output = Result<(), LogError>>>>| {
+        waits += 1;
+        if waits < fail_at {
+            task.await.expect("a healthy disk");
+            return true;
+        }
+        let until = now_ns() + within;
+        runtime::select! {
+            done = task => {
+                done.expect("a healthy disk");
+                false
+            },
+            () = sleep_until_ns(until) => false,
+        }
+    };
+    let cleaner = CleanerConfig { io_buffer_bytes: 64, ..CleanerConfig::default() };
+    let mut cleaning = log.begin_compaction(cleaner, log.log_end_offset(), WallMillis(now)).expect("it is compacted");
+    cleaning.prepare().expect("it can be read");
+    while let Some(segment) = cleaning.clean_next().expect("it can be written") {
+        let segment = std::rc::Rc::new(segment);
+        let synced = segment.clone();
+        if !completes(Box::pin(async move { synced.sync().await })).await {
+            return (0, true);
+        }
+        let segment = std::rc::Rc::into_inner(segment).expect("it is synced");
+        log.swap_in(segment).expect("a healthy disk");
+        states.push(contents(log));
+    }
+    let durable = log.end_compaction(&cleaning).expect("it is the same log");
+    if !completes(Box::pin(durable)).await {
+        return (0, true);
+    }
+    log.mark_compacted(&cleaning).expect("it is the same log");
+    (states.len() - 1, false)
+}
+
+/// One cleaning with one power loss. Answers whether the power went before its end, and which state was found.
+async fn run_with_power_loss(
+    disk: Disk,
+    device: simulation::disk::SimDisk,
+    seed: u64,
+    fail_at: u64,
+) -> (bool, usize, bool) {
+    let mut log = dirty_log(&disk, compacted()).await;
+    // Each segment by itself, or some into one.
+    if seed.is_multiple_of(2) {
+        log.set_config(LogConfig { segment_bytes: 2200, ..compacted() });
+    }
+    let producers = log.producers().clone();
+    let mut states = vec![contents(&log)];
+    let within = simulation::draw("within", seed, 0) % 6_000_000;
+    // What is not on the device may be there in part: the power may go right after a swap, too.
+    let (durable, lost_power) = compact_until_power_loss(&mut log, 5000, (fail_at, within), &mut states).await;
+    let recovery = RecoveryMode::Unclean { recovery_point: log.recovery_point() };
+    drop(log);
+    device.power_loss();
+    let interrupted = device.files().iter().any(|path| path.ends_with(".log.swap"));
+    let config = LogConfig { compacts: false, ..compacted() };
+    if seed.is_multiple_of(3) {
+        let until = now_ns() + simulation::draw("within", seed, 1) % 3_000_000;
+        runtime::select! {
+            log = open(&disk, config.clone(), recovery) => drop(log.expect("it opens")),
+            () = sleep_until_ns(until) => {}
+        }
+        device.power_loss();
+    }
+    let log = open(&disk, config.clone(), recovery).await.expect("it opens");
+    let found = contents(&log);
+    let state = states.iter().position(|state| *state == found).expect("the log as it was, with some segments cleaned");
+    assert!(state >= durable);
+    assert_eq!(log.producers(), &producers);
+    let names = disk.list(DIRECTORY).expect("it is there");
+    let left = |name: &str| [".swap", ".cleaned", ".deleted"].iter().any(|suffix| name.ends_with(suffix));
+    assert!(!names.iter().any(|entry| left(&entry.name)), "{names:?}");
+    drop(log);
+    device.power_loss();
+    let mut log = open(&disk, config, recovery).await.expect("it opens");
+    assert_eq!(contents(&log), found, "once more");
+
+    // And the log goes on: it is cleaned to the end, and says what it said.
+    log.set_config(compacted());
+    put(&mut log, &[(0, true)], 9000);
+    let before = values(&contents(&log));
+    compact_all(&mut log, &disk, CleanerConfig::default(), 5001).await;
+    assert_eq!(values(&contents(&log)), before);
+    (lost_power, state, interrupted)
+}
+
+#[test]
+fn segment_swap_is_atomic_under_power_loss() {
+    let (mut seed, mut found, mut interrupted) = (0, BTreeMap::new(), 0);
+    for draw in 0..40 {
+        for fail_at in 1.. {
+            seed += 1;
+            let (lost_power, state, swap) =
+                simulated(seed * 31 + draw, move |disk, device| run_with_power_loss(disk, device, seed, fail_at));
+            *found.entry(state).or_insert(0) += 1;
+            interrupted += u32::from(swap);
+            if !lost_power {
+                break;
+            }
+        }
+    }
+    assert!(found.len() >= 4 && found.values().all(|count| *count > 3), "{found:?}");
+    assert!(interrupted > 5, "{interrupted} of them lay between two renames");
+}
+
+#[test]
+fn slice_stays_readable_after_its_segment_is_compacted() {
+    simulated(1, |disk, _| async move {
+        let mut log = dirty_log(&disk, compacted()).await;
+        let slice = log.read(Offset(0), log.log_end_offset(), 400, true).expect("in range");
+        let before = slice.slice.read().expect("it can be read");
+        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
+        slice.check().expect("it is as it was");
+        assert_eq!(slice.slice.read().expect("it can be read"), before);
+        let again = log.read(Offset(0), log.log_end_offset(), 400, true).expect("in range");
+        assert_ne!(again.slice.read().expect("it can be read"), before);
+    });
+}
+
+#[test]
+fn compaction_merges_small_segments() {
+    simulated(1, |disk, _| async move {
+        let mut log = dirty_log(&disk, compacted()).await;
+        let before = (log.segment_count(), log.size());
+        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
+        let once = (log.segment_count(), log.size());
+        assert!(once.1 * 2 < before.1, "{once:?} of {before:?}");
+        put(&mut log, &[(1, true)], 101);
+        log.roll(NOW).expect("a healthy disk");
+        compact_all(&mut log, &disk, CleanerConfig::default(), 102).await.expect("it is dirty");
+        // Each keeps its last batch, if without records.
+        assert!(log.segment_count() * 3 <= before.0 * 2, "{} of {}", log.segment_count(), before.0);
+        let indexes = |log: &Log| (log.timestamp_lookup(WallMillis(58), log.log_end_offset()).run(), contents(log));
+        let (found, stored) = indexes(&log);
+        assert_eq!(found.expect("it can be read").expect("a record").offset, Offset(116));
+        log.close().expect("a healthy disk").await.expect("a healthy disk");
+        let log = open(&disk, compacted(), RecoveryMode::Clean).await.expect("it opens");
+        assert_eq!(contents(&log), stored);
+    });
+}
+
+#[test]
+fn compaction_takes_several_passes_when_offset_map_is_full() {
+    simulated(1, |disk, _| async move {
+        let mut log = dirty_log(&disk, compacted()).await;
+        let expected = values(&contents(&log));
+        let small = CleanerConfig { dedupe_buffer_bytes: 24 * 6, ..CleanerConfig::default() };
+        let (mut rounds, mut ends) = (0, vec![Offset(0)]);
+        while let Some(cleaning) = compact_all(&mut log, &disk, small, 100).await {
+            assert!(cleaning.end() > *ends.last().expect("the first"), "it gets further");
+            ends.push(cleaning.end());
+            assert_eq!(values(&contents(&log)), expected);
+            rounds += 1;
+        }
+        assert!(rounds > 3, "{ends:?}");
+        assert_eq!(log.first_dirty_offset(), *ends.last().expect("the last"));
+        check_duplicates(&contents(&log), log.first_dirty_offset());
+    });
+}
+
+#[test]
+fn compaction_aborts_when_log_is_truncated() {
+    for fully in [false, true] {
+        simulated(1, move |disk, _| async move {
+            let mut log = dirty_log(&disk, compacted()).await;
+            let cleaner = CleanerConfig::default();
+            let mut cleaning = log.begin_compaction(cleaner, log.log_end_offset(), WallMillis(100)).expect("compacted");
+            cleaning.prepare().expect("it can be read");
+            let segment = cleaning.clean_next().expect("it can be written").expect("it is dirty");
+            segment.sync().await.expect("a healthy disk");
+            let task = if fully { log.truncate_fully_and_start_at(Offset(50)) } else { log.truncate_to(Offset(70)) };
+            task.expect("a healthy disk").await.expect("a healthy disk");
+            assert!(matches!(log.swap_in(segment), Err(CleanError::Changed)));
+            assert!(matches!(cleaning.clean_next(), Err(CleanError::Changed)));
+            assert!(matches!(log.end_compaction(&cleaning), Err(CleanError::Changed)));
+            assert!(matches!(log.mark_compacted(&cleaning), Err(CleanError::Changed)));
+            let names = disk.list(DIRECTORY).expect("it is there");
+            assert!(!names.iter().any(|entry| entry.name.ends_with(".cleaned")), "{names:?}");
+            assert!(log.first_dirty_offset() <= log.log_end_offset());
+        });
+    }
+}
+
+#[test]
+fn truncation_lowers_first_dirty_offset() {
+    simulated(1, |disk, _| async move {
+        let mut log = dirty_log(&disk, compacted()).await;
+        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
+        assert!(log.first_dirty_offset() > Offset(60));
+        log.truncate_to(Offset(60)).expect("a healthy disk").await.expect("a healthy disk");
+        assert_eq!(log.first_dirty_offset(), Offset(60));
+    });
+}
+
+#[test]
+fn compaction_aborts_when_log_is_deleted_or_reopened() {
+    simulated(1, |disk, _| async move {
+        let log = dirty_log(&disk, compacted()).await;
+        let cleaner = CleanerConfig::default();
+        let mut cleaning = log.begin_compaction(cleaner, log.log_end_offset(), WallMillis(100)).expect("compacted");
+        let name = log.mark_deleted().expect("a healthy disk");
+        assert!(matches!(cleaning.prepare(), Err(CleanError::Changed)));
+        storage::directory::remove(&disk, &name).expect("a healthy disk");
+        // Another one of the same name has nothing to do with it.
+        let mut log = dirty_log(&disk, compacted()).await;
+        let mut cleaning = log.begin_compaction(cleaner, log.log_end_offset(), WallMillis(100)).expect("compacted");
+        cleaning.prepare().expect("it can be read");
+        let segment = cleaning.clean_next().expect("it can be written").expect("it is dirty");
+        log.close().expect("a healthy disk").await.expect("a healthy disk");
+        let mut other = open(&disk, compacted(), RecoveryMode::Clean).await.expect("it opens");
+        assert!(matches!(other.swap_in(segment), Err(CleanError::Changed)));
+    });
+}
+
+#[test]
+fn compaction_fails_on_corrupt_batch() {
+    for position in [5, 14, 30, 70] {
+        simulated(1, move |disk, device| async move {
+            let mut log = dirty_log(&disk, compacted()).await;
+            log.close().expect("a healthy disk").await.expect("a healthy disk");
+            drop(log);
+            let path = format!("{DIRECTORY}/{:020}.log", 0);
+            assert!(device.corrupt(&path, FileCorruption::FlipBit { position, bit: 0 }));
+            let log = open(&disk, compacted(), RecoveryMode::Clean).await.expect("it opens");
+            let cleaner = CleanerConfig::default();
+            let mut cleaning = log.begin_compaction(cleaner, log.log_end_offset(), WallMillis(100)).expect("compacted");
+            let done = cleaning.prepare().and_then(|()| cleaning.clean_next());
+            let Err(CleanError::Log(error)) = done else { panic!("byte {position}: {done:?}") };
+            assert!(error.is_corruption(), "{error}");
+            let names = disk.list(DIRECTORY).expect("it is there");
+            assert!(!names.iter().any(|entry| entry.name.ends_with(".cleaned")), "{names:?}");
+        });
+    }
+}
+
+#[test]
+fn follower_accepts_and_recovers_offset_gaps_regardless_of_cleanup_policy() {
+    simulated(1, |disk, device| async move {
+        let mut leader = dirty_log(&disk, compacted()).await;
+        compact_all(&mut leader, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
+        let all = contents(&leader);
+        assert!(all.windows(2).any(|pair| pair[0].header.next_offset() < pair[1].header.base_offset), "it has gaps");
+        let bytes: Vec<u8> = all.iter().flat_map(|batch| batch.bytes.clone()).collect();
+
+        let name = "orders-4";
+        let partition = protocol::ids::PartitionIndex(4);
+        let created = Log::create(&disk, name, topic_id(), partition, tiny_config(), NOW).await;
+        let mut follower = created.expect("an empty disk takes a log");
+        follower.append_as_follower(&bytes).expect("the topic was compacted once");
+        assert_eq!(contents(&follower), all);
+        assert!(follower.has_gaps());
+        follower.flush().await.expect("a healthy disk");
+        let recovery = RecoveryMode::Unclean { recovery_point: follower.recovery_point() };
+        drop(follower);
+        device.power_loss();
+        for recovery in [recovery, RecoveryMode::Unclean { recovery_point: Offset(0) }] {
+            let follower = Log::open(&disk, name, tiny_config(), recovery, NOW).await.expect("it opens");
+            assert_eq!(contents(&follower), all, "whatever the topic's settings are by then");
+        }
+    });
+}
+
+#[test]
+fn recovery_does_not_mistake_lost_unflushed_batch_for_compaction_gap() {
+    for (recovery_point, end) in [(0, 1), (2, 3)] {
+        simulated(1, move |disk, _| async move {
+            let mut log = create(&disk, compacted()).await;
+            put(&mut log, &[(1, true)], 1);
+            put(&mut log, &[(2, true)], 2);
+            assert!(log.roll(NOW).expect("a healthy disk"));
+            put(&mut log, &[(3, true)], 3);
+            drop(log);
+            // The second batch is lost whole: what is left of its segment is sound.
+            let path = format!("{DIRECTORY}/{:020}.log", 0);
+            let first = disk.open(&path, runtime::disk::OpenMode::Existing).expect("it is there");
+            first.truncate(first.len().expect("it is there") / 2).expect("a healthy disk");
+            let recovery = RecoveryMode::Unclean { recovery_point: Offset(recovery_point) };
+            let log = open(&disk, compacted(), recovery).await.expect("it opens");
+            assert_eq!(log.complete_end_offset(), Offset(end), "with the recovery point {recovery_point}");
+        });
+    }
+}
+
+#[test]
+fn truncation_inside_gap_keeps_earlier_batches() {
+    simulated(1, |disk, _| async move {
+        let mut log = create(&disk, compacted()).await;
+        let mut at = |base: i64, records: usize| {
+            let mut batch = plain_batch(records, base);
+            patch(&mut batch, Offset(base), LeaderEpoch(0));
+            log.append_as_follower(&batch).expect("a healthy disk");
+        };
+        at(0, 3);
+        at(10, 2);
+        let read = log.read(Offset(5), Offset(12), 1000, true).expect("in range");
+        assert_eq!((read.base_offset, read.next_offset), (Offset(10), Offset(12)), "what follows the gap");
+        let read = log.read(Offset(0), Offset(5), 1000, true).expect("in range");
+        assert_eq!((read.base_offset, read.next_offset), (Offset(0), Offset(5)), "up to the bound within the gap");
+        log.truncate_to(Offset(5)).expect("a healthy disk").await.expect("a healthy disk");
+        assert_eq!(log.log_end_offset(), Offset(3));
+        let left = contents(&log);
+        assert_eq!(left.iter().map(|batch| batch.header.last_offset()).collect::<Vec<_>>(), [Offset(2)]);
+    });
+}
+
+#[test]
+fn log_stays_online_when_cleaner_has_no_space_for_leader_epochs() {
+    simulated(1, |disk, device| async move {
+        let mut log = create(&disk, compacted()).await;
+        let batch = |at| keyed(Compression::None, (-1, -1, -1), false, &[(0, true)], at);
+        (0..60).for_each(|at| append_as_follower(&mut log, batch(at)));
+        let cleaning = log.begin_compaction(CleanerConfig::default(), log.log_end_offset(), WallMillis(100));
+        let mut cleaning = cleaning.expect("it is compacted");
+        cleaning.prepare().expect("it can be read");
+        let segment = cleaning.clean_next().expect("it can be written").expect("it is dirty");
+        device.set_faults(DiskFaults { no_space: true, ..DiskFaults::default() });
+        let error = segment.sync().await.expect_err("the disk is full");
+        assert!(error.is_disk_full() && error.to_string().contains("leader-epoch"), "{error}");
+        device.set_faults(DiskFaults::default());
+        append_as_follower(&mut log, batch(60));
+    });
+}
+
+#[test]
+fn leader_epoch_keeps_start_offset_after_compaction_and_recovery() {
+    // What no flush has brought to the device yet, the end of the process alone leaves there.
+    for loses_power in [false, true] {
+        simulated(1, move |disk, device| async move {
+            let mut log = create(&disk, compacted()).await;
+            for at in 0..60 {
+                let epoch = at / 10;
+                let batch = keyed(Compression::None, (-1, -1, -1), false, &[(0, true)], i64::from(at));
+                leader_append(&mut log, batch, epoch).expect("a healthy disk");
+            }
+            let epochs = log.epochs().to_vec();
+            if loses_power {
+                log.flush().await.expect("a healthy disk");
+            }
+            compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
+            assert_eq!(log.epochs(), epochs);
+            let recovery = RecoveryMode::Unclean { recovery_point: log.recovery_point() };
+            drop(log);
+            if loses_power {
+                device.power_loss();
+            }
+            let log = open(&disk, tiny_config(), recovery).await.expect("it opens");
+            assert_eq!(log.epochs(), epochs);
+        });
+    }
+}
+
+#[test]
+fn new_replica_of_compacted_log_learns_leader_epoch_start_offsets() {
+    simulated(1, |disk, _| async move {
+        let mut log = create(&disk, compacted()).await;
+        for at in 0..60 {
+            let batch = keyed(Compression::None, (-1, -1, -1), false, &[(0, true)], i64::from(at));
+            leader_append(&mut log, batch, 1 + at / 7).expect("a healthy disk");
+        }
+        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
+        let created = Log::create(&disk, "other-0", topic_id(), PartitionIndex(0), compacted(), NOW);
+        let mut replica = created.await.expect("it is new");
+        for batch in contents(&log) {
+            replica.append_as_follower(&batch.bytes).expect("a healthy disk");
+        }
+        for epoch in 1..=9 {
+            let entry = replica.epochs().iter().find(|entry| entry.leader_epoch == LeaderEpoch(epoch));
+            assert_eq!(entry.map(|entry| entry.start_offset.0), Some(i64::from(epoch - 1) * 7), "epoch {epoch}");
+        }
+    });
+}
+
+#[test]
+fn recovery_does_not_restore_truncated_leader_epoch_inside_gap() {
+    simulated(1, |disk, _| async move {
+        let mut log = create(&disk, compacted()).await;
+        let batch = || keyed(Compression::None, (-1, -1, -1), false, &[(0, true)], 1);
+        leader_append(&mut log, batch(), 0).expect("a healthy disk");
+        leader_append(&mut log, batch(), 1).expect("a healthy disk");
+        log.flush().await.expect("a healthy disk");
+        log.truncate_to(Offset(1)).expect("a healthy disk").await.expect("a healthy disk");
+        let mut fetched = batch();
+        fetched[..8].copy_from_slice(&5i64.to_be_bytes());
+        fetched[12..16].copy_from_slice(&2i32.to_be_bytes());
+        log.append_as_follower(&fetched).expect("a healthy disk");
+        let epochs = log.epochs().to_vec();
+        drop(log);
+        let log =
+            open(&disk, compacted(), RecoveryMode::Unclean { recovery_point: Offset(0) }).await.expect("it opens");
+        assert_eq!(log.epochs(), epochs);
+    });
+}
+
+#[test]
+fn max_timestamp_lookup_ignores_batches_that_compaction_emptied() {
+    simulated(1, |disk, _| async move {
+        let mut log = create(&disk, compacted()).await;
+        for (key, timestamp) in [(0, 90), (1, 20), (0, 10)] {
+            leader_append(&mut log, keyed(Compression::None, (-1, -1, -1), false, &[(key, true)], timestamp), 1)
+                .expect("healthy");
+        }
+        log.roll(NOW).expect("a healthy disk");
+        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
+        let found = log.max_timestamp_lookup(Offset(3)).and_then(|lookup| lookup.run()).expect("a healthy disk");
+        assert_eq!(found.map(|found| found.offset), Some(Offset(1)));
+    });
+}
+
+#[test]
+fn recovery_does_not_mistake_corrupt_base_offset_for_compaction_gap() {
+    simulated(1, |disk, device| async move {
+        let mut log = create(&disk, compacted()).await;
+        put(&mut log, &[(1, true)], 1);
+        put(&mut log, &[(2, true)], 2);
+        assert!(log.roll(NOW).expect("a healthy disk"));
+        put(&mut log, &[(3, true)], 3);
+        let second = contents(&log)[0].bytes.len() as u64;
+        drop(log);
+        // 1 becomes 257: no checksum covers it, and it is larger than what was expected.
+        let corruption = runtime::simulation::disk::FileCorruption::FlipBit { position: second + 6, bit: 0 };
+        assert!(device.corrupt(&format!("{DIRECTORY}/{:020}.log", 0), corruption));
+        let recovery = RecoveryMode::Unclean { recovery_point: Offset(0) };
+        let log = open(&disk, compacted(), recovery).await.expect("it opens");
+        assert_eq!(log.complete_end_offset(), Offset(1));
+    });
+}
+
+#[test]
+fn full_truncation_deletes_leader_epoch_checkpoint_immediately() {
+    simulated(1, |disk, _| async move {
+        let mut log = create(&disk, compacted()).await;
+        put(&mut log, &[(1, true)], 1);
+        log.assign_epoch(LeaderEpoch(3), log.log_end_offset()).await.expect("a healthy disk");
+        assert!(disk.exists(&format!("{DIRECTORY}/leader-epoch-checkpoint")));
+        let _undurable = log.truncate_fully_and_start_at(Offset(9)).expect("a healthy disk");
+        assert!(!disk.exists(&format!("{DIRECTORY}/leader-epoch-checkpoint")));
+    });
+}
+
+#[test]
+fn compaction_retains_last_batch_of_producer_as_empty_batch() {
+    simulated(1, |disk, _| async move {
+        let mut log = create(&disk, compacted()).await;
+        leader_append(&mut log, keyed(Compression::None, (7, 3, 0), false, &[(0, true), (1, true)], 1), 0)
+            .expect("healthy");
+        leader_append(&mut log, keyed(Compression::None, (7, 3, 2), false, &[(0, true)], 2), 0).expect("healthy");
+        put(&mut log, &[(0, true), (1, true)], 3);
+        log.roll(NOW).expect("a healthy disk");
+        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
+        let all: Vec<_> =
+            contents(&log).iter().map(|batch| (batch.header.base_offset.0, batch.records.len())).collect();
+        assert_eq!(all, [(2, 0), (3, 2)]);
+        reopen(&mut log, &disk, false, true).await;
+        leader_append(&mut log, keyed(Compression::None, (7, 3, 3), false, &[(0, true)], 4), 0)
+            .expect("the next sequence");
+    });
+}
+
+#[test]
+fn retention_deletes_nothing_when_policy_is_compact_only() {
+    simulated(1, |disk, _| async move {
+        let config = LogConfig { retention_ms: 1000, retention_bytes: 100, ..compacted() };
+        let mut log = dirty_log(&disk, config.clone()).await;
+        let high_watermark = log.log_end_offset();
+        assert_eq!(delete_old_segments(&mut log, NOW, high_watermark), 0);
+        log.set_config(LogConfig { deletes: true, ..config });
+        assert!(delete_old_segments(&mut log, NOW, high_watermark) > 0);
+    });
+}
+
+#[test]
+fn compaction_aborts_when_retention_deletes_its_segments() {
+    simulated(1, |disk, _| async move {
+        let config = LogConfig { retention_ms: 1000, deletes: true, ..compacted() };
+        let mut log = dirty_log(&disk, config).await;
+        let cleaner = CleanerConfig::default();
+        let mut cleaning = log.begin_compaction(cleaner, log.log_end_offset(), WallMillis(100)).expect("compacted");
+        cleaning.prepare().expect("it can be read");
+        let segment = cleaning.clean_next().expect("it can be written").expect("it is dirty");
+        segment.sync().await.expect("a healthy disk");
+        let high_watermark = log.log_end_offset();
+        assert!(delete_old_segments(&mut log, WallMillis(1030), high_watermark) > 0);
+        let stored = contents(&log);
+        assert!(matches!(log.swap_in(segment), Err(CleanError::Changed)));
+        assert_eq!(contents(&log), stored);
+    });
+}
+
+#[test]
+fn compaction_retains_abort_marker_while_transaction_has_batches() {
+    simulated(1, |disk, _| async move {
+        let mut log = create(&disk, compacted()).await;
+        put(&mut log, &[(1, true)], 1);
+        leader_append(&mut log, keyed(Compression::None, (10, 0, 0), true, &[(1, true)], 2), 0)
+            .expect("a healthy disk");
+        append_as_follower(&mut log, marker((10, 0), false, 3));
+        log.roll(NOW).expect("a healthy disk");
+        // The first gives what may go a horizon, and the next one comes when that has passed.
+        for (now, key) in [(100, 2), (1000, 3), (2000, 4)] {
+            put(&mut log, &[(key, true)], now);
+            compact_all(&mut log, &disk, CleanerConfig::default(), now).await.expect("it is dirty");
+            let all: Vec<_> =
+                contents(&log).iter().map(|batch| (batch.header.base_offset.0, batch.records.len())).collect();
+            assert_eq!(all[..3], [(0, 1), (1, 0), (2, 1)], "at {now}");
+            log.roll(NOW).expect("a healthy disk");
+        }
+        // Once its producer is at a later batch, first what is left of the transaction goes, and then its marker.
+        leader_append(&mut log, keyed(Compression::None, (10, 0, 1), true, &[(5, true)], 3000), 0)
+            .expect("a healthy disk");
+        append_as_follower(&mut log, marker((10, 0), true, 3000));
+        let mut left = Vec::new();
+        for (now, key) in [(4000, 6), (4100, 7), (5000, 8)] {
+            log.roll(NOW).expect("a healthy disk");
+            put(&mut log, &[(key, true)], now);
+            compact_all(&mut log, &disk, CleanerConfig::default(), now).await.expect("it is dirty");
+            let transaction = contents(&log).into_iter().filter(|batch| (1..=2).contains(&batch.header.base_offset.0));
+            left.push(transaction.map(|batch| (batch.header.base_offset.0, batch.records.len())).collect::<Vec<_>>());
+        }
+        assert_eq!(left, [vec![(2, 1)], vec![(2, 1)], vec![]]);
+        reopen(&mut log, &disk, false, true).await;
+    });
+}
+
+#[test]
+fn compaction_keeps_transaction_marker_when_data_record_has_same_key() {
+    simulated(1, |disk, _| async move {
+        let mut log = create(&disk, compacted()).await;
+        leader_append(&mut log, keyed(Compression::None, (10, 0, 0), true, &[(1, true)], 2), 0)
+            .expect("a healthy disk");
+        append_as_follower(&mut log, marker((10, 0), true, 3));
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.push(WallMillis(4), Some(&[0, 0, 0, 1]), Some(b"a client's"), &[]);
+        let batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE).to_vec();
+        leader_append(&mut log, batch, 0).expect("a healthy disk");
+        log.roll(NOW).expect("a healthy disk");
+        put(&mut log, &[(2, true)], 5);
+        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
+        let all: Vec<_> =
+            contents(&log).iter().map(|batch| (batch.header.base_offset.0, batch.records.len())).collect();
+        assert_eq!(all, [(0, 1), (1, 1), (2, 1), (3, 1)]);
+    });
+}
+
+#[test]
+fn compaction_retains_last_cleanable_batch_as_empty_batch() {
+    simulated(1, |disk, _| async move {
+        let mut log = create(&disk, compacted()).await;
+        put(&mut log, &[(1, true)], 1);
+        leader_append(&mut log, keyed(Compression::None, (-1, -1, -1), false, &[(2, false)], 2), 0)
+            .expect("a healthy disk");
+        log.roll(NOW).expect("a healthy disk");
+        put(&mut log, &[(3, true)], 3);
+        for now in [100, 1000] {
+            log.set_first_dirty_offset(Offset(0));
+            compact_all(&mut log, &disk, CleanerConfig::default(), now).await.expect("it is dirty");
+        }
+        let all: Vec<_> =
+            contents(&log).iter().map(|batch| (batch.header.base_offset.0, batch.records.len())).collect();
+        assert_eq!(all, [(0, 1), (1, 0), (2, 1)], "where the segment ends is known");
+    });
+}
+
+#[test]
+fn recovery_loses_no_records_when_swap_segment_is_corrupt() {
+    for is_original_deleted in [false, true] {
+        simulated(1, move |disk, device| async move {
+            let log = dirty_log(&disk, compacted()).await;
+            let (before, recovery) = (contents(&log), RecoveryMode::Unclean { recovery_point: log.recovery_point() });
+            drop(log);
+            let first = format!("{DIRECTORY}/{:020}.log", 0);
+            let swapped = disk.open(&format!("{first}.swap"), OpenMode::CreateNew).expect("a healthy disk");
+            let whole = disk.read(&first).expect("a healthy disk");
+            swapped.append(&whole).expect("a healthy disk");
+            swapped.append(&[255; 100]).expect("a healthy disk");
+            if is_original_deleted {
+                device.corrupt(&first, FileCorruption::Remove);
+            }
+            let log = open(&disk, compacted(), recovery).await.expect("it opens");
+            assert_eq!(contents(&log), before);
+        });
+    }
+}
+
+#[test]
+fn undecodable_batch_is_skipped_by_lookups_and_kept_by_compaction() {
+    simulated(1, |disk, _| async move {
+        let mut log = create(&disk, compacted()).await;
+        put(&mut log, &[(0, true), (1, true)], 1);
+        let mut poisoned = keyed(Compression::None, (-1, -1, -1), false, &[(0, true), (2, true)], 2);
+        *poisoned.last_mut().expect("the header count") = 126;
+        BatchHeader { crc: crc32c(&poisoned[21..]), ..header(&poisoned) }.write(&mut poisoned);
+        append_as_follower(&mut log, poisoned);
+        put(&mut log, &[(1, true)], 3);
+        let found = log.timestamp_lookup(WallMillis(2), Offset(5)).run().expect("the disk is not at fault");
+        assert_eq!(found.map(|found| found.offset), Some(Offset(4)));
+        log.roll(NOW).expect("a healthy disk");
+        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
+        let bytes = log.read(Offset(0), Offset(5), 1 << 20, true).expect("in range").slice.read().expect("healthy");
+        let counts: Vec<_> = batches(&bytes).map(|batch| batch.expect("whole").0.record_count).collect();
+        assert_eq!(counts, [1, 2, 1], "key 0 keeps its readable value");
+    });
+}
+
+#[test]
+fn compaction_aborts_when_log_is_closed() {
+    simulated(1, |disk, _| async move {
+        let mut log = dirty_log(&disk, compacted()).await;
+        let mut cleaning =
+            log.begin_compaction(CleanerConfig::default(), log.log_end_offset(), NOW).expect("compacted");
+        log.close().expect("a healthy disk").await.expect("a healthy disk");
+        assert!(matches!(cleaning.prepare(), Err(CleanError::Changed)));
+    });
+}
