@@ -1,7 +1,8 @@
-//! Pure. The table of served APIs: which keys and versions exist on which listener. ApiVersions and `docs/wire.md` follow it.
+//! Pure. The supported APIs: the keys and versions that each listener serves. The ApiVersions response and
+//! `docs/wire.md` are generated from this table.
 //!
-//! A key or version that is not here closes the connection, as in Kafka; what controllers and brokers say to each other does
-//! not exist for clients. A minimum is never raised: old clients live on it.
+//! A request with an unlisted key or version closes the connection, as in Kafka. Controller and inter-broker APIs are
+//! not exposed to clients. A minimum version is never raised, because old clients depend on it.
 
 use crate::error_code::ErrorCode;
 use crate::guard::MessageLimits;
@@ -10,7 +11,7 @@ use crate::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, Su
 use crate::messages::{ApiVersionsRequest, ApiVersionsResponse, StrBytes};
 use std::fmt;
 
-/// The number of an API. Kafka's own are below 20,000, gregor's from there.
+/// The numeric id of an API. Kafka's keys are below 20,000; gregor's internal keys start at 20,000.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ApiKey(pub i16);
 
@@ -20,65 +21,65 @@ impl fmt::Display for ApiKey {
     }
 }
 
-/// Who connects to a listener, and so which APIs exist there.
+/// The type of a listener, which determines the APIs that it serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Plane {
-    /// Clients of the cluster.
+    /// The listener for producers, consumers and admin clients.
     Client,
-    /// Brokers that follow, and controllers that probe.
+    /// The listener for replication by followers and for liveness probes by controllers.
     InterBroker,
-    /// Brokers, and other controllers.
+    /// The controller's listener for brokers and other controllers.
     Controller,
 }
 
-/// One row of the table.
+/// The definition of one supported API: a row of [`API_TABLE`].
 #[derive(Debug)]
 pub struct Api {
-    /// Its number.
+    /// The API key in the request header.
     pub key: ApiKey,
-    /// Kafka's name of it.
+    /// The name of the API in Kafka's protocol guide.
     pub name: &'static str,
-    /// First version that is served.
+    /// The lowest supported version.
     pub min: i16,
-    /// Last version that is served.
+    /// The highest supported version.
     pub max: i16,
-    /// First version that ApiVersions names. Below [`Api::min`] for Produce alone: librdkafka turns compression off when it is
-    /// above 0 (KAFKA-18659).
+    /// The lowest version that ApiVersions advertises. It is below [`Api::min`] only for Produce, because librdkafka
+    /// disables compression if the advertised minimum is above 0 (KAFKA-18659).
     pub advertised_min: i16,
-    /// Where it exists.
+    /// The listener types that serve the API.
     pub planes: &'static [Plane],
-    /// What a request looks like.
+    /// The wire schema of the request.
     pub request: &'static Schema,
-    /// What a response looks like.
+    /// The wire schema of the response.
     pub response: &'static Schema,
-    /// How much a request may hold.
+    /// The limits on the number of array elements and tagged fields in a request.
     pub limits: MessageLimits,
 }
 
 impl Api {
-    /// Whether requests of this version are decoded.
+    /// Returns whether `version` is in the supported range.
     pub const fn serves(&self, version: i16) -> bool {
         self.min <= version && version <= self.max
     }
 
-    /// Whether it exists on listeners of this kind.
+    /// Returns whether listeners of this type serve the API.
     pub fn is_on(&self, plane: Plane) -> bool {
         self.planes.contains(&plane)
     }
 
-    /// The version of a request's header: 2 ends in tagged fields (KIP-482).
+    /// Returns the request header version for an API version. Header version 2 ends in tagged fields (KIP-482).
     pub const fn request_header_version(&self, version: i16) -> i16 {
         if version >= self.request.flexible_since { 2 } else { 1 }
     }
 
-    /// The version of a response's header: 1 ends in tagged fields. ApiVersions stays at 0, for clients that do not know yet
-    /// what the broker speaks (KIP-511).
+    /// Returns the response header version for an API version. Header version 1 ends in tagged fields. ApiVersions
+    /// always uses header version 0, because the client does not yet know which versions the broker supports (KIP-511).
     pub const fn response_header_version(&self, version: i16) -> i16 {
         if self.key.0 != API_VERSIONS.0 && version >= self.response.flexible_since { 1 } else { 0 }
     }
 }
 
-/// Declares the key of each row as a constant, and the table in the order of the keys.
+/// Declares a constant for each API key, and [`API_TABLE`]. The rows must be sorted by key.
 macro_rules! api_table {
     ($($constant:ident = $key:literal $name:literal $min:literal..=$max:literal $((advertised $advertised:literal))?
         $planes:ident $request:ident $response:ident;)*) => {
@@ -87,7 +88,7 @@ macro_rules! api_table {
             pub const $constant: ApiKey = ApiKey($key);
         )*
 
-        /// Every API that is served, in the order of the keys.
+        /// All supported APIs, sorted by key.
         pub static API_TABLE: &[Api] = &[$(Api {
             key: $constant,
             name: $name,
@@ -185,35 +186,36 @@ api_table! {
         INTER_BROKER PRODUCER_SNAPSHOT_REQUEST PRODUCER_SNAPSHOT_RESPONSE;
 }
 
-/// The row of a key, if it is served anywhere.
+/// Returns the API with this key, or `None` if no listener serves it.
 pub fn find(key: ApiKey) -> Option<&'static Api> {
     API_TABLE.binary_search_by_key(&key, |api| api.key).ok().map(|at| &API_TABLE[at])
 }
 
-/// A feature that this build understands.
+/// A feature that this build supports, with its range of levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SupportedFeature {
-    /// As `metadata.version`.
+    /// The feature name, for example `metadata.version`.
     pub name: &'static str,
-    /// Lowest level.
+    /// The lowest supported level.
     pub min: i16,
-    /// Highest level.
+    /// The highest supported level.
     pub max: i16,
 }
 
-/// The feature levels that the cluster has agreed on (KIP-584).
+/// The cluster's finalized feature levels (KIP-584).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FinalizedFeatures {
-    /// Rises with each change; -1 where nothing is known yet. Kafka gives the offset of the metadata log here.
+    /// The finalized features epoch, which increases with each change, or -1 if it is not known yet. Kafka uses the
+    /// metadata log offset.
     pub epoch: i64,
-    /// Name and level. Level 0 means "not there" and is left out of the answer.
+    /// The name and level of each feature. Level 0 means disabled and is omitted from the response.
     pub levels: Vec<(String, i16)>,
 }
 
-/// Answers ApiVersions, in any version: what exists on listeners of this kind, and the features as given.
+/// Builds the ApiVersions response for a listener type: its APIs and the given features.
 ///
-/// `version` is that of the request: before version 4 a feature whose lowest level is 0 is left out, which older clients
-/// cannot read (KAFKA-17492).
+/// `version` is the request version. Below version 4, supported features with a minimum level of 0 are omitted, because
+/// older clients cannot deserialize them (KAFKA-17492).
 pub fn api_versions_response(
     version: i16,
     plane: Plane,
@@ -252,8 +254,9 @@ pub fn api_versions_response(
         .with_finalized_features(levels)
 }
 
-/// The answer to an ApiVersions request of a version that is not served: to be encoded in version 0, whatever was asked, with
-/// the range of ApiVersions alone, so that the client tries again (KIP-511).
+/// Builds the response to an ApiVersions request with an unsupported version. It lists only the version range of
+/// ApiVersions, so that the client can retry, and must be encoded in version 0 regardless of the request version
+/// (KIP-511).
 pub fn unsupported_api_versions_response() -> ApiVersionsResponse {
     let only = API_TABLE.iter().filter(|api| api.key == API_VERSIONS).map(advertised).collect();
     ApiVersionsResponse::default().with_error_code(ErrorCode::UnsupportedVersion.code()).with_api_keys(only)
@@ -263,10 +266,11 @@ fn advertised(api: &Api) -> ApiVersion {
     ApiVersion::default().with_api_key(api.key.0).with_min_version(api.advertised_min).with_max_version(api.max)
 }
 
-/// Checks how a client names itself, from version 3 on (`ApiVersionsRequest.isValid`, KIP-511).
+/// Validates the client software name and version, which are present from version 3 (`ApiVersionsRequest.isValid`,
+/// KIP-511).
 ///
 /// # Errors
-/// `INVALID_REQUEST` for names besides letters, digits, `-` and `.`, or with `-` or `.` at an end.
+/// `INVALID_REQUEST` unless both consist of letters, digits, `-` and `.`, and start and end with a letter or digit.
 pub fn validate_client_software(version: i16, request: &ApiVersionsRequest) -> Result<(), ErrorCode> {
     let names = [&request.client_software_name, &request.client_software_version];
     if version < 3 || names.iter().all(|name| is_software_name(name)) { Ok(()) } else { Err(ErrorCode::InvalidRequest) }

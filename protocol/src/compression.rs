@@ -1,7 +1,9 @@
-//! Pure. The codecs of record batches, in Kafka's own framing of each, decompressed within a budget of bytes.
+//! Pure. Compression codecs for record batches, in the framing that Kafka uses for each. Decompression is bounded by a
+//! byte budget.
 //!
-//! What comes out is counted as it comes: no size that the input announces is trusted. Snappy is written and read in the
-//! framing of Java's snappy (xerial), and read raw too, which other clients send. Source: Kafka's `CompressionType.java`.
+//! The budget is checked against the actual output; sizes declared in the input are not trusted. Snappy is written and
+//! read in the xerial framing of snappy-java. Raw snappy blocks, which other clients send, are also accepted. Source:
+//! Kafka's `CompressionType.java`.
 
 mod lz4;
 
@@ -9,7 +11,7 @@ use std::cell::Cell;
 use std::io::{self, Read, Write};
 use zstd::zstd_safe::{DCtx, ResetDirective};
 
-/// A thread keeps a buffer or a zstd context for its next batch up to this size, in bytes.
+/// The size in bytes of the largest buffer or zstd context that a thread keeps for reuse.
 const REUSED_BYTES_MAX: usize = 4 << 20;
 
 thread_local! {
@@ -17,38 +19,38 @@ thread_local! {
     static ZSTD_CONTEXT: Cell<Option<DCtx<'static>>> = const { Cell::new(None) };
 }
 
-/// How a batch's records are compressed.
+/// The compression codec of a record batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Compression {
-    /// Not at all.
+    /// No compression.
     #[default]
     None,
     /// Gzip, RFC 1952.
     Gzip,
-    /// Snappy, in xerial's blocks.
+    /// Snappy, in the xerial block framing.
     Snappy,
-    /// LZ4, in its frame format.
+    /// LZ4, in the LZ4 frame format.
     Lz4,
     /// Zstandard (KIP-110).
     Zstd,
 }
 
-/// Why something does not decompress.
+/// The reason that decompression failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CompressionError {
-    /// The codec cannot read it.
+    /// The input is not valid for the codec.
     #[error("the compressed bytes are corrupt")]
     Corrupt,
-    /// What comes out is larger than the budget.
+    /// The decompressed size exceeds the budget.
     #[error("the decompressed bytes exceed the budget")]
     OverBudget,
 }
 
 impl Compression {
-    /// All of them, in the order of their codes.
+    /// All codecs, ordered by code.
     pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
-    /// The codec of the attribute's three bits, or nothing for 5 to 7 and above.
+    /// Returns the codec for the three compression bits of the batch attributes, or `None` for a code of 5 or above.
     pub const fn from_code(code: u8) -> Option<Self> {
         match code {
             0 => Some(Self::None),
@@ -60,7 +62,7 @@ impl Compression {
         }
     }
 
-    /// The attribute's three bits.
+    /// Returns the codec's id in the three compression bits of the batch attributes.
     pub const fn code(self) -> u8 {
         match self {
             Self::None => 0,
@@ -71,7 +73,7 @@ impl Compression {
         }
     }
 
-    /// Its name in `compression.type`.
+    /// Returns the codec's name as used in `compression.type`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -82,18 +84,18 @@ impl Compression {
         }
     }
 
-    /// The codec of a name in `compression.type`.
+    /// Returns the codec for a `compression.type` value, or `None` if the name is unknown.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|codec| codec.name() == name)
     }
 }
 
-/// Compresses `bytes` at the codec's usual level.
+/// Compresses `bytes` at the codec's default level.
 pub fn compress(codec: Compression, bytes: &[u8]) -> Vec<u8> {
     compress_at(codec, None, bytes)
 }
 
-/// As [`compress`], at a level where gzip and zstd have one: from 1 to 9 of gzip, any of zstd.
+/// Like [`compress`], with a compression level: 1 to 9 for gzip, any level for zstd. Other codecs ignore the level.
 pub fn compress_at(codec: Compression, level: Option<i32>, bytes: &[u8]) -> Vec<u8> {
     const MEMORY: &str = "a codec that writes to memory does not fail";
     match codec {
@@ -107,7 +109,7 @@ pub fn compress_at(codec: Compression, level: Option<i32>, bytes: &[u8]) -> Vec<
         }
         Compression::Snappy => xerial_compress(bytes),
         Compression::Lz4 => {
-            // As Kafka's `Lz4BlockOutputStream`: independent blocks of 64 KiB, no checksums.
+            // Matches Kafka's `Lz4BlockOutputStream`: independent blocks of 64 KiB, no checksums.
             let info = lz4_flex::frame::FrameInfo::new()
                 .block_size(lz4_flex::frame::BlockSize::Max64KB)
                 .block_mode(lz4_flex::frame::BlockMode::Independent);
@@ -124,13 +126,14 @@ pub fn compress_at(codec: Compression, level: Option<i32>, bytes: &[u8]) -> Vec<
 /// Decompresses `bytes` into at most `budget` bytes.
 ///
 /// # Errors
-/// `Corrupt` if the codec cannot read them, `OverBudget` as soon as more than `budget` bytes come out.
+/// `Corrupt` if the input is not valid for the codec; `OverBudget` as soon as the output exceeds `budget` bytes.
 pub fn decompress(codec: Compression, bytes: &[u8], budget: usize) -> Result<Vec<u8>, CompressionError> {
     let mut out = Vec::new();
     decompress_into(codec, bytes, &mut out, budget).map(|()| out)
 }
 
-/// As [`decompress`], for validation: into a buffer that the thread reuses, and only from framings that every client reads.
+/// Like [`decompress`], for produce validation: passes a reused thread-local buffer to `inspect`, and accepts only
+/// framings that every client can read.
 pub(crate) fn with_decompressed<T>(
     codec: Compression,
     bytes: &[u8],
@@ -172,7 +175,7 @@ fn decompress_into(codec: Compression, bytes: &[u8], out: &mut Vec<u8>, budget: 
     }
 }
 
-/// Reads to the end, but never past one byte more than the budget.
+/// Reads to the end of the stream, but at most one byte past the budget.
 fn read_within(reader: impl Read, out: &mut Vec<u8>, budget: usize) -> Result<(), CompressionError> {
     let limit = (budget as u64).saturating_add(1);
     let result: io::Result<usize> = reader.take(limit).read_to_end(out);
@@ -187,11 +190,11 @@ fn read_within(reader: impl Read, out: &mut Vec<u8>, budget: usize) -> Result<()
 }
 
 const XERIAL_MAGIC: &[u8] = b"\x82SNAPPY\x00";
-/// The magic, a version, and the oldest version that can read it; both 1.
+/// The xerial stream header: the magic, the version (1) and the minimum compatible version (1).
 const XERIAL_HEADER: &[u8; 16] = b"\x82SNAPPY\x00\x00\x00\x00\x01\x00\x00\x00\x01";
-/// What Java's `SnappyOutputStream` compresses at a time.
+/// The block size of Java's `SnappyOutputStream`.
 const XERIAL_BLOCK_BYTES: usize = 32 * 1024;
-/// No snappy block grows more than this: an element of three bytes copies at most 64.
+/// An upper bound on the expansion ratio of a snappy block: a three-byte element copies at most 64 bytes.
 const SNAPPY_GROWTH_MAX: usize = 64;
 
 fn xerial_compress(bytes: &[u8]) -> Vec<u8> {
@@ -208,7 +211,7 @@ fn xerial_compress(bytes: &[u8]) -> Vec<u8> {
 fn xerial_decompress(bytes: &[u8], out: &mut Vec<u8>, budget: usize) -> Result<(), CompressionError> {
     let mut rest = bytes;
     while !rest.is_empty() {
-        // Streams may follow one another, each with its header.
+        // The input may be several concatenated streams, each with a header.
         if rest.starts_with(XERIAL_MAGIC) {
             rest = rest.get(XERIAL_HEADER.len()..).ok_or(CompressionError::Corrupt)?;
             continue;
@@ -222,7 +225,7 @@ fn xerial_decompress(bytes: &[u8], out: &mut Vec<u8>, budget: usize) -> Result<(
     Ok(())
 }
 
-/// Decompresses one raw block onto the end of `out`, which must not grow past `budget`.
+/// Decompresses one raw snappy block and appends it to `out`, which must not grow past `budget`.
 fn snappy_block(block: &[u8], out: &mut Vec<u8>, budget: usize) -> Result<(), CompressionError> {
     let declared = snap::raw::decompress_len(block).map_err(|_| CompressionError::Corrupt)?;
     if declared > block.len().saturating_mul(SNAPPY_GROWTH_MAX) {

@@ -1,14 +1,14 @@
-//! Pure. Kafka's error codes: the closed set that a response may carry.
+//! Pure. Kafka's error codes: all the codes that a response may carry.
 //!
-//! Codes, names, what may be tried again and what it means to people are those of Kafka's `Errors.java`. A handler picks a
-//! code once; nothing below a handler knows of them.
+//! Codes, names, retriability and messages are those of Kafka's `Errors.java`. Request handlers choose the error code;
+//! the layers below them do not use these codes.
 
 use std::fmt;
 
-/// Declares the enum and its tables from one list, so that a code cannot lack a name.
+/// Declares the enum and its lookup methods from one list, so that every code has a name and a message.
 macro_rules! error_codes {
     ($($variant:ident = $code:literal, $name:literal, $retriable:ident, $message:literal;)*) => {
-        /// One of Kafka's error codes.
+        /// An error code of the Kafka protocol.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
         pub enum ErrorCode {
@@ -19,10 +19,10 @@ macro_rules! error_codes {
         }
 
         impl ErrorCode {
-            /// Every code, in the order of its number.
+            /// All error codes, in numeric order.
             pub const ALL: &[Self] = &[$(Self::$variant),*];
 
-            /// The code that this number stands for, or nothing for a number that Kafka 4.3 does not define.
+            /// Returns the error with this number, or `None` if Kafka 4.3 does not define it.
             pub const fn from_code(code: i16) -> Option<Self> {
                 match code {
                     $($code => Some(Self::$variant),)*
@@ -30,21 +30,21 @@ macro_rules! error_codes {
                 }
             }
 
-            /// Kafka's name in capitals, as `NOT_LEADER_OR_FOLLOWER`.
+            /// Returns Kafka's name for the error, for example `NOT_LEADER_OR_FOLLOWER`.
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$variant => $name,)*
                 }
             }
 
-            /// Kafka's sentence about it, for a response that carries an error message.
+            /// Returns Kafka's default message, for responses that have an error message field.
             pub const fn message(self) -> &'static str {
                 match self {
                     $(Self::$variant => $message,)*
                 }
             }
 
-            /// Whether the same request may succeed later (`RetriableException` in Kafka's clients).
+            /// Returns whether a retry of the same request may succeed (`RetriableException` in Kafka's clients).
             pub const fn is_retriable(self) -> bool {
                 match self {
                     $(Self::$variant => error_codes!(@$retriable),)*
@@ -195,12 +195,12 @@ error_codes! {
 }
 
 impl ErrorCode {
-    /// The number on the wire.
+    /// Returns the numeric code that is sent on the wire.
     pub const fn code(self) -> i16 {
         self as i16
     }
 
-    /// The code for a number from another program; one that is not known reads as `UNKNOWN_SERVER_ERROR`, as in Kafka's
+    /// Returns the error for a code received from a peer. An unknown code maps to `UNKNOWN_SERVER_ERROR`, as in Kafka's
     /// `Errors.forCode`.
     pub const fn from_wire(code: i16) -> Self {
         match Self::from_code(code) {
@@ -209,7 +209,7 @@ impl ErrorCode {
         }
     }
 
-    /// Whether this is `NONE`.
+    /// Returns whether this is `NONE`, which indicates success.
     pub const fn is_none(self) -> bool {
         matches!(self, Self::None)
     }

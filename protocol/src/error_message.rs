@@ -1,4 +1,5 @@
-//! Pure. Error messages that fit a string on the wire, even when they repeat a client's name, key or value.
+//! Pure. Truncates error messages to the maximum length of a protocol string. A message can exceed it when it quotes a
+//! name, key or value from the request.
 
 use crate::messages::StrBytes;
 

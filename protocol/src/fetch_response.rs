@@ -1,7 +1,7 @@
-//! Pure. Writes the Fetch response around records that are not copied: bytes, then a slice, then bytes, and so on.
+//! Pure. Zero-copy encoding of the Fetch response: encoded fields alternate with record slices, which are not copied.
 //!
-//! A slice is whatever the caller sends without looking inside: bytes in memory, or a part of a file. Its length is all that
-//! is asked of it. Versions 4 to 18, byte for byte what Kafka writes.
+//! A slice is opaque to the encoder, which needs only its length. It can be a memory buffer or a file region. For
+//! versions 4 to 18, the output is byte for byte the same as Kafka's.
 
 use crate::error_code::ErrorCode;
 use crate::frame::LENGTH_BYTES;
@@ -9,93 +9,94 @@ use crate::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerId, Topi
 use crate::record_batch::varint;
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// First version whose lengths are compact and whose structs end in tagged fields.
+/// The first flexible version, with compact lengths and tagged fields.
 const FLEXIBLE_SINCE: i16 = 12;
 
-/// A part of an encoded response, to be sent in order.
+/// A part of an encoded response. Chunks must be sent in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ResponseChunk<S> {
-    /// Fields.
+    /// Encoded response fields.
     Bytes(Bytes),
-    /// Records.
+    /// Record data, passed through without copying.
     Slice(S),
 }
 
-/// What a Fetch response says.
+/// The contents of a Fetch response, with records as slices of type `S`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchResponseData<S> {
-    /// How long the client was or should be throttled.
+    /// The time for which the client was or should be throttled, in milliseconds.
     pub throttle_time_ms: i32,
-    /// Of the whole request (version 7 on).
+    /// The top-level error code (version 7 and later).
     pub error_code: ErrorCode,
-    /// The fetch session, or 0 for none (KIP-227, version 7 on).
+    /// The fetch session id, or 0 if there is no session (KIP-227, version 7 and later).
     pub session_id: i32,
-    /// By topic, in the order of the request.
+    /// The results for each topic, in request order.
     pub topics: Vec<FetchedTopic<S>>,
-    /// Where the leaders named in `current_leader` are found (KIP-951, version 16 on).
+    /// The endpoints of the leaders named in `current_leader` (KIP-951, version 16 and later).
     pub node_endpoints: Vec<NodeEndpoint>,
 }
 
-/// One topic of a [`FetchAnswer`].
+/// The results for one topic in a [`FetchResponseData`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchedTopic<S> {
-    /// Its name, written up to version 12.
+    /// The topic name (up to version 12).
     pub name: String,
-    /// Its identity, written from version 13 on.
+    /// The topic id (version 13 and later).
     pub topic_id: TopicId,
-    /// Its partitions.
+    /// The results for each partition of the topic.
     pub partitions: Vec<FetchedPartition<S>>,
 }
 
-/// One partition of a [`FetchAnswer`].
+/// The result for one partition in a [`FetchResponseData`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchedPartition<S> {
-    /// Which.
+    /// The partition index.
     pub partition: PartitionIndex,
-    /// Of this partition.
+    /// The partition-level error code.
     pub error_code: ErrorCode,
-    /// Up to where every in-sync replica has it, or [`Offset::UNKNOWN`].
+    /// The offset below which all in-sync replicas have the records, or [`Offset::UNKNOWN`].
     pub high_watermark: Offset,
-    /// Up to where all transactions are decided, or [`Offset::UNKNOWN`].
+    /// The offset below which all transactions are committed or aborted, or [`Offset::UNKNOWN`].
     pub last_stable_offset: Offset,
-    /// First offset kept, or [`Offset::UNKNOWN`] (version 5 on).
+    /// The first retained offset, or [`Offset::UNKNOWN`] (version 5 and later).
     pub log_start_offset: Offset,
-    /// Where the follower's log and the leader's part (KIP-595, version 12 on).
+    /// The point at which the follower's log diverges from the leader's (KIP-595, version 12 and later).
     pub diverging_epoch: Option<EpochEndOffset>,
-    /// Who leads now, for a client that asked another (version 12 on).
+    /// The current leader and its epoch, for a client that fetched from another broker (version 12 and later).
     pub current_leader: Option<(BrokerId, LeaderEpoch)>,
-    /// Transactions that end aborted in these records: producer and first offset. `None` unless read committed.
+    /// The producer id and first offset of each aborted transaction in these records. `None` unless the isolation level
+    /// is `read_committed`.
     pub aborted_transactions: Option<Vec<(ProducerId, Offset)>>,
-    /// Where the client should read instead, or [`BrokerId::NONE`] (KIP-392, version 11 on).
+    /// The replica that the consumer should fetch from instead, or [`BrokerId::NONE`] (KIP-392, version 11 and later).
     pub preferred_read_replica: BrokerId,
-    /// The records, in order; slices of no length are allowed.
+    /// The record data, in order. Empty slices are allowed.
     pub records: Vec<S>,
 }
 
-/// The end of an epoch in a leader's log.
+/// The end offset of a leader epoch in the leader's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEndOffset {
-    /// The largest epoch in the leader's log that is not above the follower's.
+    /// The largest epoch in the leader's log that is less than or equal to the follower's.
     pub leader_epoch: LeaderEpoch,
-    /// One past that epoch's last record.
+    /// The offset after the last record of that epoch.
     pub end_offset: Offset,
 }
 
-/// Where a broker is found.
+/// The network address of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeEndpoint {
-    /// Which broker.
+    /// The broker's id.
     pub node_id: BrokerId,
-    /// Its host.
+    /// The broker's host name.
     pub host: String,
-    /// Its port.
+    /// The broker's port.
     pub port: i32,
-    /// Its rack.
+    /// The broker's rack, if it has one.
     pub rack: Option<String>,
 }
 
 impl<S> FetchedPartition<S> {
-    /// A partition of which nothing is told but an error.
+    /// Returns a partition result that carries only an error code: no records, and unknown offsets.
     pub fn error(partition: PartitionIndex, error_code: ErrorCode) -> Self {
         Self {
             partition,
@@ -112,16 +113,16 @@ impl<S> FetchedPartition<S> {
     }
 }
 
-/// Writes Fetch responses.
+/// Encodes Fetch responses without copying records.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchResponseEncoder;
 
 impl FetchResponseEncoder {
-    /// The whole frame, its length and header included, in as many chunks as it takes: slices of no length are left out, and
-    /// no two [`Chunk::Bytes`] follow one another. `len` is a slice's length in bytes.
+    /// Encodes the complete frame, including its length prefix and header, as a sequence of chunks. Empty slices are
+    /// omitted, and no two [`ResponseChunk::Bytes`] are adjacent. `len` returns the length of a slice in bytes.
     ///
     /// # Panics
-    /// If the version is not 4 to 18, or the frame would be longer than 2 GiB: fetches are bounded far below.
+    /// If the version is not 4 to 18, or if the frame would exceed 2 GiB. Fetch size limits are far below that.
     pub fn encode<S>(
         correlation_id: i32,
         version: i16,
@@ -142,7 +143,7 @@ struct Writer<S> {
     version: i16,
     flexible: bool,
     out: BytesMut,
-    /// Slices, each with the position in `out` that it stands at.
+    /// The record slices, each with the position in `out` at which it is inserted.
     slices: Vec<(usize, S)>,
 }
 
@@ -273,7 +274,7 @@ impl<S> Writer<S> {
         }
     }
 
-    /// A tagged field: its tag, its length, and what `write` writes. Never around records.
+    /// Writes a tagged field: the tag, the length, and the output of `write`, which must not include record slices.
     fn tagged(&mut self, tag: u32, write: impl FnOnce(&mut Self)) {
         varint::put_unsigned(&mut self.out, tag);
         let before = self.out.split();
@@ -283,12 +284,12 @@ impl<S> Writer<S> {
         self.out.put_slice(&field);
     }
 
-    /// The count of an array.
+    /// Writes the element count of an array.
     fn count(&mut self, count: usize) {
         self.length(count);
     }
 
-    /// The length of bytes, or the count of an array: compact, or four bytes.
+    /// Writes a byte length or an element count: a varint in flexible versions, otherwise four bytes.
     fn length(&mut self, length: usize) {
         if self.flexible {
             varint::put_unsigned(&mut self.out, length as u32 + 1);
@@ -306,7 +307,7 @@ impl<S> Writer<S> {
         self.out.put_slice(text.as_bytes());
     }
 
-    /// No tagged fields, where the version has them.
+    /// Writes an empty tagged field section in flexible versions.
     fn end_of_struct(&mut self) {
         if self.flexible {
             self.out.put_u8(0);
@@ -337,7 +338,7 @@ mod tests {
 
     #[test]
     fn encoder_interleaves_record_slices_with_fields() {
-        // A slice here is its own length: the encoder asks for nothing else.
+        // The encoder needs only the length of a slice, so a number represents each slice.
         let chunks =
             FetchResponseEncoder::encode(1, 11, response(vec![vec![5, 0, 7], vec![], vec![3]]), |slice| *slice);
         let shape: Vec<_> = chunks

@@ -1,7 +1,8 @@
-//! Pure. Frames and headers: what stands around each message on a connection.
+//! Pure. Message framing, and request and response headers.
 //!
-//! A frame is a length of four bytes and as many bytes. A request begins with key, version, correlation id and client id, a
-//! response with the correlation id. Nothing is reserved by an announced length: a buffer grows with what arrives.
+//! A frame is a four-byte length followed by that many bytes. A request starts with the API key, API version,
+//! correlation id and client id; a response starts with the correlation id. No memory is reserved based on a declared
+//! length: buffers grow only as bytes arrive.
 
 use crate::api::{self, Api, ApiKey, Plane};
 use crate::error_code::ErrorCode;
@@ -11,82 +12,84 @@ use crate::messages::{
 };
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// Bytes of the length before each frame.
+/// The size of a frame's length prefix, in bytes.
 pub const LENGTH_BYTES: usize = 4;
-/// The largest request in which invalid UTF-8 is replaced; the copy can be three times as large.
+/// The size in bytes of the largest request in which invalid UTF-8 is replaced. The rewritten copy can be three times
+/// as large.
 const REWRITTEN_BYTES_MAX: usize = 4 << 20;
 
-/// Why a frame, or the message in it, is refused. A server closes the connection.
+/// The reason that a frame or its message is rejected. The server closes the connection.
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
-    /// The announced length is negative, or more than the listener accepts.
+    /// The declared length is negative or exceeds the listener's limit.
     #[error("a frame of {declared} bytes is outside 0 to {limit}")]
     BadLength {
-        /// As announced.
+        /// The value of the length prefix.
         declared: i32,
-        /// The listener's limit.
+        /// The listener's maximum frame size, in bytes.
         limit: usize,
     },
-    /// The frame ends inside its header, or its client id is too long.
+    /// The header is truncated, or its client id is too long.
     #[error("the header of the frame is malformed")]
     BadHeader,
-    /// The key does not exist on this listener.
+    /// This listener does not serve the API key.
     #[error("api key {0} does not exist here")]
     UnknownApi(ApiKey),
-    /// The key exists, the version does not.
+    /// This listener serves the API, but not the requested version.
     #[error("{name} version {version} is not served")]
     UnsupportedVersion {
-        /// Kafka's name of the API.
+        /// The name of the API.
         name: &'static str,
-        /// As asked.
+        /// The requested API version.
         version: i16,
     },
-    /// The bytes are not what the message's schema says, or more than allowed.
+    /// The guard rejected the message: it does not match its schema, or it exceeds a limit.
     #[error("{name} version {version}: {cause}")]
     Rejected {
-        /// Kafka's name of the API.
+        /// The name of the API.
         name: &'static str,
-        /// As asked.
+        /// The API version of the message.
         version: i16,
-        /// What is wrong.
+        /// The check that failed.
         cause: GuardError,
     },
-    /// The codec refused what the guard let pass.
+    /// The message passed the guard, but the codec failed to decode it.
     #[error("{name} version {version} does not decode: {cause}")]
     Undecodable {
-        /// Kafka's name of the API.
+        /// The name of the API.
         name: &'static str,
-        /// As asked.
+        /// The API version of the message.
         version: i16,
-        /// In the codec's words.
+        /// The codec's error message.
         cause: String,
     },
-    /// A message of ours does not fit its version.
+    /// An outgoing message cannot be represented in its API version.
     #[error("a message does not encode in version {version}: {cause}")]
     Unencodable {
-        /// As wanted.
+        /// The target API version.
         version: i16,
-        /// In the codec's words.
+        /// The codec's error message.
         cause: String,
     },
 }
 
-/// Takes frames off a buffer that bytes are appended to as they arrive.
+/// Splits complete frames off a connection's receive buffer.
 #[derive(Clone, Debug)]
 pub struct FrameReader {
     frame_bytes_max: usize,
 }
 
 impl FrameReader {
-    /// Accepts frames of at most this many bytes (`socket.request.max.bytes`).
+    /// Creates a reader that accepts frames of at most `frame_bytes_max` bytes (`socket.request.max.bytes`).
     pub fn new(frame_bytes_max: usize) -> Self {
         Self { frame_bytes_max }
     }
 
-    /// Takes the first frame off `buffer`, without its length, if all of it has arrived. The bytes are not copied.
+    /// Removes the first frame from `buffer` and returns it without its length prefix, or returns `None` if the frame
+    /// is incomplete. The bytes are not copied.
     ///
     /// # Errors
-    /// `BadLength` as soon as the length has arrived.
+    /// `BadLength` as soon as an invalid length prefix has arrived.
     pub fn next(&self, buffer: &mut BytesMut) -> Result<Option<Bytes>, FrameError> {
         let Some(length) = self.declared(buffer)? else { return Ok(None) };
         if buffer.len() < LENGTH_BYTES + length {
@@ -96,11 +99,11 @@ impl FrameReader {
         Ok(Some(buffer.split_to(length).freeze()))
     }
 
-    /// How many bytes are wanted before [`FrameReader::next`] yields; zero if it would now. The peer chooses it, so a caller that reserves
-    /// memory by it must bound that.
+    /// Returns how many more bytes [`FrameReader::next`] needs to return a frame, or zero if a frame is complete. The
+    /// peer controls this value, so a caller that uses it to reserve memory must bound it.
     ///
     /// # Errors
-    /// As [`FrameReader::next`].
+    /// The same as [`FrameReader::next`].
     pub fn bytes_needed(&self, buffer: &[u8]) -> Result<usize, FrameError> {
         let wanted = LENGTH_BYTES + self.declared(buffer)?.unwrap_or(0);
         Ok(wanted.saturating_sub(buffer.len()))
@@ -116,36 +119,36 @@ impl FrameReader {
     }
 }
 
-/// A request whose header was read, and whose body was not yet.
+/// A request with a parsed header and an undecoded body.
 #[derive(Clone, Debug)]
 pub struct RequestHead {
-    /// Its row in the table.
+    /// The definition of the requested API.
     pub api: &'static Api,
-    /// Its key.
+    /// The API key from the header.
     pub api_key: ApiKey,
-    /// Its version. Served, unless [`RequestHead::is_unsupported_api_versions`].
+    /// The API version. It is a supported version unless [`RequestHead::is_unsupported_api_versions`] is true.
     pub api_version: i16,
-    /// To be sent back.
+    /// The correlation id, which the response must echo.
     pub correlation_id: i32,
-    /// How the client calls itself.
+    /// The client id from the header.
     pub client_id: Option<StrBytes>,
-    /// The message.
+    /// The encoded request body.
     pub body: Bytes,
 }
 
 impl RequestHead {
-    /// Whether this is an ApiVersions request of a version that is not served. It is answered with
-    /// [`encode_unsupported_api_versions`], and its body is not looked at.
+    /// Returns whether this is an ApiVersions request with an unsupported version. The server responds with
+    /// [`encode_unsupported_api_versions`] and does not parse the body.
     pub fn is_unsupported_api_versions(&self) -> bool {
         self.api_key == api::API_VERSIONS && !self.api.serves(self.api_version)
     }
 }
 
-/// Reads the header of a request on a listener of this kind.
+/// Parses the header of a request that arrived on a listener of type `plane`.
 ///
 /// # Errors
-/// `UnknownApi` and `UnsupportedVersion`, which close the connection as in Kafka (ApiVersions alone gets an answer in any
-/// version), and `BadHeader`.
+/// `BadHeader`, `UnknownApi` or `UnsupportedVersion`. The last two close the connection, as in Kafka. Only ApiVersions
+/// gets a response for any version.
 pub fn parse_request_head(frame: Bytes, plane: Plane) -> Result<RequestHead, FrameError> {
     let mut body = frame;
     let api_key = ApiKey(body.try_get_i16().map_err(|_| FrameError::BadHeader)?);
@@ -167,7 +170,7 @@ pub fn parse_request_head(frame: Bytes, plane: Plane) -> Result<RequestHead, Fra
     Ok(RequestHead { api, api_key, api_version, correlation_id, client_id, body })
 }
 
-/// A header's client id has a length of two bytes in every version (KIP-482).
+/// Reads the client id, which has a two-byte length even in flexible header versions (KIP-482).
 fn take_client_id(body: &mut Bytes) -> Result<Option<StrBytes>, FrameError> {
     match body.try_get_i16().map_err(|_| FrameError::BadHeader)? {
         -1 => Ok(None),
@@ -179,22 +182,22 @@ fn take_client_id(body: &mut Bytes) -> Result<Option<StrBytes>, FrameError> {
             let bytes = body.split_to(length);
             let lossy = |_| StrBytes::from_string(String::from_utf8_lossy(&bytes).into_owned());
             let client_id = StrBytes::from_utf8(bytes.clone()).unwrap_or_else(lossy);
-            // A group's record stores it with a length of two bytes.
+            // Group metadata records store the client id with a two-byte length.
             if client_id.len() > i16::MAX as usize { Err(FrameError::BadHeader) } else { Ok(Some(client_id)) }
         }
     }
 }
 
-/// Decodes the message of a request, once the guard has walked over it. Strings and bytes are slices of the frame.
+/// Validates a request body with the guard, then decodes it. Strings and byte fields are slices of the frame.
 ///
-/// Bytes that follow the message are not read, as in Kafka (`AbstractRequest.parseRequest` reads the fields and looks no
-/// further), and clients need that: librdkafka 2.16.0 asks for all topics with three bytes too many in Metadata 9 and up.
+/// Trailing bytes after the message are ignored, as in Kafka (`AbstractRequest.parseRequest`). Clients depend on this:
+/// librdkafka 2.16.0 sends three extra bytes when it requests all topics with Metadata version 9 or later.
 ///
 /// # Errors
-/// `Refused` by the guard, `Undecodable` by the codec.
+/// `Rejected` if the guard rejects the body, `Undecodable` if the codec does.
 ///
 /// # Panics
-/// If `T` is not the request of the head's key.
+/// If `T` is not the request type of the header's API key.
 pub fn decode_body<T: Request>(head: &RequestHead) -> Result<T, FrameError> {
     assert_eq!(T::KEY, head.api_key.0, "a request is decoded as what its key says");
     let version = head.api_version;
@@ -226,10 +229,10 @@ fn decode_exact<T: Decodable>(name: &'static str, version: i16, mut body: Bytes)
     }
 }
 
-/// Encodes a request as a whole frame, length and header included.
+/// Encodes a request as a complete frame, including the length prefix and header.
 ///
 /// # Errors
-/// `Unencodable` if a field is set that the version does not have, or a string is too long for it.
+/// `Unencodable` if a field is set that the version does not support, or if a string is too long.
 pub fn encode_request<T: Request>(
     correlation_id: i32,
     client_id: Option<&str>,
@@ -253,10 +256,10 @@ pub fn encode_request<T: Request>(
     })
 }
 
-/// Encodes a response as a whole frame, length and header included.
+/// Encodes a response as a complete frame, including the length prefix and header.
 ///
 /// # Errors
-/// As [`encode_request`].
+/// The same as [`encode_request`].
 pub fn encode_response<T: Encodable + HeaderVersion>(
     correlation_id: i32,
     version: i16,
@@ -270,7 +273,8 @@ pub fn encode_response<T: Encodable + HeaderVersion>(
     })
 }
 
-/// The whole frame that answers an ApiVersions request of a version that is not served: error 35 in the layout of version 0.
+/// Encodes the response frame for an ApiVersions request with an unsupported version: `UNSUPPORTED_VERSION` (35) in the
+/// version 0 format.
 pub fn encode_unsupported_api_versions(correlation_id: i32) -> BytesMut {
     encode_response(correlation_id, 0, &api::unsupported_api_versions_response())
         .expect("an error code and one range fit version 0")
@@ -292,20 +296,20 @@ fn encode_frame<T: Encodable>(
     Ok(frame)
 }
 
-/// The correlation id of a response: which request it answers.
+/// Returns the correlation id of a response frame, which identifies its request.
 ///
 /// # Errors
-/// `BadHeader` if the frame is shorter than that.
+/// `BadHeader` if the frame is shorter than four bytes.
 pub fn response_correlation_id(frame: &[u8]) -> Result<i32, FrameError> {
     frame.first_chunk().map(|bytes| i32::from_be_bytes(*bytes)).ok_or(FrameError::BadHeader)
 }
 
-/// Decodes the response to an `R` that was sent in this version, once the guard has walked over it.
+/// Validates the response to a request of type `R` and this version with the guard, then decodes it.
 ///
-/// An ApiVersions response with UNSUPPORTED_VERSION is read in the layout of version 0, whatever was asked.
+/// An ApiVersions response with `UNSUPPORTED_VERSION` is decoded as version 0, regardless of the request version.
 ///
 /// # Errors
-/// `BadHeader`, `UnknownApi` for a request that is not in the table, `Refused` and `Undecodable` as in [`decode_body`].
+/// `BadHeader`; `UnknownApi` if `R` is not a supported API; `Rejected` and `Undecodable` as in [`decode_body`].
 pub fn decode_response<R: Request>(version: i16, frame: Bytes) -> Result<R::Response, FrameError> {
     let api = api::find(ApiKey(R::KEY)).ok_or(FrameError::UnknownApi(ApiKey(R::KEY)))?;
     let mut body = frame;
@@ -326,7 +330,8 @@ fn starts_with_unsupported_version(body: &[u8]) -> bool {
     body.starts_with(&ErrorCode::UnsupportedVersion.code().to_be_bytes())
 }
 
-/// The highest version of an API that we serve and the other side does, by its ApiVersions response.
+/// Returns the highest version of an API that both this build and the peer support, according to the peer's ApiVersions
+/// response.
 pub fn common_version(api: &Api, peer: &ApiVersionsResponse) -> Option<i16> {
     let range = peer.api_keys.iter().find(|range| range.api_key == api.key.0)?;
     let version = api.max.min(range.max_version);

@@ -1,103 +1,107 @@
-//! Pure. Walks over a message's bytes before anything decodes them.
+//! Pure. Validates an encoded message against its schema before it is decoded.
 //!
-//! `kafka-protocol` reserves room by the counts that a message announces. This walk proves first that every announced element
-//! is really there, that strings are UTF-8, that tagged fields are as long as they say, and that the arrays are no longer than
-//! allowed, so that decoding afterwards allocates in proportion to bytes that arrived. The check itself allocates nothing.
+//! `kafka-protocol` preallocates memory according to the counts that a message declares. The guard first verifies that
+//! every declared element is present, that strings are UTF-8, that tagged fields match their declared lengths, and that
+//! arrays are within the limits. Decoding then allocates memory only in proportion to the bytes received. The check
+//! itself does not allocate.
 
 pub mod schema;
 
 use crate::record_batch::varint;
 use schema::{Field, FieldType, Schema};
 
-/// Bytes of the longest string. Compact ones could say that they are longer, and Kafka refuses those too (the readers that
-/// `MessageDataGenerator` writes): what is not compact, a record of a group for one, could not hold them.
+/// The maximum length of a string, in bytes. A compact string can declare more, but Kafka also rejects it (in the
+/// readers that `MessageDataGenerator` generates): non-compact formats, such as group metadata records, could not store
+/// it.
 const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
-/// How much one message may hold.
+/// Limits on the number of elements in one message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MessageLimits {
-    /// Elements of all arrays together, topic-partitions above all; unknown tagged fields count as elements.
+    /// The maximum number of elements in all arrays combined, mainly topic-partitions. Tagged fields also count as
+    /// elements.
     pub total_elements_max: usize,
-    /// Tagged fields of one struct.
+    /// The maximum number of tagged fields in one struct.
     pub tagged_fields_max: usize,
 }
 
 impl MessageLimits {
-    /// For what clients and peers ask.
+    /// The limits for requests from clients and peers.
     pub const REQUEST: Self = Self { total_elements_max: 100_000, tagged_fields_max: 1_000 };
-    /// For what a server answers: bounded by the bytes that arrived.
+    /// The limits for responses. Only the size of the frame bounds the number of array elements.
     pub const RESPONSE: Self = Self { total_elements_max: usize::MAX, tagged_fields_max: 1_000 };
 }
 
-/// Why a message is not decoded.
+/// The reason that the guard rejects a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GuardError {
-    /// The bytes end inside a field.
+    /// The message ends in the middle of a field.
     #[error("the message ends inside {field}")]
     Truncated {
-        /// Which field.
+        /// The name of the truncated field.
         field: &'static str,
     },
-    /// A length or a count that cannot be.
+    /// A length or an element count is invalid.
     #[error("{field} has a length that cannot be")]
     BadLength {
-        /// Which field.
+        /// The name of the invalid field.
         field: &'static str,
     },
-    /// Null where a value must stand.
+    /// A non-nullable field is null.
     #[error("{field} must not be null")]
     Null {
-        /// Which field.
+        /// The name of the null field.
         field: &'static str,
     },
-    /// A string that is not UTF-8.
+    /// A string is not valid UTF-8.
     #[error("{field} is not UTF-8")]
     NotUtf8 {
-        /// Which field.
+        /// The name of the string field.
         field: &'static str,
     },
-    /// More elements than allowed.
+    /// The message has more array elements than the limit allows.
     #[error("{field} announces {count} elements, which is too many")]
     TooManyElements {
-        /// Which array.
+        /// The name of the array that exceeded the limit.
         field: &'static str,
-        /// As announced.
+        /// The declared number of elements.
         count: usize,
     },
-    /// More tagged fields than allowed.
+    /// A struct has more tagged fields than the limit allows.
     #[error("{count} tagged fields are too many")]
     TooManyTags {
-        /// As announced.
+        /// The declared number of tagged fields.
         count: usize,
     },
-    /// A tagged field that is not as long as it says.
+    /// The value of a tagged field is shorter than its declared length.
     #[error("the tagged field {field} is not as long as it says")]
     BadTag {
-        /// Which field.
+        /// The name of the tagged field.
         field: &'static str,
     },
-    /// The message is over and bytes follow.
+    /// Unexpected bytes follow the end of the message.
     #[error("{count} bytes follow the message")]
     TrailingBytes {
-        /// How many.
+        /// The number of trailing bytes.
         count: usize,
     },
 }
 
-/// Walks over the message of this version that `bytes` begins with, and says how many bytes it takes.
+/// Validates the message at the start of `bytes` and returns its size in bytes.
 ///
 /// # Errors
-/// The first thing that is not as the schema and the caps say.
+/// The first violation of the schema or the limits.
 pub fn check(schema: &Schema, version: i16, bytes: &[u8], limits: &MessageLimits) -> Result<usize, GuardError> {
     let mut validator = Validator::new(bytes, version, version >= schema.flexible_since, limits);
     validator.fields(schema.fields)?;
     Ok(bytes.len() - validator.rest.len())
 }
 
-/// Copies a message with U+FFFD in place of invalid UTF-8 in its strings, which is how Java decodes them.
+/// Returns a copy of a message in which U+FFFD replaces invalid UTF-8 in strings, as Java does when it decodes them.
 ///
 /// # Errors
-/// As [`check`]. `NotUtf8` inside a tagged field, `BadLength` where a string becomes too long.
+/// The same as [`check`], but `NotUtf8` only inside a tagged field. `BadLength` if the replacement makes a string too
+/// long.
 pub fn replace_invalid_utf8(
     schema: &Schema,
     version: i16,
@@ -112,10 +116,10 @@ pub fn replace_invalid_utf8(
     Ok(rewrite.copied)
 }
 
-/// Takes the tagged fields of a header off the front of `bytes`; none of them is known.
+/// Advances `bytes` past the tagged fields of a header, all of which are treated as unknown.
 ///
 /// # Errors
-/// As [`check`].
+/// The same as [`check`].
 pub fn skip_tagged_fields(bytes: &mut &[u8], limits: &MessageLimits) -> Result<(), GuardError> {
     let mut validator = Validator::new(bytes, 0, true, limits);
     validator.tagged_fields(&[])?;
@@ -129,7 +133,7 @@ struct Validator<'a> {
     flexible: bool,
     elements_left: usize,
     limits: MessageLimits,
-    /// Without it, invalid UTF-8 is an error.
+    /// The state of UTF-8 replacement. If `None`, invalid UTF-8 is an error.
     rewrite: Option<Rewrite<'a>>,
 }
 
@@ -214,7 +218,7 @@ impl<'a> Validator<'a> {
         Ok(())
     }
 
-    /// A known tagged field: its value fills exactly the bytes that are its own.
+    /// Validates a known tagged field, whose value must fill `bytes` exactly.
     fn tagged(&mut self, field: &Field, bytes: &'a [u8]) -> Result<(), GuardError> {
         let after = std::mem::replace(&mut self.rest, bytes);
         let rewrite = self.rewrite.take();
@@ -260,10 +264,11 @@ impl<'a> Validator<'a> {
         }
     }
 
-    /// A length or a count, in four bytes or two, or compact; nothing for null.
+    /// Reads a length or an element count: a varint in flexible versions, otherwise `width` bytes (2 or 4). Returns
+    /// `None` for null.
     fn length(&mut self, width: usize, field: &'static str, nullable: bool) -> Result<Option<usize>, GuardError> {
         let length = if self.flexible {
-            // Zero is null, and everything else is one more than it means.
+            // A compact length is the actual length plus one; zero means null.
             self.unsigned(field)?.checked_sub(1)
         } else {
             let bytes = self.take(width, field)?;
@@ -284,7 +289,8 @@ impl<'a> Validator<'a> {
         }
     }
 
-    /// The count of an array. Every element takes a byte at least, so [`Walk::length`] bounds it by what remains.
+    /// Reads the element count of an array. Every element takes at least one byte, so [`Validator::length`] bounds the
+    /// count by the remaining bytes.
     fn count(&mut self, field: &'static str, nullable: bool) -> Result<Option<usize>, GuardError> {
         let count = self.length(4, field, nullable)?;
         if let Some(count) = count {

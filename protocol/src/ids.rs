@@ -1,12 +1,13 @@
-//! Pure. Kafka's nouns as types, so that no bare integer crosses a function boundary.
+//! Pure. Newtypes for Kafka's ids, offsets, epochs and timestamps, so that function signatures do not use bare
+//! integers.
 //!
-//! Each is a transparent wrapper: ordered, copied, printed as its number. Which epoch is meant is always said by the type.
+//! Each numeric type is an ordered, copyable wrapper that prints as its number. Each kind of epoch has a distinct type.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use uuid::Uuid;
 
-/// Declares a newtype over an integer with the traits that every noun has.
+/// Declares an integer newtype with the standard derives, `Display` and `From`.
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
         $(#[$doc])*
@@ -26,7 +27,7 @@ macro_rules! number {
 }
 
 number!(
-    /// A node of the cluster, broker or controller: `node.id`.
+    /// The `node.id` of a broker or controller.
     BrokerId(i32)
 );
 number!(
@@ -34,55 +35,58 @@ number!(
     PartitionIndex(i32)
 );
 number!(
-    /// A position in a partition's log, counted in records.
+    /// The logical position of a record in a partition's log.
     Offset(i64)
 );
 number!(
-    /// Rises with each change of a partition's leader; stamped into each batch.
+    /// A counter that increases with each leader change of a partition. The leader writes it into each batch.
     LeaderEpoch(i32)
 );
 number!(
-    /// Rises with each change of a partition's metadata, whether the leader changed or not.
+    /// A counter that increases with each change of a partition's metadata, including changes that keep the leader.
     PartitionEpoch(i32)
 );
 number!(
-    /// The metadata offset of a broker's registration: names one life of one broker (KIP-841, KIP-903).
+    /// The metadata offset of a broker's registration. It identifies one incarnation of the broker (KIP-841, KIP-903).
     BrokerEpoch(i64)
 );
 number!(
-    /// Names an idempotent or transactional producer (KIP-98).
+    /// The id of an idempotent or transactional producer (KIP-98).
     ProducerId(i64)
 );
 number!(
-    /// Rises when a producer id is taken over or bumped (KIP-98, KIP-360).
+    /// A counter that increases when a new producer instance takes over a producer id, or on an epoch bump (KIP-98,
+    /// KIP-360).
     ProducerEpoch(i16)
 );
 number!(
-    /// The position of a record in what one producer sends to one partition; wraps to zero after 2^31-1.
+    /// The sequence number of a record, per producer and partition. It wraps to zero after 2^31-1.
     Sequence(i32)
 );
 number!(
-    /// The ordinal of a record in the cluster's metadata log. Not a Raft index: one entry may hold several records.
+    /// The position of a record in the cluster metadata log. It is not a Raft index: one Raft entry may hold several
+    /// records.
     MetadataOffset(i64)
 );
 number!(
-    /// The random id of one term of an active controller. Raft's own term numbers repeat after a restore from a backup.
+    /// The random id of one term of an active controller. Unlike Raft term numbers, it does not repeat after a restore
+    /// from a backup.
     TermId(u64)
 );
 number!(
-    /// Milliseconds on a node's monotonic clock. Never sent, never stored, never compared between nodes.
+    /// A time in milliseconds on a node's monotonic clock. It is never sent, stored or compared between nodes.
     MonotonicMillis(u64)
 );
 number!(
-    /// Milliseconds since 1970 on a wall clock, which may be wrong and may jump. What Kafka means by a timestamp.
+    /// A Kafka timestamp: milliseconds since the Unix epoch on a wall clock, which may be wrong and may jump.
     WallMillis(i64)
 );
 
 impl BrokerId {
-    /// "No broker" on the wire.
+    /// The wire value for "no broker".
     pub const NONE: Self = Self(-1);
 
-    /// From the wire, where a negative id means none.
+    /// Converts an id from the wire. Returns `None` for a negative id.
     pub fn from_wire(id: i32) -> Option<Self> {
         (id >= 0).then_some(Self(id))
     }
@@ -91,10 +95,10 @@ impl BrokerId {
 impl Offset {
     /// The first offset of an empty log.
     pub const ZERO: Self = Self(0);
-    /// "No offset" on the wire.
+    /// The wire value for an unknown offset.
     pub const UNKNOWN: Self = Self(-1);
 
-    /// The offset `count` records further on.
+    /// Returns this offset advanced by `count` records.
     #[must_use]
     pub fn plus(self, count: i64) -> Self {
         Self(self.0 + count)
@@ -102,10 +106,10 @@ impl Offset {
 }
 
 impl LeaderEpoch {
-    /// "No leader epoch" on the wire.
+    /// The wire value for an unknown leader epoch.
     pub const UNKNOWN: Self = Self(-1);
 
-    /// The epoch after this one.
+    /// Returns this epoch plus one.
     #[must_use]
     pub fn next(self) -> Self {
         Self(self.0 + 1)
@@ -113,7 +117,7 @@ impl LeaderEpoch {
 }
 
 impl PartitionEpoch {
-    /// The epoch after this one.
+    /// Returns this epoch plus one.
     #[must_use]
     pub fn next(self) -> Self {
         Self(self.0 + 1)
@@ -121,25 +125,26 @@ impl PartitionEpoch {
 }
 
 impl BrokerEpoch {
-    /// "No broker epoch" on the wire.
+    /// The wire value for an unknown broker epoch.
     pub const UNKNOWN: Self = Self(-1);
 }
 
 impl ProducerId {
-    /// The producer of batches that are neither idempotent nor transactional.
+    /// The producer id of batches that are neither idempotent nor transactional.
     pub const NONE: Self = Self(-1);
 }
 
 impl ProducerEpoch {
-    /// The epoch of batches that are neither idempotent nor transactional.
+    /// The producer epoch of batches that are neither idempotent nor transactional.
     pub const NONE: Self = Self(-1);
 }
 
 impl Sequence {
-    /// The sequence of batches that are neither idempotent nor transactional.
+    /// The base sequence of batches that are neither idempotent nor transactional.
     pub const NONE: Self = Self(-1);
 
-    /// The sequence `count` records further on; 2^31-1 is followed by zero (`DefaultRecordBatch.incrementSequence`).
+    /// Returns this sequence number advanced by `count` records, wrapping to zero after 2^31-1
+    /// (`DefaultRecordBatch.incrementSequence`).
     #[must_use]
     pub fn plus(self, count: i32) -> Self {
         Self(((i64::from(self.0) + i64::from(count)) & i64::from(i32::MAX)) as i32)
@@ -147,7 +152,7 @@ impl Sequence {
 }
 
 impl MetadataOffset {
-    /// The metadata offset after this one.
+    /// Returns this offset plus one.
     #[must_use]
     pub fn next(self) -> Self {
         Self(self.0 + 1)
@@ -155,29 +160,29 @@ impl MetadataOffset {
 }
 
 impl MonotonicMillis {
-    /// Milliseconds from `earlier` to this, zero if `earlier` is later.
+    /// Returns the milliseconds elapsed since `earlier`, or zero if `earlier` is the later time.
     pub fn since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
 
-    /// The instant `millis` later.
+    /// Returns this time advanced by `millis`, saturating on overflow.
     #[must_use]
     pub fn plus(self, millis: u64) -> Self {
         Self(self.0.saturating_add(millis))
     }
 }
 
-/// Declares a newtype over a UUID, printed as Kafka prints one: URL-safe base64 of its 16 bytes, 22 characters.
+/// Declares a UUID newtype that prints in Kafka's format: 22 characters of URL-safe base64.
 macro_rules! identity {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         pub struct $name(pub Uuid);
         impl $name {
-            /// The id that names nothing: all zeroes.
+            /// The all-zero UUID, which means "no id".
             pub const ZERO: Self = Self(Uuid::nil());
 
-            /// Reads Kafka's 22 characters.
+            /// Parses Kafka's 22-character base64 format. Returns `None` if the text is not in canonical form.
             pub fn parse(text: &str) -> Option<Self> {
                 base64_decode(text).map(|bytes| Self(Uuid::from_bytes(bytes)))
             }
@@ -201,38 +206,38 @@ macro_rules! identity {
 }
 
 identity!(
-    /// A topic's identity (KIP-516). A topic that is deleted and created again has another.
+    /// The unique id of a topic (KIP-516). A topic that is deleted and recreated gets a new id.
     TopicId
 );
 identity!(
-    /// A log directory's identity, kept in its `meta.properties` (KIP-858).
+    /// The unique id of a log directory, stored in its `meta.properties` (KIP-858).
     DirectoryId
 );
 impl DirectoryId {
-    /// Of a replica whose records are nowhere on its broker any more (`DirectoryId.LOST`).
+    /// The directory id of a replica whose log is no longer available on its broker (`DirectoryId.LOST`).
     pub const LOST: Self = Self(Uuid::from_u128(1));
 
-    /// Whether it names a directory, rather than that none was chosen or that it is lost.
+    /// Returns whether this id refers to an actual directory, that is, it is neither unassigned nor lost.
     pub fn is_assigned(self) -> bool {
         self != Self::ZERO && self != Self::LOST
     }
 }
 
 identity!(
-    /// One start of one broker process (KIP-631).
+    /// The unique id of one run of a broker process (KIP-631).
     IncarnationId
 );
 identity!(
-    /// The cluster's identity: 16 bytes, as `kafka-storage random-uuid` prints them.
+    /// The cluster id: 16 bytes, in the format that `kafka-storage random-uuid` prints.
     ClusterUuid
 );
 
-/// A partition, by the identity of its topic.
+/// A partition, identified by topic id and partition index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TopicPartition {
-    /// The topic's identity; its name is for the edge only.
+    /// The topic id. Topic names are used only at external interfaces.
     pub topic_id: TopicId,
-    /// Which of the topic's partitions.
+    /// The partition's index within the topic.
     pub partition: PartitionIndex,
 }
 
@@ -246,7 +251,7 @@ const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwx
 
 fn base64_encode(bytes: &[u8; 16]) -> String {
     let bits = u128::from_be_bytes(*bytes);
-    // 22 digits of six bits hold 132 bits: the last digit carries two bits of the number, then four zeroes.
+    // 22 digits of six bits hold 132 bits, so the last digit holds the final two bits of the UUID and four zero bits.
     let digit = |at: u32| if at < 21 { (bits >> (122 - 6 * at)) & 63 } else { (bits & 3) << 4 };
     (0..22).map(|at| char::from(ALPHABET[digit(at) as usize])).collect()
 }

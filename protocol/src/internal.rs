@@ -1,7 +1,8 @@
-//! Pure. The calls among gregor's own nodes that Kafka has no message for. Keys from 20,000; never on a client listener.
+//! Pure. Internal RPCs between gregor nodes that have no equivalent in Kafka. Their API keys start at 20,000, and
+//! client listeners never serve them.
 //!
-//! They carry the same traits as Kafka's messages, so one connection speaks both. All are flexible from version 0: a later
-//! field is a tagged field, or a new version.
+//! They implement the same traits as Kafka's messages, so one connection can carry both. All are flexible from version
+//! 0: a new field requires a tag or a new version.
 
 use crate::api;
 use crate::ids::{
@@ -27,28 +28,28 @@ use wire::{
     take_bytes, take_count, take_string, take_tagged_u64, unsigned_size,
 };
 
-/// What a [`RaftRequest`] carries.
+/// The type of Raft message in a [`RaftRequest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum RaftMessageType {
-    /// A candidate asks for a vote.
+    /// A candidate requests a vote.
     Vote = 0,
-    /// A node asks whether it would be voted for, without raising the term.
+    /// A node checks whether it could win an election, without incrementing the term.
     PreVote = 1,
-    /// A leader sends entries, or a heartbeat.
+    /// The leader replicates log entries or sends a heartbeat.
     AppendEntries = 2,
-    /// A leader sends a snapshot.
+    /// The leader sends a snapshot.
     Snapshot = 3,
-    /// A leader that stops asks another node to lead.
+    /// A leader that is shutting down transfers leadership to another node.
     TransferLeader = 4,
-    /// Two controllers exchange their voters, log ends and histories. Since version 1.
+    /// Two controllers exchange their voter sets, log end positions and term histories. Since version 1.
     Status = 5,
     /// One part of a message that is too large to send at once. Since version 1.
     Part = 6,
 }
 
 impl RaftMessageType {
-    /// From its number on the wire.
+    /// Converts the wire value. Returns `None` for an unknown message type.
     pub const fn from_wire(kind: i8) -> Option<Self> {
         match kind {
             0 => Some(Self::Vote),
@@ -63,127 +64,130 @@ impl RaftMessageType {
     }
 }
 
-/// 20000, controller to controller: one call of the consensus protocol.
+/// API key 20000, controller to controller: one Raft message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftRequest {
-    /// Who asks, as `User:name`.
+    /// The sender's principal, as `User:name`.
     pub principal: String,
-    /// The cluster that the caller belongs to; another cluster's is refused.
+    /// The sender's cluster id. A request from another cluster is rejected.
     pub cluster_id: String,
-    /// Which call.
+    /// The type of the message in `body`.
     pub kind: RaftMessageType,
-    /// The node that the caller means to reach; another one refuses.
+    /// The intended recipient. Any other node rejects the request.
     pub target: BrokerId,
-    /// The call itself, in the controller's own encoding.
+    /// The Raft message, in the controller's encoding.
     pub body: Bytes,
 }
 
-/// The answer to a [`RaftRequest`].
+/// The response to a [`RaftRequest`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RaftResponse {
-    /// Kafka's code for a call that was not understood; zero otherwise.
+    /// The Kafka error code if the request could not be processed, otherwise 0.
     pub error_code: i16,
-    /// The answer itself, in the controller's own encoding.
+    /// The Raft response, in the controller's encoding.
     pub body: Bytes,
 }
 
-/// 20001, broker to controller: metadata records from an offset on. Answered by any controller.
+/// API key 20001, broker to controller: fetches metadata records starting at an offset. Any controller can serve it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetadataFetchRequest {
-    /// Who asks, as `User:name`.
+    /// The sender's principal, as `User:name`.
     pub principal: String,
-    /// The cluster that the caller belongs to.
+    /// The sender's cluster id.
     pub cluster_id: String,
-    /// Which broker asks.
+    /// The id of the fetching broker.
     pub broker_id: BrokerId,
-    /// The first record that it does not have.
+    /// The fetch offset: the first record that the broker does not have.
     pub from: MetadataOffset,
-    /// The term of the record before that one, if the metadata names it. Tagged field 0.
+    /// The term id of the record before the fetch offset, if the metadata records one. Tagged field 0.
     pub term_id: Option<TermId>,
-    /// How long an answer without news may wait.
+    /// The maximum time that the controller waits for new records before it responds, in milliseconds.
     pub max_wait_ms: i32,
-    /// How large an answer may be; one record is always sent.
+    /// The maximum size of the response, in bytes. The first record is sent even if it is larger.
     pub max_bytes: i32,
 }
 
-/// The answer to a [`MetadataFetchRequest`].
+/// The response to a [`MetadataFetchRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetadataFetchResponse {
-    /// Kafka's code; zero if what follows counts. `OFFSET_OUT_OF_RANGE`: the broker has records that the quorum has lost.
+    /// The Kafka error code; the other fields are valid only if it is 0. `OFFSET_OUT_OF_RANGE` means that the broker
+    /// has records that the quorum has lost.
     pub error_code: i16,
-    /// The active controller as far as this one knows, or [`BrokerId::NONE`].
+    /// The active controller as known to the responding controller, or [`BrokerId::NONE`].
     pub leader_id: BrokerId,
-    /// One past the last committed record.
+    /// The offset after the last committed record.
     pub end: MetadataOffset,
-    /// An image and the offset after the last record in it, where the records asked for are no longer kept.
+    /// The end offset and encoded image of a snapshot, sent if the requested records are no longer retained.
     pub snapshot: Option<(MetadataOffset, Bytes)>,
-    /// The offset of the first of `records`.
+    /// The offset of the first entry of `records`.
     pub first: MetadataOffset,
-    /// Encoded records, without a gap.
+    /// The encoded records, at consecutive offsets.
     pub records: Vec<Bytes>,
 }
 
-/// 20002, controller to broker: are you there, and in which life? Asked by a new active controller of every broker.
+/// API key 20002, controller to broker: a liveness probe that returns the broker's incarnation. A newly elected active
+/// controller probes every broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerProbeRequest {
-    /// Who asks, as `User:name`.
+    /// The sender's principal, as `User:name`.
     pub principal: String,
-    /// The cluster that the caller belongs to.
+    /// The sender's cluster id.
     pub cluster_id: String,
-    /// Which controller asks.
+    /// The id of the probing controller.
     pub controller_id: BrokerId,
 }
 
-/// The answer to a [`BrokerProbeRequest`].
+/// The response to a [`BrokerProbeRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerProbeResponse {
-    /// Kafka's code; zero if what follows counts.
+    /// The Kafka error code; the other fields are valid only if it is 0.
     pub error_code: i16,
-    /// Who answers.
+    /// The id of the responding broker.
     pub broker_id: BrokerId,
-    /// The epoch of its registration, or [`BrokerEpoch::UNKNOWN`].
+    /// The epoch of the broker's registration, or [`BrokerEpoch::UNKNOWN`].
     pub broker_epoch: BrokerEpoch,
-    /// Which start of its process.
+    /// The incarnation id of the running broker process.
     pub incarnation_id: IncarnationId,
 }
 
-/// 20003, broker to active controller: where the logs end of its replicas whose partitions have no leader, so that the most
-/// complete one can lead (KIP-966, "Unclean recovery"; there the controller asks, by GetReplicaLogInfo).
+/// API key 20003, broker to active controller: reports the log ends of the broker's replicas of leaderless partitions,
+/// so that the controller can elect the most complete replica (KIP-966, "Unclean recovery"). In the KIP, the controller
+/// instead polls the brokers with GetReplicaLogInfo.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaLogInfoRequest {
-    /// Who asks, as `User:name`.
+    /// The sender's principal, as `User:name`.
     pub principal: String,
-    /// The cluster that the caller belongs to.
+    /// The sender's cluster id.
     pub cluster_id: String,
-    /// Whose replicas.
+    /// The id of the reporting broker.
     pub broker_id: BrokerId,
-    /// Under which registration.
+    /// The epoch of the broker's current registration.
     pub broker_epoch: BrokerEpoch,
-    /// Each of them.
+    /// One report for each replica.
     pub replicas: Vec<ReplicaLogInfo>,
 }
 
-/// What one replica has.
+/// The log state of one replica, as reported for unclean recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaLogInfo {
-    /// Of which partition.
+    /// The partition that the replica belongs to.
     pub partition: TopicPartition,
-    /// The partition's leader epoch, as the broker knows it.
+    /// The partition's leader epoch in the broker's metadata.
     pub current_leader_epoch: LeaderEpoch,
-    /// Its log; nothing where there is none that can be read.
+    /// The extent of the replica's log, or `None` if the replica has no readable log.
     pub log: Option<LogExtent>,
-    /// Whether stored records were found not to be what was written. Without a log: whether there is one that can be repaired.
+    /// Whether corruption was detected in the log. If `log` is `None`: whether a log exists that can be repaired.
     pub is_corrupt: bool,
 }
 
-/// The answer to a [`ReplicaLogInfoRequest`].
+/// The response to a [`ReplicaLogInfoRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaLogInfoResponse {
-    /// Kafka's code; zero if it was noted.
+    /// The Kafka error code, or 0 if the controller accepted the report.
     pub error_code: i16,
 }
 
-/// Refuses a version that the message `M` does not have.
+/// Returns an error if message type `M` does not support `version`.
 fn check_version<M: Message>(version: i16) -> anyhow::Result<()> {
     if (0..=M::VERSIONS.max).contains(&version) {
         Ok(())
@@ -192,7 +196,7 @@ fn check_version<M: Message>(version: i16) -> anyhow::Result<()> {
     }
 }
 
-/// What all internal messages have in common: versions from 0 to `$newest`, and flexible headers.
+/// Implements the traits that all internal messages share: versions 0 to `$newest`, with flexible headers.
 macro_rules! internal_call {
     ($request:ident -> $response:ident, $key:expr, $newest:literal) => {
         impl Message for $request {

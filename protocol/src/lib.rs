@@ -1,6 +1,6 @@
-//! Kafka's wire, and nothing else: frames, messages, record batches, error codes, nouns.
+//! The Kafka wire protocol: framing, messages, record batches, error codes and id types.
 //!
-//! Everything here is a function of its arguments. No clock, no I/O, no task, and nothing of gregor's other crates.
+//! All functions in this crate are pure. It uses no clock, I/O or tasks, and depends on no other gregor crate.
 
 pub mod api;
 pub mod compression;

@@ -1,7 +1,8 @@
-//! Pure. Kafka's messages, as the `kafka-protocol` crate has them: the one file that names that crate's messages.
+//! Pure. Re-exports Kafka's message types from the `kafka-protocol` crate. No other file imports them from that crate.
 //!
-//! What is decoded from a peer has passed [`crate::guard`] first; what is on the data path (batches, the Fetch response) has
-//! code of its own. The crate's integers that share a name with a noun of [`crate::ids`] carry the prefix `Wire` here.
+//! Bytes from a peer pass [`crate::guard`] before they are decoded. The data path (record batches and the Fetch
+//! response) has hand-written codecs. Integer wrappers whose names clash with types in [`crate::ids`] are re-exported
+//! with the prefix `Wire`.
 
 use crate::ids;
 
@@ -93,7 +94,7 @@ impl From<WireProducerId> for ids::ProducerId {
     }
 }
 
-/// The name of a topic as the crate's messages want it.
+/// Converts a topic name to the type that the message structs use.
 pub fn topic_name(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
 }

@@ -1,7 +1,8 @@
-//! Pure. A record batch of format version 2, as it lies on the wire and in the log: its 61-byte header, and its checksum.
+//! Pure. The record batch format (magic 2) on the wire and in the log: the 61-byte header and the checksum.
 //!
-//! The data path copies no record: a leader checks the header, the CRC and the records in place, and patches base offset and
-//! leader epoch, which both lie outside the CRC. Consumers and the command line decode records with [`records()`].
+//! The data path does not copy records. The leader validates the header, the CRC and the records in place, then
+//! overwrites the base offset and leader epoch, which the CRC does not cover. Consumers and the command-line tools
+//! decode records with [`records()`].
 //!
 //! ```text
 //!   0  base offset i64          21  attributes i16          43  producer id i64
@@ -32,16 +33,17 @@ use crate::compression::Compression;
 use crate::error_code::ErrorCode;
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMillis};
 
-/// Bytes of a batch before its first record.
+/// The size of the batch header, in bytes.
 pub const HEADER_BYTES: usize = 61;
-/// Bytes of a batch that its length field does not count: base offset and the length itself.
+/// The bytes of a batch that its length field excludes: the base offset and the length field itself.
 pub const LOG_OVERHEAD: usize = 12;
-/// The only format that is served: the one with headers, producer ids and transactions.
+/// The only supported record format version. It introduced record headers, producer ids and transactions.
 pub const MAGIC: i8 = 2;
-/// The smallest record: its length, attributes, two deltas, two lengths, and the count of its headers.
+/// The minimum size of a record, in bytes: one each for the length, attributes, two deltas, key length, value length
+/// and header count.
 pub const RECORD_BYTES_MIN: usize = 7;
 
-/// Where the magic is in a batch.
+/// The position of the magic byte in a batch.
 pub const MAGIC_AT: usize = 16;
 const CRC_AT: usize = 17;
 const ATTRIBUTES_AT: usize = 21;
@@ -53,170 +55,172 @@ const TRANSACTIONAL_BIT: i16 = 0x10;
 const CONTROL_BIT: i16 = 0x20;
 const DELETE_HORIZON_BIT: i16 = 0x40;
 
-/// Whose clock a batch's timestamps are from.
+/// The source of the timestamps in a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TimestampType {
-    /// The producer's, record by record.
+    /// The producer sets the timestamp of each record.
     #[default]
     CreateTime,
-    /// The leader's at the append: every record has the batch's max timestamp.
+    /// The leader sets the time of the append. Every record takes the batch's max timestamp.
     LogAppendTime,
 }
 
-/// The 61 bytes before a batch's records.
+/// The parsed 61-byte header of a record batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
-    /// Offset of the first record; zero in what a producer sends.
+    /// The offset of the first record. It is zero in a batch sent by a producer.
     pub base_offset: Offset,
-    /// Bytes that follow the length field. The whole batch is [`BatchHeader::size`].
+    /// The number of bytes after the length field. [`BatchHeader::size`] returns the size of the entire batch.
     pub batch_length: i32,
-    /// The leader's epoch at the append.
+    /// The partition's leader epoch at the time of the append.
     pub leader_epoch: LeaderEpoch,
-    /// The format: always 2 in a header that was parsed.
+    /// The record format version, which is always 2 in a parsed header.
     pub magic: i8,
-    /// CRC-32C of everything from the attributes on.
+    /// The CRC-32C of all bytes from the attributes to the end of the batch.
     pub crc: u32,
-    /// Compression, timestamp type, transactional, control; see the methods.
+    /// Bit flags for the compression codec, timestamp type, and transactional and control batches. Use the accessor
+    /// methods.
     pub attributes: i16,
-    /// Last offset less base offset. Stays when compaction removes the last record.
+    /// The last offset minus the base offset. Compaction preserves it even if it removes the last record.
     pub last_offset_delta: i32,
-    /// What the records' timestamps are relative to; see [`BatchHeader::delete_horizon`].
+    /// The base of the records' timestamp deltas. It can also hold the [`BatchHeader::delete_horizon`].
     pub base_timestamp: WallMillis,
-    /// The largest timestamp of a record, or the time of the append.
+    /// The largest record timestamp, or the log append time.
     pub max_timestamp: WallMillis,
-    /// Who produced it, or [`ProducerId::NONE`].
+    /// The id of the producer that wrote the batch, or [`ProducerId::NONE`].
     pub producer_id: ProducerId,
-    /// In which epoch of the producer, or [`ProducerEpoch::NONE`].
+    /// The epoch of that producer, or [`ProducerEpoch::NONE`].
     pub producer_epoch: ProducerEpoch,
-    /// Sequence of the first record, or [`Sequence::NONE`].
+    /// The sequence number of the first record, or [`Sequence::NONE`].
     pub base_sequence: Sequence,
-    /// Records inside; fewer than the offsets it spans once compacted.
+    /// The number of records. After compaction it can be less than the number of offsets that the batch spans.
     pub record_count: i32,
 }
 
-/// Why a batch is refused.
+/// The reason that a record batch is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
-    /// The bytes end before the batch does.
+    /// The buffer ends before the end of the batch.
     #[error("a batch of {need} bytes ends after {have}")]
     Truncated {
-        /// Bytes that there are.
+        /// The number of bytes available.
         have: usize,
-        /// Bytes that the header, or the length field, asks for.
+        /// The number of bytes required by the header or its length field.
         need: usize,
     },
-    /// The length field is smaller than the header itself.
+    /// The length field is too small to cover the header.
     #[error("batch length {batch_length} is too small")]
     BadLength {
-        /// As announced.
+        /// The value of the length field.
         batch_length: i32,
     },
-    /// Another format than version 2.
+    /// The record format version is not 2.
     #[error("record format version {magic} is not supported")]
     BadMagic {
-        /// As announced.
+        /// The batch's magic byte.
         magic: i8,
     },
-    /// The checksum does not match the bytes.
+    /// The stored checksum does not match the batch's contents.
     #[error("stored CRC {stored:#010x} is not the computed {computed:#010x}")]
     BadCrc {
-        /// In the header.
+        /// The CRC in the header.
         stored: u32,
-        /// Of the bytes.
+        /// The CRC computed from the batch's contents.
         computed: u32,
     },
-    /// A produce request's partition carries no whole batch.
+    /// A partition in a Produce request has no complete batch.
     #[error("a partition of a produce request must have one record batch")]
     NoBatch,
-    /// A produce request's partition carries something after its batch.
+    /// A partition in a Produce request has data after its first batch.
     #[error("{trailing} bytes follow the one record batch of a partition")]
     MoreThanOneBatch {
-        /// Bytes after the first batch.
+        /// The number of bytes after the first batch.
         trailing: usize,
     },
-    /// Format version 0 or 1 in a produce request of version 3 or newer.
+    /// A Produce request of version 3 or later uses record format version 0 or 1.
     #[error("record format version {magic} is not allowed in a produce request")]
     LegacyMagic {
-        /// As announced.
+        /// The batch's magic byte.
         magic: i8,
     },
-    /// A client chose its own offsets.
+    /// A produced batch has a non-zero base offset.
     #[error("base offset {0} of a produced batch must be 0")]
     BaseOffsetNotZero(Offset),
-    /// The record count and the offsets do not agree.
+    /// The record count is inconsistent with the offset range or the size of the batch.
     #[error("{record_count} records cannot span offsets 0 to {last_offset_delta}")]
     BadCount {
-        /// As announced.
+        /// The record count in the header.
         record_count: i32,
-        /// As announced.
+        /// The last offset delta in the header.
         last_offset_delta: i32,
     },
     /// A client sent a control batch.
     #[error("clients may not write control records")]
     ControlBatch,
-    /// An idempotent batch without a sequence.
+    /// A batch has a producer id but a negative base sequence.
     #[error("producer {producer_id} sent sequence {base_sequence}")]
     BadSequence {
-        /// Who sent it.
+        /// The producer id in the header.
         producer_id: ProducerId,
-        /// The negative sequence.
+        /// The negative base sequence.
         base_sequence: Sequence,
     },
-    /// Compression bits that no codec has, or zstd in a produce request before version 7.
+    /// The compression codec is unknown, or it is zstd in a Produce request below version 7.
     #[error("compression type {code} is not supported here")]
     UnsupportedCompression {
-        /// The attribute's three bits.
+        /// The three compression bits of the attributes.
         code: u8,
     },
-    /// Larger than `max.message.bytes`.
+    /// The batch is larger than `max.message.bytes`.
     #[error("a batch of {size} bytes is larger than the {limit} allowed")]
     TooLarge {
-        /// Bytes of the whole batch.
+        /// The size of the entire batch, in bytes.
         size: usize,
-        /// The topic's limit.
+        /// The topic's limit, in bytes.
         limit: usize,
     },
-    /// The producer claims the broker's timestamp, or its own lies outside what the topic accepts.
+    /// The producer set the timestamp type to LogAppendTime, or a timestamp is outside the range that the topic
+    /// accepts.
     #[error("timestamp {timestamp} is not acceptable")]
     BadTimestamp {
-        /// The batch's timestamp.
+        /// The rejected timestamp.
         timestamp: WallMillis,
     },
-    /// A record of a compacted topic lacks a key.
+    /// A record for a compacted topic has no key.
     #[error("record {index} of a compacted topic has no key")]
     NoKey {
-        /// Which record of the batch.
+        /// The index of the record in the batch.
         index: i32,
     },
-    /// A record's own bytes are not as they should be.
+    /// A record is malformed.
     #[error("record {index} is malformed: {what}")]
     BadRecord {
-        /// Which record of the batch.
+        /// The index of the record in the batch.
         index: i32,
-        /// What is wrong.
+        /// A description of the defect.
         what: &'static str,
     },
-    /// A batch from a leader does not begin where the log ends.
+    /// A replicated batch starts below the next expected offset, or has a negative last offset delta.
     #[error("expected a batch at offset {expected}, got {got}")]
     OutOfOrderOffset {
-        /// Where the log ends.
+        /// The next expected offset.
         expected: Offset,
-        /// Where the batch begins.
+        /// The batch's base offset.
         got: Offset,
     },
-    /// The compressed part does not decompress.
+    /// The records cannot be decompressed.
     #[error("the compressed records are corrupt")]
     CorruptCompression,
-    /// Decompressed, the records are larger than may be held.
+    /// The decompressed or decoded records exceed the memory budget.
     #[error("the records need more than the {budget} bytes allowed")]
     OverBudget {
-        /// The reader's budget.
+        /// The caller's budget, in bytes.
         budget: usize,
     },
 }
 
 impl BatchError {
-    /// What a client is told (as Kafka's `LogValidator` and `ProduceRequest.validateRecords`).
+    /// Returns the error code for the client, matching Kafka's `LogValidator` and `ProduceRequest.validateRecords`.
     pub fn error_code(&self) -> ErrorCode {
         match self {
             Self::Truncated { .. }
@@ -241,7 +245,7 @@ impl BatchError {
     }
 }
 
-/// Reads `N` bytes at a position that the caller has checked.
+/// Reads `N` bytes at position `at`. The caller must have checked the bounds.
 fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     let mut value = [0; N];
     value.copy_from_slice(&bytes[at..at + N]);
@@ -249,10 +253,12 @@ fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
 }
 
 impl BatchHeader {
-    /// Reads the header at the start of `bytes`. The batch itself may end later: compare [`BatchHeader::size`].
+    /// Parses the header at the start of `bytes`. The rest of the batch need not be present; compare the length with
+    /// [`BatchHeader::size`].
     ///
     /// # Errors
-    /// `Truncated` below 61 bytes, `BadMagic` for another format, `BadLength` if the length cannot hold the header.
+    /// `Truncated` for fewer than 61 bytes, `BadMagic` for another format version, `BadLength` if the length field does
+    /// not cover the header.
     pub fn parse(bytes: &[u8]) -> Result<Self, BatchError> {
         if bytes.len() < HEADER_BYTES {
             return Err(BatchError::Truncated { have: bytes.len(), need: HEADER_BYTES });
@@ -282,10 +288,10 @@ impl BatchHeader {
         })
     }
 
-    /// Writes the header into the first 61 bytes of `bytes`, all fields as they are, the CRC too.
+    /// Writes the header to the first 61 bytes of `bytes`. The CRC is written as is, not recomputed.
     ///
     /// # Panics
-    /// If `bytes` is shorter than that.
+    /// If `bytes` is shorter than 61 bytes.
     pub fn write(&self, bytes: &mut [u8]) {
         assert!(bytes.len() >= HEADER_BYTES, "{} bytes cannot hold a batch header", bytes.len());
         bytes[0..8].copy_from_slice(&self.base_offset.0.to_be_bytes());
@@ -303,23 +309,24 @@ impl BatchHeader {
         bytes[57..61].copy_from_slice(&self.record_count.to_be_bytes());
     }
 
-    /// Offset of the last record, present or compacted away.
+    /// Returns the offset of the last record, even if compaction has removed that record.
     pub fn last_offset(&self) -> Offset {
         Offset(self.base_offset.0.saturating_add(i64::from(self.last_offset_delta)))
     }
 
-    /// The offset after the batch.
+    /// Returns the first offset after the batch.
     pub fn next_offset(&self) -> Offset {
         Offset(self.last_offset().0.saturating_add(1))
     }
 
-    /// Bytes of the whole batch, header and all.
+    /// Returns the size of the batch in bytes, including the header.
     pub fn size(&self) -> usize {
         // A parsed length is never negative.
         LOG_OVERHEAD + self.batch_length.max(0) as usize
     }
 
-    /// Sequence of the last record, or [`Sequence::NONE`]; wraps to zero past 2^31-1.
+    /// Returns the sequence number of the last record, or [`Sequence::NONE`]. Sequence numbers wrap to zero after
+    /// 2^31-1.
     pub fn last_sequence(&self) -> Sequence {
         if self.base_sequence == Sequence::NONE {
             Sequence::NONE
@@ -328,12 +335,12 @@ impl BatchHeader {
         }
     }
 
-    /// How the records are compressed, or nothing for bits that no codec has.
+    /// Returns the compression codec, or `None` if the attributes specify an unknown codec.
     pub fn compression(&self) -> Option<Compression> {
         Compression::from_code((self.attributes & COMPRESSION_BITS) as u8)
     }
 
-    /// Whose clock the timestamps are from.
+    /// Returns whether the producer or the leader set the timestamps.
     pub fn timestamp_type(&self) -> TimestampType {
         if self.attributes & LOG_APPEND_TIME_BIT == 0 {
             TimestampType::CreateTime
@@ -342,37 +349,37 @@ impl BatchHeader {
         }
     }
 
-    /// Whether it belongs to a transaction.
+    /// Returns whether the batch is part of a transaction.
     pub fn is_transactional(&self) -> bool {
         self.attributes & TRANSACTIONAL_BIT != 0
     }
 
-    /// Whether it holds a transaction marker instead of a client's records.
+    /// Returns whether this is a control batch, which holds a transaction marker instead of client records.
     pub fn is_control(&self) -> bool {
         self.attributes & CONTROL_BIT != 0
     }
 
-    /// From when on compaction may drop its tombstones, or its transaction marker, if it has come across them before: the
-    /// base timestamp then says so (KIP-534).
+    /// Returns the time from which compaction may remove the batch's tombstones or transaction marker. The cleaner
+    /// stores it in the base timestamp when it first compacts the batch (KIP-534); until then it is `None`.
     pub fn delete_horizon(&self) -> Option<WallMillis> {
         (self.attributes & DELETE_HORIZON_BIT != 0).then_some(self.base_timestamp)
     }
 
-    /// Whether an idempotent or transactional producer sent it.
+    /// Returns whether an idempotent or transactional producer wrote the batch.
     pub fn has_producer_id(&self) -> bool {
         self.producer_id > ProducerId::NONE
     }
 }
 
-/// CRC-32C (Castagnoli), as over everything of a batch from its attributes on.
+/// Computes the CRC-32C (Castagnoli) of `bytes`. A batch's CRC covers all bytes from its attributes on.
 pub fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, bytes) as u32
 }
 
-/// Checks a batch's stored CRC against its bytes, which come in pieces, from the batch's beginning on.
+/// Verifies the CRC of a batch that is read in chunks, starting at the first byte of the batch.
 pub struct IncrementalCrc {
     digest: crc_fast::Digest,
-    /// Bytes before those that are summed.
+    /// The number of leading bytes still to skip, because the CRC does not cover them.
     skipped: usize,
 }
 
@@ -383,24 +390,25 @@ impl Default for IncrementalCrc {
 }
 
 impl IncrementalCrc {
-    /// Takes the next bytes.
+    /// Adds the next chunk of the batch to the checksum.
     pub fn update(&mut self, chunk: &[u8]) {
         let skipped = self.skipped.min(chunk.len());
         self.skipped -= skipped;
         self.digest.update(&chunk[skipped..]);
     }
 
-    /// Whether all of the batch's bytes were those that were summed when it was written.
+    /// Compares the checksum of all chunks with the CRC in `header`.
     ///
     /// # Errors
-    /// `BadCrc`.
+    /// `BadCrc` if they differ.
     pub fn check(&self, header: &BatchHeader) -> Result<(), BatchError> {
         let computed = self.digest.finalize() as u32;
         if computed == header.crc { Ok(()) } else { Err(BatchError::BadCrc { stored: header.crc, computed }) }
     }
 }
 
-/// Whether bytes begin with a whole message of magic 0 or 1, as Kafka wrote them before 0.11: its CRC is right.
+/// Returns whether `bytes` starts with a complete message in a legacy format (magic 0 or 1, before Kafka 0.11) with a
+/// valid CRC.
 pub fn is_legacy_message(bytes: &[u8]) -> bool {
     let Some(size) = bytes.get(8..12).and_then(|size| size.try_into().ok()).map(i32::from_be_bytes) else {
         return false;
@@ -411,10 +419,10 @@ pub fn is_legacy_message(bytes: &[u8]) -> bool {
         && crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32IsoHdlc, covered) as u32 == u32::from_be_bytes(*stored)
 }
 
-/// Checks one whole batch's stored CRC against its bytes.
+/// Verifies the stored CRC of one complete batch.
 ///
 /// # Errors
-/// `Truncated` if `batch` is shorter than `header` says, `BadCrc` if the bytes are not those that were summed.
+/// `Truncated` if `batch` is shorter than the size in `header`, `BadCrc` on a checksum mismatch.
 pub fn check_crc(header: &BatchHeader, batch: &[u8]) -> Result<(), BatchError> {
     let Some(covered) = batch.get(ATTRIBUTES_AT..header.size()) else {
         return Err(BatchError::Truncated { have: batch.len(), need: header.size() });
@@ -423,22 +431,22 @@ pub fn check_crc(header: &BatchHeader, batch: &[u8]) -> Result<(), BatchError> {
     if computed == header.crc { Ok(()) } else { Err(BatchError::BadCrc { stored: header.crc, computed }) }
 }
 
-/// Stamps a batch with its place in the log. Both fields lie outside the CRC.
+/// Sets the base offset and leader epoch of a batch in place. The CRC covers neither field.
 ///
 /// # Panics
-/// If `batch` is shorter than a header: validate first.
+/// If `batch` is shorter than a header. Validate the batch first.
 pub fn patch(batch: &mut [u8], base_offset: Offset, leader_epoch: LeaderEpoch) {
     assert!(batch.len() >= HEADER_BYTES, "{} bytes are no batch", batch.len());
     batch[0..8].copy_from_slice(&base_offset.0.to_be_bytes());
     batch[12..16].copy_from_slice(&leader_epoch.0.to_be_bytes());
 }
 
-/// Stamps a batch with the time of its append (`message.timestamp.type=LogAppendTime`), and sums it again.
+/// Sets the log append time of a batch (`message.timestamp.type=LogAppendTime`) and recomputes its CRC.
 ///
-/// Costs one pass over the batch. `batch` must end where the batch ends.
+/// This takes one pass over the batch. `batch` must contain exactly one batch.
 ///
 /// # Panics
-/// If `batch` is shorter than a header: validate first.
+/// If `batch` is shorter than a header. Validate the batch first.
 pub fn patch_log_append_time(batch: &mut [u8], now: WallMillis) {
     assert!(batch.len() >= HEADER_BYTES, "{} bytes are no batch", batch.len());
     let attributes = i16::from_be_bytes(field(batch, ATTRIBUTES_AT)) | LOG_APPEND_TIME_BIT;
@@ -446,7 +454,7 @@ pub fn patch_log_append_time(batch: &mut [u8], now: WallMillis) {
     patch_max_timestamp(batch, now);
 }
 
-/// Sets the largest timestamp of one whole batch, and its CRC.
+/// Sets the max timestamp of one complete batch and recomputes its CRC.
 ///
 /// # Panics
 /// If `batch` is shorter than a header.
@@ -456,15 +464,15 @@ pub fn patch_max_timestamp(batch: &mut [u8], timestamp: WallMillis) {
     batch[CRC_AT..21].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// The batches that lie one after another in `bytes`, each header with its whole batch. CRCs are not checked.
+/// Iterates over the consecutive batches in `bytes`, yielding the header and bytes of each. CRCs are not checked.
 ///
-/// Ends silently before a last batch that is cut off, as a fetch may be. A broken batch yields its error, and nothing after it:
-/// where the next one would begin is not known.
+/// A trailing partial batch, which a Fetch response may contain, is ignored. A malformed header yields an error and
+/// ends the iteration, because the position of the next batch is unknown.
 pub fn batches(bytes: &[u8]) -> Batches<'_> {
     Batches { rest: bytes }
 }
 
-/// See [`batches`].
+/// The iterator that [`batches`] returns.
 #[derive(Clone, Debug)]
 pub struct Batches<'a> {
     rest: &'a [u8],

@@ -1,31 +1,31 @@
-//! Pure. Which names a topic may have (Kafka's `Topic.java`), so that no name can leave the data directory.
+//! Pure. Topic name validation (Kafka's `Topic.java`), which also prevents path traversal out of the log directory.
 
-/// Bytes of the longest name.
+/// The maximum length of a topic name, in bytes.
 pub const LENGTH_MAX: usize = 249;
-/// The internal topic that stores groups and their offsets.
+/// The internal topic that stores group metadata and committed offsets.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-/// Why a name is refused, as Kafka says it.
+/// The reason that a topic name is invalid. The messages follow Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TopicNameError {
-    /// No characters at all.
+    /// The name is empty.
     #[error("the empty string is not allowed")]
     Empty,
-    /// The directory itself, or its parent.
+    /// The name is `.` or `..`.
     #[error("'{0}' is not allowed")]
     Dots(&'static str),
-    /// Longer than [`LENGTH_MAX`].
+    /// The name is longer than [`LENGTH_MAX`].
     #[error("the length of the name, {0}, is longer than the max allowed length {LENGTH_MAX}")]
     TooLong(usize),
-    /// Something besides ASCII letters, digits, `.`, `_` and `-`.
+    /// The name contains a character other than ASCII letters, digits, `.`, `_` and `-`.
     #[error("it contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'")]
     BadCharacter,
 }
 
-/// Checks a name: 1 to 249 of `[a-zA-Z0-9._-]`, and neither `.` nor `..`. A refusal is INVALID_TOPIC_EXCEPTION (17).
+/// Validates a topic name: 1 to 249 characters from `[a-zA-Z0-9._-]`, and neither `.` nor `..`.
 ///
 /// # Errors
-/// Says which rule was broken.
+/// The rule that the name violates. The error code for all of them is `INVALID_TOPIC_EXCEPTION` (17).
 pub fn validate(name: &str) -> Result<(), TopicNameError> {
     match name {
         "" => return Err(TopicNameError::Empty),
@@ -40,7 +40,8 @@ pub fn validate(name: &str) -> Result<(), TopicNameError> {
     if name.bytes().all(allowed) { Ok(()) } else { Err(TopicNameError::BadCharacter) }
 }
 
-/// A name as it stands in the names of metrics, with `_` for `.`: Kafka refuses to create a second topic that has the same.
+/// Replaces `.` with `_`, as metric names do. Kafka rejects a new topic whose name collides with an existing one in
+/// this form.
 pub fn unify_collision_chars(name: &str) -> String {
     name.replace('.', "_")
 }

@@ -1,5 +1,5 @@
-//! Batches that Kafka's own Java classes wrote (kafka-clients 4.3.1), one of each codec, hold the records that were put in,
-//! and our own builder puts the same records into the same bytes where no codec is between.
+//! Record batch compatibility with the Java client (kafka-clients 4.3.1). A Java-written batch in each codec must
+//! decode to the original records, and gregor's builder must produce identical bytes for an uncompressed batch.
 #![allow(clippy::disallowed_methods, reason = "reads fixtures from the disk, outside any simulation")]
 
 use protocol::compression::Compression;
@@ -12,7 +12,7 @@ use std::path::Path;
 
 const BUDGET: usize = 16 << 20;
 
-/// One record of the thousand that were put in.
+/// One of the 1,000 records in each fixture batch.
 struct ExpectedRecord {
     timestamp: WallMillis,
     key: Option<String>,
@@ -85,7 +85,7 @@ fn builder_output_matches_java() {
         let (ours, java) = (written_by_gregor(codec), written_by_java(codec));
         let header = |batch: &[u8]| {
             let parsed = BatchHeader::parse(batch).expect("a header");
-            // Codecs compress as well as they can, and differ in it.
+            // Compressed bytes differ between implementations, so ignore the CRC and length.
             BatchHeader { crc: 0, batch_length: 0, ..parsed }
         };
         assert_eq!(header(&ours), header(&java), "{codec:?}");

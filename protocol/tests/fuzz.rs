@@ -1,8 +1,8 @@
-//! Broken bytes: every golden frame and some batches, cut and mutated, through everything that reads what others sent. Nothing
-//! may panic, and nothing may allocate by what is announced instead of by what arrived.
+//! Deterministic fuzz tests: truncated and mutated golden frames and batches are fed to every parser of untrusted
+//! input. No parser may panic, or allocate according to a declared size instead of the bytes received.
 //!
-//! A fixed number of cases from a fixed seed: a failure prints its case and comes back on every run. `fuzz/` at the root holds
-//! the open-ended version of the same.
+//! The seed and the number of cases are fixed, so a failure prints its case and reproduces on every run. The open-ended
+//! fuzz targets are in `fuzz/` at the repository root.
 #![allow(clippy::disallowed_methods, reason = "reads fixtures from the disk, outside any simulation")]
 
 #[path = "fuzz/allocation.rs"]
@@ -31,9 +31,9 @@ const SEED: u64 = 0x6772_6567_6f72;
 const MUTATIONS_OF_EACH_FRAME: usize = 60;
 const MUTATIONS_OF_EACH_BATCH: usize = 3_000;
 
-/// What decoding may allocate for each byte that arrived: structs are larger in memory than on the wire.
+/// The bytes that decoding may allocate per input byte. Structs are larger in memory than on the wire.
 const GROWTH_MAX: usize = 128;
-/// What it may allocate besides: errors, tables, codecs' windows.
+/// The additional bytes that decoding may allocate for errors, tables and codec windows.
 const OVERHEAD: usize = 64 << 10;
 
 fn decode(golden: &GoldenFrame, bytes: &[u8]) {
@@ -59,7 +59,8 @@ fn decode_within_bounds(golden: &GoldenFrame, bytes: &[u8], what: &str) {
     assert!(allocated <= bound, "{} {what}: {allocated} bytes for {} that arrived", golden.path, bytes.len());
 }
 
-/// Large frames are large by their records, which are not looked into here.
+/// Returns the golden frames under 10,000 bytes. Larger frames consist mostly of records, which frame decoding does not
+/// parse.
 fn small_frames() -> Vec<GoldenFrame> {
     all().into_iter().filter(|golden| golden.bytes.len() < 10_000).collect()
 }
@@ -147,7 +148,7 @@ fn batch_parsing_has_bounded_allocation_when_batch_is_mutated() {
                 let _ = records(&mutated, BUDGET);
                 let _ = batches(&mutated).count();
             });
-            // Growing by doubling, three readers, and the window of a codec.
+            // The bound allows for buffers that double in size, three parsers, and a codec window.
             assert!(allocated <= 16 * BUDGET, "case {case}: {allocated}");
         }
     }

@@ -1,8 +1,9 @@
-//! Bytes on the wire: frames captured from unmodified clients and from Apache Kafka 4.3.1, and frames that Kafka's own Java
-//! classes wrote (`kafka-java`, one for each version), are decoded through the guard and encoded back to the same bytes.
-//! Those in `by-hand` follow Kafka's message definitions, for versions that no captured client sent.
+//! Golden tests for the wire format. Each frame must pass the guard, decode, and re-encode to the same bytes. The
+//! frames were captured from unmodified clients and Apache Kafka 4.3.1, or written by Kafka's Java classes
+//! (`kafka-java`, one per version). Those in `by-hand` follow Kafka's message definitions, for versions that no
+//! captured client sent.
 //!
-//! A file is `golden/WHO/KEY-vVERSION-N.req.bin` or `.resp.bin`: one frame without its length.
+//! Each file, `golden/SOURCE/KEY-vVERSION-N.req.bin` or `.resp.bin`, holds one frame without its length prefix.
 #![allow(clippy::disallowed_methods, reason = "reads fixtures from the disk, outside any simulation")]
 
 #[path = "golden/dispatch.rs"]
@@ -29,7 +30,7 @@ fn frames(direction: Direction) -> impl Iterator<Item = GoldenFrame> {
     all().into_iter().filter(move |golden| golden.direction == direction)
 }
 
-/// The frame with its length in front, as it is sent.
+/// Prepends the length prefix to a frame.
 fn framed(frame: &Bytes) -> BytesMut {
     let mut bytes = BytesMut::from(&(frame.len() as i32).to_be_bytes()[..]);
     bytes.extend_from_slice(frame);
@@ -115,7 +116,7 @@ fn requests_are_accepted_only_on_listeners_that_serve_their_api() {
 }
 
 fn fetched_partition(data: PartitionData, version: i16) -> FetchedPartition<Bytes> {
-    // Half of the records as one slice and half as another: the bytes must not depend on how they are sliced.
+    // Split the records into two slices, because the output must not depend on slice boundaries.
     let mut records = data.records.expect("Kafka writes empty records, not null");
     let first = records.split_to(records.len() / 2);
     let epoch = data.diverging_epoch;
@@ -173,7 +174,7 @@ fn fetch_response_encoder_matches_kafka_byte_for_byte() {
         let decoded = frame::decode_response::<FetchRequest>(version, golden.bytes.clone()).expect(&golden.path);
         let snapshots = |data: &PartitionData| data.snapshot_id.end_offset != -1;
         if decoded.responses.iter().flat_map(|topic| &topic.partitions).any(snapshots) {
-            // Only a follower of Kafka's own controller log is sent to a snapshot.
+            // Kafka returns a snapshot id only to followers of its metadata log.
             continue;
         }
         let correlation_id = frame::response_correlation_id(&golden.bytes).unwrap();

@@ -1,4 +1,4 @@
-//! `docs/wire.md` says what `API_TABLE` says. `GREGOR_BLESS=1` writes it anew.
+//! Checks that `docs/wire.md` matches `API_TABLE`. Run with `GREGOR_BLESS=1` to regenerate the page.
 #![allow(clippy::disallowed_methods, reason = "compares a page of the documentation, outside any simulation")]
 
 use protocol::api::{API_TABLE, Api, Plane};

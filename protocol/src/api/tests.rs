@@ -22,7 +22,7 @@ fn client_listener_excludes_internal_and_controller_apis() {
 
 #[test]
 fn advertised_versions_are_subset_of_kafka_4_3() {
-    // From a real broker: key, minimum, maximum.
+    // Captured from a Kafka broker: API key, minimum version, maximum version.
     let kafka = [
         (0, 0, 13),
         (1, 4, 18),

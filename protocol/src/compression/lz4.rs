@@ -1,22 +1,23 @@
-//! Pure. One LZ4 frame, as strictly as Kafka's `Lz4BlockInputStream` reads it.
+//! Pure. An LZ4 frame decoder that is as strict as Kafka's `Lz4BlockInputStream`.
 //!
-//! The frame decoder of `lz4_flex` accepts frames on which a Java consumer stops (no end mark, linked blocks, the legacy format),
-//! and zeroes up to 4 MiB for a batch of any size. Only its block decoder is used here.
+//! The frame decoder of `lz4_flex` accepts frames that a Java consumer cannot read (no end mark, linked blocks, the
+//! legacy format), and zeroes up to 4 MiB regardless of the batch size. This module uses only its block decoder.
 
 use super::CompressionError::{self, Corrupt, OverBudget};
 use lz4_flex::block::{DecompressError, decompress_into};
 use twox_hash::XxHash32;
 
 const MAGIC: u32 = 0x184d_2204;
-/// Version 1 and independent blocks.
+/// The frame flags for version 1 and independent blocks.
 const REQUIRED_FLAGS: u8 = 0x60;
 const BLOCK_CHECKSUMS: u8 = 0x10;
 const CONTENT_SIZE: u8 = 0x08;
 const CONTENT_CHECKSUM: u8 = 0x04;
-/// In the length of a block that is not compressed.
+/// The bit of a block's length field that marks the block as uncompressed.
 const STORED: u32 = 1 << 31;
 
-/// Decompresses the frame that fills `rest` into the empty `out`, up to `budget` bytes.
+/// Decompresses the frame in `rest` into `out`, up to `budget` bytes. `out` must be empty, and no bytes may follow the
+/// frame.
 pub(super) fn decompress_frame(mut rest: &[u8], out: &mut Vec<u8>, budget: usize) -> Result<(), CompressionError> {
     require(take_u32(&mut rest)? == MAGIC)?;
     let [flags, block_size] = *rest.first_chunk().ok_or(Corrupt)?;
@@ -44,12 +45,13 @@ pub(super) fn decompress_frame(mut rest: &[u8], out: &mut Vec<u8>, budget: usize
         }
     }
     require(flags & CONTENT_CHECKSUM == 0 || take_u32(&mut rest)? == XxHash32::oneshot(0, out))?;
-    // The reference decoder takes a size of 0 as unknown.
+    // The reference decoder treats a content size of 0 as unknown.
     let size = descriptor[2..].first_chunk().map_or(0, |size| u64::from_le_bytes(*size));
     require(rest.is_empty() && (size == 0 || size == out.len() as u64))
 }
 
-/// A block does not state its size, so the room for it grows until it fits.
+/// Decompresses one block. A block does not declare its decompressed size, so the output buffer grows until the block
+/// fits.
 fn decompress_block(block: &[u8], out: &mut Vec<u8>, bytes_max: usize) -> Result<(), CompressionError> {
     let (start, mut capacity) = (out.len(), block.len());
     loop {

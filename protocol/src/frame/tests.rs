@@ -32,7 +32,7 @@ fn reader_rejects_invalid_length_before_body_arrives() {
     assert!(reader.next(&mut buffer_of(&100i32.to_be_bytes())).unwrap().is_none());
 }
 
-/// A request's header of version 1, then whatever follows.
+/// Builds a version 1 request header followed by `rest`.
 fn request(key: i16, version: i16, rest: &[u8]) -> Bytes {
     let mut frame = BytesMut::new();
     frame.put_i16(key);
@@ -83,7 +83,7 @@ fn header_parsing_rejects_truncation_and_replaces_invalid_utf8() {
 
 #[test]
 fn header_parsing_skips_tagged_fields() {
-    // One tag, 5, of two bytes; then MetadataRequest version 9 for all topics, creating none.
+    // One tagged field (tag 5, two bytes), then a version 9 MetadataRequest for all topics without auto-creation.
     let frame = request(3, 9, &[1, 5, 2, 0xaa, 0xbb, 0, 0, 0, 0, 0]);
     let head = parse_request_head(frame, Plane::Client).unwrap();
     let request: MetadataRequest = decode_body(&head).unwrap();
@@ -92,7 +92,8 @@ fn header_parsing_skips_tagged_fields() {
 
 #[test]
 fn request_decoding_ignores_trailing_bytes() {
-    // What librdkafka 2.16.0 sends to list all topics: no topics, no creation, and three bytes of a count that it took back.
+    // The request that librdkafka 2.16.0 sends to list all topics: null topics, no auto-creation, and three leftover
+    // bytes of an array count.
     let head = parse_request_head(request(3, 13, &[0, 0, 0, 0, 0, 1, 0, 0]), Plane::Client).unwrap();
     let request: MetadataRequest = decode_body(&head).unwrap();
     assert_eq!((request.topics, request.allow_auto_topic_creation), (None, false));
@@ -162,7 +163,7 @@ fn common_version_is_highest_supported_by_both_sides() {
 
 #[test]
 fn response_decoding_rejects_array_count_beyond_frame_size() {
-    // Correlation id, throttle time, brokers: 2^31 - 1 of them.
+    // Correlation id, throttle time, and a broker count of 2^31 - 1.
     let mut frame = BytesMut::new();
     frame.put_i32(1);
     frame.put_i32(0);

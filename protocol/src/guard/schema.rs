@@ -1,6 +1,7 @@
-//! Pure. What a message looks like on the wire, field by field and version by version: enough to walk over it.
+//! Pure. Message schemas: the wire layout of each field in each version, in enough detail for validation.
 //!
-//! The tables beside this file say it for every message that is served. Nothing here decodes; [`super::check`] walks.
+//! The submodules define the schema of every supported request and response. Only [`super::check`] traverses messages
+//! with them; they are not used for decoding.
 
 mod admin;
 mod cluster;
@@ -26,61 +27,61 @@ pub use records::*;
 pub use security::*;
 pub use transactions::*;
 
-/// A version that no message reaches.
+/// A sentinel that is greater than any real API version.
 pub const NEVER: i16 = i16::MAX;
 
-/// A message: its fields in wire order, and the version from which lengths are compact and structs end in tagged fields.
+/// The wire layout of a message in all supported versions.
 #[derive(Clone, Copy, Debug)]
 pub struct Schema {
-    /// KIP-482: the first flexible version, or [`NEVER`].
+    /// The first flexible version, with compact lengths and tagged fields (KIP-482), or [`NEVER`].
     pub flexible_since: i16,
-    /// In the order of the wire.
+    /// The top-level fields, in wire order.
     pub fields: &'static [Field],
 }
 
-/// One field of a struct.
+/// The definition of one field of a message or nested struct.
 #[derive(Clone, Copy, Debug)]
 pub struct Field {
-    /// Kafka's name of it, for errors.
+    /// Kafka's name for the field, used in error messages.
     pub name: &'static str,
-    /// What stands there.
+    /// The field's wire type.
     pub kind: FieldType,
-    /// First version that has it.
+    /// The first version that has the field.
     pub since: i16,
-    /// Last version that has it.
+    /// The last version that has the field.
     pub until: i16,
-    /// First version in which it may be null, or [`NEVER`].
+    /// The first version in which the field is nullable, or [`NEVER`].
     pub nullable_since: i16,
-    /// Its tag, if it stands among the tagged fields at the end of its struct.
+    /// The tag, if this is a tagged field.
     pub tag: Option<u32>,
 }
 
-/// What stands on the wire for a field or an element.
+/// The wire type of a field or an array element.
 #[derive(Clone, Copy, Debug)]
 pub enum FieldType {
     /// One byte, 0 or 1.
     Bool,
-    /// One byte.
+    /// A signed 8-bit integer.
     Int8,
-    /// Two bytes.
+    /// A signed 16-bit integer.
     Int16,
-    /// Two bytes.
+    /// An unsigned 16-bit integer.
     Uint16,
-    /// Four bytes.
+    /// A signed 32-bit integer.
     Int32,
-    /// Eight bytes.
+    /// A signed 64-bit integer.
     Int64,
-    /// Sixteen bytes.
+    /// A 16-byte UUID.
     Uuid,
-    /// A length and UTF-8.
+    /// A length-prefixed UTF-8 string.
     String,
-    /// A length and bytes.
+    /// A length-prefixed byte array.
     Bytes,
-    /// A count and elements of something simple.
+    /// An array of a primitive type, prefixed with its element count.
     Array(&'static FieldType),
-    /// A count and structs.
+    /// An array of structs, prefixed with its element count.
     Structs(&'static [Field]),
-    /// Fields one after another. As a nullable field, a byte before it says whether it is there.
+    /// A nested struct. If it is nullable, a leading byte indicates whether it is present.
     Struct(&'static [Field]),
 }
 
@@ -89,42 +90,42 @@ impl Field {
         Self { name, kind, since: 0, until: NEVER, nullable_since: NEVER, tag: None }
     }
 
-    /// The same, from this version on.
+    /// Sets the first version that has the field.
     pub const fn since(mut self, version: i16) -> Self {
         self.since = version;
         self
     }
 
-    /// The same, up to this version.
+    /// Sets the last version that has the field.
     pub const fn until(mut self, version: i16) -> Self {
         self.until = version;
         self
     }
 
-    /// The same, null allowed.
+    /// Makes the field nullable in all versions.
     pub const fn nullable(self) -> Self {
         self.nullable_since(0)
     }
 
-    /// The same, null allowed from this version on.
+    /// Makes the field nullable from `version` on.
     pub const fn nullable_since(mut self, version: i16) -> Self {
         self.nullable_since = version;
         self
     }
 
-    /// The same, among the tagged fields.
+    /// Makes the field a tagged field with this tag.
     pub const fn tagged(mut self, tag: u32) -> Self {
         self.tag = Some(tag);
         self
     }
 
-    /// Whether this version has it.
+    /// Returns whether the field exists in `version`.
     pub const fn is_in(&self, version: i16) -> bool {
         self.since <= version && version <= self.until
     }
 }
 
-/// Declares the constructor of a field for each kind that needs nothing more.
+/// Declares a field constructor for each primitive type.
 macro_rules! constructors {
     ($($name:ident $kind:ident $doc:literal;)*) => {
         $(
@@ -149,17 +150,17 @@ constructors! {
     records Bytes "A field of record batches: bytes, as far as the walk goes.";
 }
 
-/// A field that is an array of something simple.
+/// An array field with elements of a primitive type.
 pub const fn array(name: &'static str, element: &'static FieldType) -> Field {
     Field::new(name, FieldType::Array(element))
 }
 
-/// A field that is an array of structs.
+/// An array field with struct elements.
 pub const fn structs(name: &'static str, element: &'static [Field]) -> Field {
     Field::new(name, FieldType::Structs(element))
 }
 
-/// A field that is one struct.
+/// A field that holds one nested struct.
 pub const fn nested(name: &'static str, fields: &'static [Field]) -> Field {
     Field::new(name, FieldType::Struct(fields))
 }

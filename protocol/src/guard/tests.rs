@@ -3,7 +3,7 @@ use bytes::{BufMut, BytesMut};
 
 const LIMITS: MessageLimits = MessageLimits { total_elements_max: 8, tagged_fields_max: 2 };
 
-/// A struct with one of everything: flexible from version 1.
+/// A schema with one field of each category. It is flexible from version 1.
 const EXAMPLE: Schema = Schema {
     flexible_since: 1,
     fields: &[
@@ -23,7 +23,7 @@ fn validate(version: i16, bytes: &[u8]) -> Result<usize, GuardError> {
 #[test]
 fn guard_accepts_valid_message_in_flexible_and_fixed_layouts() {
     assert_eq!(validate(0, &[0, 1, b'n', 255, 255, 255, 255, 0, 0, 0, 1, 0, 0, 0, 9]), Ok(15));
-    // Name null, blob empty, no numbers, one part with the name "x", no cursor, the tagged number.
+    // A null name, an empty blob, no numbers, one part with the name "x", a null cursor, and the tagged field.
     let flexible = [0, 1, 1, 2, 0, 7, 2, 2, b'x', 0, 255, 1, 3, 8, 0, 0, 0, 0, 0, 0, 0, 1];
     assert_eq!(validate(1, &flexible), Ok(flexible.len()));
     for length in 0..flexible.len() {
@@ -51,7 +51,7 @@ fn guard_checks_array_count_against_remaining_bytes_and_limit() {
     assert_eq!(validate(0, &billions), Err(GuardError::Truncated { field: "numbers" }));
     let long = [&[0, 0, 0, 0, 0, 0, 0, 0, 0, 9][..], &[0; 36]].concat();
     assert_eq!(validate(0, &long), Err(GuardError::TooManyElements { field: "numbers", count: 9 }));
-    // Five numbers, then three parts of one name each: one element too many in all.
+    // Five numbers and three parts with one name each exceed the limit of eight elements.
     let mut nine = BytesMut::from(&[0, 0, 6][..]);
     nine.put_bytes(0, 20);
     nine.put_u8(4);
@@ -76,7 +76,7 @@ fn guard_checks_count_and_length_of_tagged_fields() {
 
 #[test]
 fn first_flexible_versions_match_kafka() {
-    // Of the fixtures' `message-schemas.tsv`: key and first flexible version.
+    // API key and first flexible version, from `message-schemas.tsv` of the fixtures.
     let kafka = [
         (0, 9),
         (1, 12),
@@ -108,7 +108,7 @@ fn guard_rejects_compact_string_over_32767_bytes() {
     let compact = |length: usize| {
         let length_and_one = u32::try_from(length + 1).expect("small");
         let varint = [length_and_one as u8 | 0x80, (length_and_one >> 7) as u8 | 0x80, (length_and_one >> 14) as u8];
-        // No blob, no numbers, no parts, no cursor, no tags.
+        // A null blob, no numbers, no parts, a null cursor and no tagged fields.
         [&varint[..], &vec![b'n'; length], &[0, 1, 1, 255, 0]].concat()
     };
     assert_eq!(validate(1, &compact(32_767)), Ok(3 + 32_767 + 5));

@@ -1,25 +1,25 @@
-//! What a broker registers with after a clean shutdown, if some of its logs are damaged all the same.
+//! Clean shutdown reporting in BrokerRegistration, including the logs that are corrupt despite the clean shutdown.
 
 use super::wire::{put_count, put_string, take_count, take_string};
 use crate::ids::{BrokerEpoch, PartitionIndex};
 use crate::messages::BrokerRegistrationRequest;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// The tagged field of a BrokerRegistration request that holds it.
+/// The tag of the BrokerRegistration request field that holds a [`CleanShutdownProof`].
 const TAG: i32 = 20_000;
 
-/// That a broker's last shutdown was clean (KIP-966), and of which partitions it has lost records since.
+/// Evidence that a broker's last shutdown was clean (KIP-966), with the partitions that have lost records since then.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CleanShutdownProof {
-    /// Under which registration it shut down.
+    /// The broker epoch at the time of the shutdown.
     pub broker_epoch: BrokerEpoch,
-    /// By topic and partition: the logs that lack records.
+    /// The topic name and partition of each log that is missing records.
     pub corrupt_logs: Vec<(String, PartitionIndex)>,
 }
 
 impl CleanShutdownProof {
-    /// Puts it into a registration. Where logs are damaged, `previous_broker_epoch` stays unknown: a controller that does not
-    /// know the tagged field would believe in all of them.
+    /// Adds the proof to a registration request. If any log is corrupt, `previous_broker_epoch` stays unknown;
+    /// otherwise a controller that ignores the tagged field would treat all logs as intact.
     pub fn add_to(&self, request: &mut BrokerRegistrationRequest) {
         if self.corrupt_logs.is_empty() {
             request.previous_broker_epoch = self.broker_epoch.0;
@@ -35,7 +35,8 @@ impl CleanShutdownProof {
         request.unknown_tagged_fields.insert(TAG, field.freeze());
     }
 
-    /// What a registration says. Nothing where the shutdown was not clean, or where the field cannot be read.
+    /// Extracts the proof from a registration request. Returns `None` if the shutdown was unclean or the tagged field
+    /// is malformed.
     pub fn from_request(request: &BrokerRegistrationRequest) -> Option<Self> {
         let Some(field) = request.unknown_tagged_fields.get(&TAG) else {
             let broker_epoch = BrokerEpoch(request.previous_broker_epoch);

@@ -1,29 +1,30 @@
-//! How much one replica's log has, and which of two has more of what was committed.
+//! Log completeness for unclean recovery: summarizes a replica's log, and decides which of two logs has more committed
+//! records.
 
 use crate::ids::{LeaderEpoch, Offset};
 
-/// How many leader epochs a log is described by, the newest ones.
+/// The maximum number of leader epochs in a [`LogExtent`]. The most recent ones are kept.
 pub const EPOCHS_MAX: usize = 16;
 
-/// How much a log has.
+/// A summary of a replica's log: its end offset, missing records and recent leader epochs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogExtent {
-    /// The leader epoch of its last record, if there is one.
+    /// The leader epoch of the last record, or `None` if the log is empty.
     pub last_epoch: Option<LeaderEpoch>,
-    /// One past its last record.
+    /// The log end offset.
     pub end: Offset,
-    /// How many offsets before that are missing whose records another replica may have.
+    /// The number of offsets below the log end offset whose records are missing here but may exist on another replica.
     pub missing: i64,
-    /// Where its leader epochs begin, at most the last [`EPOCHS_MAX`], the newest one last.
+    /// The start offsets of up to [`EPOCHS_MAX`] of the most recent leader epochs, in ascending order.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
 impl LogExtent {
-    /// Whether a log has more of what was committed than another one.
+    /// Returns whether this log has more committed records than `other`.
     ///
-    /// Of two logs the one whose last record has a later leader epoch has everything that was committed of the other, and more; it does
-    /// not come first where it lacks more records than it adds. One without records, as retention leaves it, does not know its last
-    /// leader epoch: then the ends say it.
+    /// The log whose last record has the higher leader epoch contains all committed records of the other log, and more.
+    /// It wins unless it is missing more records than it adds. A log that retention has emptied has no last leader
+    /// epoch. In that case, or if the epochs are equal, the end offsets less the missing offsets decide.
     pub fn is_more_complete_than(&self, other: &Self) -> bool {
         match (self.last_epoch, other.last_epoch) {
             (Some(own), Some(others)) if own > others => self.missing <= self.offsets_beyond(other) + other.missing,
@@ -32,12 +33,12 @@ impl LogExtent {
         }
     }
 
-    /// Up to where a log would go that has as many offsets, and none missing.
+    /// Returns the log end offset less the number of missing offsets.
     fn effective_end(&self) -> i64 {
         self.end.0.saturating_sub(self.missing)
     }
 
-    /// How many offsets it has beyond the prefix that it shares with a log of an older leader epoch.
+    /// Returns the number of offsets beyond the common prefix with `older`, a log that ends in a lower leader epoch.
     fn offsets_beyond(&self, older: &Self) -> i64 {
         let first_newer = self.epochs.iter().find(|(epoch, _)| Some(*epoch) > older.last_epoch);
         let shared = first_newer.map_or(self.end, |(_, start)| *start).min(older.end);

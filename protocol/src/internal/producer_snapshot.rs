@@ -1,4 +1,4 @@
-//! The call by which a follower gets the producer state that precedes its empty log.
+//! The RPC with which a follower fetches the producer state that precedes the start of its empty log.
 
 use super::check_version;
 use super::wire::{
@@ -8,25 +8,25 @@ use crate::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use crate::messages::{ByteBuf, ByteBufMut, Decodable, Encodable};
 use bytes::Bytes;
 
-/// 20004, follower to leader: the idempotent producers of the records below an offset.
+/// API key 20004, follower to leader: requests the idempotent producer state for the records below an offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerSnapshotRequest {
-    /// Who asks, as `User:name`.
+    /// The sender's principal, as `User:name`.
     pub principal: String,
-    /// Of which partition.
+    /// The partition whose producer state is requested.
     pub partition: TopicPartition,
-    /// The leader epoch in which the follower fetches.
+    /// The leader epoch that the follower uses for its fetches.
     pub current_leader_epoch: LeaderEpoch,
-    /// Where the follower's empty log starts.
+    /// The start offset of the follower's empty log.
     pub offset: Offset,
 }
 
 /// The response to a [`ProducerSnapshotRequest`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerSnapshotResponse {
-    /// Kafka's code; zero if what follows counts.
+    /// The Kafka error code; `snapshot` is valid only if it is 0.
     pub error_code: i16,
-    /// The contents of a `.snapshot` file for that offset.
+    /// The producer state at the requested offset, in the format of a `.snapshot` file.
     pub snapshot: Bytes,
 }
 

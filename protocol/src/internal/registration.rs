@@ -1,4 +1,5 @@
-//! Pure. gregor's tagged fields of BrokerRegistration: which metadata the broker followed before, and whether another process has its id.
+//! Pure. gregor's tagged fields in BrokerRegistration: the broker's previous metadata position, and the heartbeat age
+//! that reveals a duplicate broker id.
 
 use crate::ids::{LeaderEpoch, MetadataOffset, ProducerId, TermId};
 use crate::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
@@ -6,17 +7,17 @@ use crate::record_batch::crc32c;
 use bytes::{Buf, BufMut, Bytes};
 use std::{fmt, time::Duration};
 
-/// The request's field with a [`MetadataCheckpoint`].
+/// The tag of the request field that holds a [`MetadataCheckpoint`].
 const CHECKPOINT_TAG: i32 = 20_001;
-/// The response's field with the age of a heartbeat.
+/// The tag of the response field that holds the heartbeat age.
 const HEARTBEAT_AGE_TAG: i32 = 20_000;
 
-/// The end of a prefix of the metadata log. Two nodes at equal positions have applied the same records.
+/// A position in the metadata log. Two nodes at equal positions have applied the same records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MetadataPosition {
-    /// One past the last record.
+    /// The offset after the last applied record.
     pub offset: MetadataOffset,
-    /// The term in which that record was written; `None` below `metadata.version` 28.
+    /// The term in which the last applied record was written, or `None` below `metadata.version` 28.
     pub term_id: Option<TermId>,
 }
 
@@ -27,22 +28,24 @@ impl fmt::Display for MetadataPosition {
     }
 }
 
-/// What a broker keeps of the metadata across a restart: enough for a controller to notice that it has lost records, and not to
-/// give out the same epochs and ids again.
+/// The metadata state that a broker persists across restarts. It lets a controller detect that the quorum has lost
+/// records, and avoid reusing leader epochs and producer ids.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MetadataCheckpoint {
-    /// How far the broker had applied the metadata log.
+    /// The position up to which the broker had applied the metadata log.
     pub position: MetadataPosition,
-    /// The first term of that log. A backup has the same one, a quorum that started with empty disks another.
+    /// The id of the first term in that log. A quorum restored from a backup has the same id; one that started with
+    /// empty disks has a different id.
     pub quorum_id: Option<TermId>,
     /// The highest leader epoch of any partition.
     pub leader_epoch_max: LeaderEpoch,
-    /// The first producer id that was not allocated.
+    /// The first unallocated producer id.
     pub next_producer_id: ProducerId,
 }
 
 impl MetadataCheckpoint {
-    /// The bytes for the file and for the wire: a CRC-32C, then the fields. Later versions may append fields.
+    /// Encodes the checkpoint for both the file and the wire: a CRC-32C, then the fields. Later versions may append
+    /// fields.
     pub fn encode(&self) -> Bytes {
         let mut fields = Vec::new();
         fields.put_i64(self.position.offset.0);
@@ -55,7 +58,7 @@ impl MetadataCheckpoint {
         [&crc32c(&fields).to_be_bytes(), &fields[..]].concat().into()
     }
 
-    /// Reads what [`Self::encode`] wrote; `None` if the bytes are corrupt.
+    /// Decodes the output of [`Self::encode`]. Returns `None` if the bytes are corrupt.
     pub fn decode(mut bytes: &[u8]) -> Option<Self> {
         if bytes.try_get_u32().ok()? != crc32c(bytes) {
             return None;
@@ -71,24 +74,25 @@ impl MetadataCheckpoint {
         })
     }
 
-    /// Adds the checkpoint to a registration.
+    /// Adds the checkpoint to a registration request as a tagged field.
     pub fn add_to(&self, request: &mut BrokerRegistrationRequest) {
         request.unknown_tagged_fields.insert(CHECKPOINT_TAG, self.encode());
     }
 
-    /// The checkpoint of a registration, if it has one.
+    /// Extracts the checkpoint from a registration request. Returns `None` if it is absent or corrupt.
     pub fn from_request(request: &BrokerRegistrationRequest) -> Option<Self> {
         Self::decode(request.unknown_tagged_fields.get(&CHECKPOINT_TAG)?)
     }
 }
 
-/// Adds to a `DUPLICATE_BROKER_REGISTRATION` how many milliseconds ago the registered process sent a heartbeat. A broker can then
-/// distinguish a second process with its id from the session of its own predecessor, which a controller failover extends.
+/// Adds the milliseconds since the registered process's last heartbeat to a `DUPLICATE_BROKER_REGISTRATION` response.
+/// The broker can then distinguish a live process with the same id from the session of its previous incarnation, which
+/// a controller failover extends.
 pub fn with_heartbeat_age(response: BrokerRegistrationResponse, age_ms: u64) -> BrokerRegistrationResponse {
     response.with_unknown_tagged_field(HEARTBEAT_AGE_TAG, Bytes::copy_from_slice(&age_ms.to_be_bytes()))
 }
 
-/// What [`with_heartbeat_age`] added.
+/// Returns the heartbeat age that [`with_heartbeat_age`] added, if present.
 pub fn heartbeat_age(response: &BrokerRegistrationResponse) -> Option<Duration> {
     let field = response.unknown_tagged_fields.get(&HEARTBEAT_AGE_TAG)?;
     Some(Duration::from_millis(u64::from_be_bytes(field[..].try_into().ok()?)))

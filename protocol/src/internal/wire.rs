@@ -1,4 +1,4 @@
-//! Pure. The compact forms of the wire (KIP-482), for messages that are written by hand.
+//! Pure. Compact encodings and tagged fields (KIP-482), for messages with hand-written codecs.
 
 use crate::messages::{ByteBuf, ByteBufMut};
 use crate::record_batch::varint;
@@ -18,7 +18,7 @@ pub fn put_string(buf: &mut impl ByteBufMut, text: &str) {
     put_bytes(buf, text.as_bytes());
 }
 
-/// No tagged fields.
+/// Writes an empty tagged field section.
 pub fn end_of_struct(buf: &mut impl ByteBufMut) {
     buf.put_u8(0);
 }
@@ -65,7 +65,7 @@ pub fn skip_tagged_fields(buf: &mut impl ByteBuf) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The tagged fields of a struct whose only one is a number with tag 0.
+/// Writes the tagged field section of a struct whose only tagged field is an optional `u64` with tag 0.
 pub fn put_tagged_u64(buf: &mut impl ByteBufMut, value: Option<u64>) {
     let Some(value) = value else { return end_of_struct(buf) };
     let (count, tag, length) = (1, 0, 8);

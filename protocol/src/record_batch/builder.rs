@@ -1,4 +1,4 @@
-//! Pure. Builds a batch out of records, as a producer does.
+//! Pure. Builds record batches in the form that a producer sends.
 
 use super::varint::{i32_len, i64_len, put_i32, put_i64};
 use super::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD, MAGIC, RecordHeader, TRANSACTIONAL_BIT, crc32c};
@@ -6,9 +6,10 @@ use crate::compression::{self, Compression};
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMillis};
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// Collects records, and finishes into the bytes of one batch whose base offset is zero.
+/// Accumulates records and encodes them as one batch with base offset zero.
 ///
-/// Records are written once, behind room for the header; without compression they are not copied again.
+/// Records are written once, after space reserved for the header. They are not copied again unless the batch is
+/// compressed.
 #[derive(Clone, Debug)]
 pub struct BatchBuilder {
     compression: Compression,
@@ -20,7 +21,7 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// An empty batch.
+    /// Creates an empty builder that uses the given codec.
     pub fn new(compression: Compression) -> Self {
         let mut bytes = BytesMut::with_capacity(1024);
         bytes.put_bytes(0, HEADER_BYTES);
@@ -34,14 +35,14 @@ impl BatchBuilder {
         }
     }
 
-    /// The same, marked as part of a transaction.
+    /// Marks the batch as part of a transaction.
     #[must_use]
     pub fn transactional(mut self) -> Self {
         self.transactional = true;
         self
     }
 
-    /// Appends a record; its offset in the batch is the number of records before it.
+    /// Appends a record. Its offset delta is the number of records appended before it.
     pub fn push(&mut self, timestamp: WallMillis, key: Option<&[u8]>, value: Option<&[u8]>, headers: &[RecordHeader]) {
         if self.record_count == 0 {
             self.base_timestamp = timestamp;
@@ -63,33 +64,34 @@ impl BatchBuilder {
         self.record_count += 1;
     }
 
-    /// How many records were pushed.
+    /// Returns the number of records appended so far.
     pub fn record_count(&self) -> i32 {
         self.record_count
     }
 
-    /// Whether nothing was pushed yet.
+    /// Returns whether the batch has no records yet.
     pub fn is_empty(&self) -> bool {
         self.record_count == 0
     }
 
-    /// Bytes of the batch as it stands, before compression.
+    /// Returns the current size of the batch in bytes, before compression.
     pub fn size_estimate(&self) -> usize {
         self.bytes.len()
     }
 
-    /// The most bytes that a record adds to a batch, whatever its place in it.
+    /// Returns an upper bound on the bytes that a record adds to a batch, at any position and timestamp.
     pub fn record_bytes_max(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[RecordHeader]) -> usize {
         let body = body_len(i64::MIN, i32::MAX, key, value, headers);
         body + i32_len(body as i32)
     }
 
-    /// The batch: compressed, summed, with base offset 0 and no leader epoch, as a produce request carries it.
+    /// Compresses the records, computes the CRC, and returns the batch for a Produce request, with base offset 0 and no
+    /// leader epoch.
     ///
-    /// Without idempotence pass [`ProducerId::NONE`], [`ProducerEpoch::NONE`] and [`Sequence::NONE`].
+    /// For a non-idempotent producer, pass [`ProducerId::NONE`], [`ProducerEpoch::NONE`] and [`Sequence::NONE`].
     ///
     /// # Panics
-    /// If nothing was pushed: a batch has at least one record.
+    /// If the builder is empty.
     pub fn finish(self, producer_id: ProducerId, producer_epoch: ProducerEpoch, base_sequence: Sequence) -> Bytes {
         assert!(self.record_count > 0, "a batch has at least one record");
         let mut bytes = match self.compression {

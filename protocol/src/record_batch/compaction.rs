@@ -1,7 +1,7 @@
-//! Pure. A batch of which compaction keeps some of the records, or only what its header says.
+//! Pure. Batch rewriting for log compaction: retains a subset of the records, or only the header.
 //!
-//! Records keep their offsets and timestamps, and the batch the offsets that it spans, so that the last sequence of its
-//! producer stays known. Source: `MemoryRecords.filterTo` and `buildRetainedRecordsInto`, KIP-534 for the delete horizon.
+//! Records keep their offsets and timestamps. The batch keeps its offset range, which preserves the producer's last
+//! sequence number. Source: `MemoryRecords.filterTo` and `buildRetainedRecordsInto`; KIP-534 for the delete horizon.
 
 use super::records::{RecordView, RecordViews, payload};
 use super::varint::{i32_len, i64_len, put_i32, put_i64};
@@ -14,7 +14,7 @@ use crate::ids::WallMillis;
 use bytes::{BufMut, BytesMut};
 use std::borrow::Cow;
 
-/// One whole batch with its records decompressed.
+/// A complete batch whose records have been decompressed.
 #[derive(Clone, Debug)]
 pub struct DecompressedBatch<'a> {
     header: BatchHeader,
@@ -22,39 +22,39 @@ pub struct DecompressedBatch<'a> {
 }
 
 impl<'a> DecompressedBatch<'a> {
-    /// Decompresses the one whole batch in `batch` into at most `budget` bytes. The CRC is not checked: see
+    /// Decompresses the complete batch in `batch` into at most `budget` bytes. The CRC is not checked; see
     /// [`super::check_crc`].
     ///
     /// # Errors
-    /// What is wrong with it; `OverBudget` if it would need more than `budget`.
+    /// `OverBudget` if the records exceed `budget`; another [`BatchError`] if the batch is malformed.
     pub fn decompress(batch: &'a [u8], budget: usize) -> Result<Self, BatchError> {
         let header = BatchHeader::parse(batch)?;
         Ok(Self { header, payload: payload(&header, batch, budget)? })
     }
 
-    /// As [`Self::of`], and every record parses.
+    /// Like [`Self::decompress`], and also verifies that every record parses.
     ///
     /// # Errors
-    /// As there, or the first malformed record.
+    /// The errors of [`Self::decompress`], or `BadRecord` for the first malformed record.
     pub fn decompress_and_validate(batch: &'a [u8], budget: usize) -> Result<Self, BatchError> {
         let decompressed = Self::decompress(batch, budget)?;
         decompressed.records().try_for_each(|record| record.map(drop))?;
         Ok(decompressed)
     }
 
-    /// The records, one after another.
+    /// Returns an iterator over the records.
     pub fn records(&self) -> RecordViews<'_> {
         RecordViews::new(&self.header, &self.payload)
     }
 
-    /// The batch with those records alone that are marked in `kept`, in order, in its own codec, and with a delete horizon
-    /// if it has one already or is given one.
+    /// Rebuilds the batch with only the records marked in `kept`, in the same order and with the same codec. An
+    /// existing delete horizon is preserved; otherwise `delete_horizon` is set, if given.
     ///
     /// # Errors
-    /// What is wrong with a record.
+    /// `BadRecord` if a retained record is malformed.
     ///
     /// # Panics
-    /// If no record is kept: then see [`emptied`].
+    /// If no record is retained. Use [`empty_batch`] in that case.
     pub fn retain(&self, delete_horizon: Option<WallMillis>, kept: &[bool]) -> Result<BytesMut, BatchError> {
         let horizon = self.header.delete_horizon().or(delete_horizon);
         let (mut base_timestamp, mut newest, mut record_count) = (horizon, WallMillis(-1), 0);
@@ -92,7 +92,7 @@ impl<'a> DecompressedBatch<'a> {
     }
 }
 
-/// A batch without records: what it says of its producer, its leader epoch and its offsets
+/// Builds a batch without records that preserves the producer state, leader epoch and offset range of `header`
 /// (`DefaultRecordBatch.writeEmptyHeader`).
 pub fn empty_batch(header: &BatchHeader) -> BytesMut {
     let attributes = header.attributes & !(COMPRESSION_BITS | DELETE_HORIZON_BIT);
@@ -200,7 +200,7 @@ mod tests {
             prop_assert_eq!(after.record_count as usize, expected.len());
             prop_assert_eq!((after.compression(), after.is_transactional()), (before.compression(), true));
             prop_assert_eq!(after.delete_horizon(), horizon.map(WallMillis));
-            // A horizon that is there stays.
+            // An existing delete horizon is preserved.
             let again = DecompressedBatch::decompress(&bytes, LARGE).expect("sound").retain(Some(WallMillis(1)), &[true; 20]).expect("sound");
             prop_assert_eq!(header(&again).delete_horizon(), Some(WallMillis(horizon.unwrap_or(1))));
             prop_assert_eq!(records(&again, LARGE).expect("sound"), expected);

@@ -1,10 +1,10 @@
-//! Pure. Which partition a keyed record belongs to: the same answer as Java's default partitioner.
+//! Pure. Key-based partitioning that is compatible with the Java producer's default partitioner.
 //!
 //! Source: `Utils.murmur2` and `BuiltInPartitioner.partitionForKey`.
 
 use crate::ids::PartitionIndex;
 
-/// The 32-bit MurmurHash2 that Kafka's clients hash keys with.
+/// Computes the 32-bit MurmurHash2 of a key, as Kafka's clients do.
 pub fn murmur2(key: &[u8]) -> u32 {
     const SEED: u32 = 0x9747_b28c;
     const M: u32 = 0x5bd1_e995;
@@ -27,10 +27,10 @@ pub fn murmur2(key: &[u8]) -> u32 {
     hash ^ (hash >> 15)
 }
 
-/// The partition of a record with this key, of a topic with this many partitions.
+/// Returns the partition for a record with this key, in a topic with `partitions` partitions.
 ///
 /// # Panics
-/// If `partitions` is not positive: a topic has at least one.
+/// If `partitions` is not positive.
 pub fn partition_for_key(key: &[u8], partitions: i32) -> PartitionIndex {
     assert!(partitions > 0, "a topic has at least one partition, not {partitions}");
     PartitionIndex((murmur2(key) & 0x7fff_ffff) as i32 % partitions)

@@ -1,7 +1,7 @@
-//! Pure. A batch that a topic keeps in another codec than its producer chose (`compression.type`, KIP-390).
+//! Pure. Broker-side recompression, for topics whose `compression.type` differs from the producer's codec (KIP-390).
 //!
-//! The records themselves stay as they were encoded: offsets and timestamps in them are relative to the header's, which is
-//! kept but for length, codec and CRC. Source: `LogValidator.validateMessagesAndAssignOffsetsCompressed`.
+//! The records are not re-encoded. Their offsets and timestamps are relative to the header, in which only the length,
+//! codec and CRC change. Source: `LogValidator.validateMessagesAndAssignOffsetsCompressed`.
 
 use super::records::{RecordViews, payload};
 use super::validation::decompression_budget;
@@ -9,11 +9,12 @@ use super::{ATTRIBUTES_AT, BatchError, BatchHeader, COMPRESSION_BITS, HEADER_BYT
 use crate::compression::{Compression, compress_at};
 use bytes::{BufMut, BytesMut};
 
-/// The one sound batch in `batch` in another codec, at the codec's usual level unless another is named. Every record is
-/// looked at: what a broker unpacks it answers for.
+/// Recompresses the valid batch in `batch` with `codec`, at `level` or the codec's default level. Every record is
+/// parsed, so that the broker never writes a malformed record under a new CRC.
 ///
 /// # Errors
-/// `TooLarge` where the result is larger than `max_message_bytes`; else what is wrong with the records.
+/// `TooLarge` if the result exceeds `max_message_bytes`; another [`BatchError`] if the records cannot be decompressed
+/// or parsed.
 pub fn recompress(
     batch: &[u8],
     codec: Compression,

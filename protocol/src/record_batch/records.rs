@@ -1,7 +1,7 @@
-//! Pure. The records inside one batch: for consumers, the command line, and rules that are about records.
+//! Pure. Decodes the records in a batch, for consumers, the command-line tools and record-level validation.
 //!
-//! Nothing is reserved by an announced count, every length is checked against the bytes that remain, and what a batch may
-//! grow to in memory is bounded by the caller's budget. Source: Kafka's `DefaultRecord.java`.
+//! No memory is reserved based on a declared count, every length is checked against the remaining bytes, and the
+//! caller's budget bounds the decoded size. Source: Kafka's `DefaultRecord.java`.
 
 use super::varint::{take_i32, take_i64};
 use super::{BatchError, BatchHeader, HEADER_BYTES, RECORD_BYTES_MIN, TimestampType};
@@ -11,59 +11,59 @@ use bytes::Bytes;
 use std::borrow::Cow;
 use std::mem::size_of;
 
-/// A header of a record: a name that may come twice, and a value that may be null.
+/// A record header. Keys need not be unique within a record, and values may be null.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordHeader {
-    /// Its name. Bytes that are not UTF-8 are replaced, as Java does.
+    /// The header key. Invalid UTF-8 is replaced, as in Java.
     pub key: String,
-    /// Its value.
+    /// The header value, or `None` for null.
     pub value: Option<Bytes>,
 }
 
-/// A record, as a consumer sees it.
+/// A decoded record with its absolute offset and timestamp.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Its offset in the partition.
+    /// The record's offset in the partition.
     pub offset: Offset,
-    /// The producer's time, or that of the append; see [`BatchHeader::timestamp_type`].
+    /// The create time or the log append time; see [`BatchHeader::timestamp_type`].
     pub timestamp: WallMillis,
-    /// Its key.
+    /// The key, or `None` for null.
     pub key: Option<Bytes>,
-    /// Its value; null is a tombstone in a compacted topic.
+    /// The value, or `None` for null, which is a tombstone in a compacted topic.
     pub value: Option<Bytes>,
-    /// Its headers, in the producer's order.
+    /// The headers, in the order that the producer added them.
     pub headers: Vec<RecordHeader>,
 }
 
-/// A record whose bytes still lie in the batch.
+/// A record that borrows its bytes from the batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordView<'a> {
-    /// Offset less the batch's base offset.
+    /// The offset relative to the batch's base offset.
     pub offset_delta: i32,
-    /// Timestamp less the batch's base timestamp.
+    /// The timestamp relative to the batch's base timestamp, in milliseconds.
     pub timestamp_delta: i64,
-    /// Its key.
+    /// The key, or `None` for null.
     pub key: Option<&'a [u8]>,
-    /// Its value.
+    /// The value, or `None` for null.
     pub value: Option<&'a [u8]>,
     header_count: usize,
     header_bytes: &'a [u8],
 }
 
 impl<'a> RecordView<'a> {
-    /// Its headers: name and value.
+    /// Returns an iterator over the key and value of each header.
     pub fn headers(&self) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + use<'a> {
         let mut rest = self.header_bytes;
         (0..self.header_count).map_while(move |_| take_header(&mut rest).ok())
     }
 
-    /// How many headers it has, and their bytes as they are in the batch.
+    /// Returns the number of headers and their encoded bytes.
     pub(super) fn raw_headers(&self) -> (i32, &'a [u8]) {
         (self.header_count as i32, self.header_bytes)
     }
 }
 
-/// The records of a batch, one after another. After the first error nothing more comes.
+/// An iterator over the records of a batch. It ends after the first error.
 #[derive(Clone, Debug)]
 pub struct RecordViews<'a> {
     rest: &'a [u8],
@@ -75,7 +75,7 @@ pub struct RecordViews<'a> {
 }
 
 impl<'a> RecordViews<'a> {
-    /// Over the decompressed `payload` of the batch with this header.
+    /// Creates an iterator over the decompressed `payload` of the batch with this header.
     pub fn new(header: &BatchHeader, payload: &'a [u8]) -> Self {
         Self {
             rest: payload,
@@ -87,8 +87,9 @@ impl<'a> RecordViews<'a> {
         }
     }
 
-    /// Skips valid records of the commonest form, faster than [`Self::next`]: consecutive offsets, short varints and
-    /// no headers. Returns the index of the first other record, which `next` judges, and the largest timestamp delta before it.
+    /// The validation fast path: skips valid records of the most common form (consecutive offsets, short varints, no
+    /// headers) faster than [`Self::next`]. Returns the index of the first record not skipped, which `next` must
+    /// validate, and the largest timestamp delta before it.
     #[inline]
     pub(super) fn skip_simple(&mut self, keys_required: bool) -> (i32, i64) {
         let (mut rest, mut index, mut latest) = (self.rest, self.next_index, 0);
@@ -108,7 +109,8 @@ impl<'a> RecordViews<'a> {
                 let record = &before[..before.len() - rest.len()];
                 let count = count_repeats(record, rest, index..end.min(*TWO_BYTE_DELTAS.end() + 1)).unwrap_or(0);
                 (rest, index) = (&rest[count * record.len()..], index + count as i32);
-                // After repeats, the next record may differ only in its timestamp. Otherwise sizes vary, and looking costs time.
+                // After a run of repeats, the next record may differ only in its timestamp. Without one, sizes vary and
+                // further checks waste time.
                 until = if count > 0 { index.saturating_add(1).min(end) } else { end };
             }
             (self.rest, self.next_index, self.offset_delta_min) = (rest, index, index);
@@ -155,8 +157,8 @@ impl<'a> Iterator for RecordViews<'a> {
     }
 }
 
-/// The bytes after a record and its timestamp delta, if [`RecordViews::skip_simple`] may skip it.
-/// Numbers stay in zigzag form: -1 is 1, and n is 2n.
+/// Returns the bytes after the first record and that record's timestamp delta, if [`RecordViews::skip_simple`] may skip
+/// it. Numbers stay zigzag-encoded: -1 is 1, and n is 2n.
 #[inline]
 fn after_simple_record(bytes: &[u8], offset_delta: usize, keys_required: bool) -> Option<(&[u8], usize)> {
     let head: &[u8; 11] = bytes.first_chunk()?;
@@ -173,11 +175,12 @@ fn after_simple_record(bytes: &[u8], offset_delta: usize, keys_required: bool) -
     (fits && offset == 2 * offset_delta && record.last() == Some(&0)).then_some((rest, timestamp))
 }
 
-/// The offset deltas whose varint has two bytes.
+/// The range of offset deltas that encode as a two-byte varint.
 const TWO_BYTE_DELTAS: std::ops::RangeInclusive<i32> = 64..=8191;
 
-/// How many records at the start of `rest` have these offset deltas, and the lengths and the timestamp of `record`, which is
-/// simple and valid. Records of one size are checked in half the time: no position depends on the length read before.
+/// Counts the records at the start of `rest` that have these offset deltas and the same lengths and timestamp as
+/// `record`, which must be simple and valid. Equal-sized records are validated twice as fast, because no position
+/// depends on a previously read length.
 #[inline(never)]
 fn count_repeats(record: &[u8], rest: &[u8], deltas: std::ops::Range<i32>) -> Option<usize> {
     let (_, attributes_at) = short_varint(record, 0)?;
@@ -186,7 +189,7 @@ fn count_repeats(record: &[u8], rest: &[u8], deltas: std::ops::Range<i32>) -> Op
     let value_length_at = key_at + key / 2;
     let (_, value_at) = short_varint(record, value_length_at)?;
     let word = |bytes: &[u8]| bytes.first_chunk().map(|bytes| u64::from_le_bytes(*bytes));
-    // The first word must hold everything before the key.
+    // All fields before the key must fit in the first 8-byte word.
     let mask = u64::MAX >> (8 * size_of::<u64>().checked_sub(key_at)?);
     let shift = 8 * offset_at;
     let expected = word(record)? & mask & !(0xffff << shift);
@@ -201,7 +204,7 @@ fn count_repeats(record: &[u8], rest: &[u8], deltas: std::ops::Range<i32>) -> Op
     Some(rest.chunks_exact(record.len()).zip(deltas).take_while(is_repeat).count())
 }
 
-/// A varint of one or two bytes, and the position after it.
+/// Reads a varint of one or two bytes. Returns its value and the position after it.
 #[inline]
 fn short_varint(bytes: &[u8], at: usize) -> Option<(usize, usize)> {
     let low = usize::from(*bytes.get(at)?);
@@ -214,7 +217,7 @@ fn short_varint(bytes: &[u8], at: usize) -> Option<(usize, usize)> {
 
 #[inline]
 fn take_body<'a>(body: &mut &'a [u8]) -> Result<RecordView<'a>, &'static str> {
-    // The attributes of a record are not used.
+    // Record-level attributes are unused.
     *body = body.get(1..).ok_or("its attributes are cut off")?;
     let timestamp_delta = take_i64(body).ok_or("its timestamp is cut off")?;
     let offset_delta = take_i32(body).ok_or("its offset is cut off")?;
@@ -248,7 +251,7 @@ fn take_nullable<'a>(bytes: &mut &'a [u8], truncated: &'static str) -> Result<Op
     }
 }
 
-/// The decompressed bytes after the header of one whole batch, at most `budget` of them.
+/// Returns the decompressed records of one complete batch, which may take at most `budget` bytes.
 pub(super) fn payload<'a>(header: &BatchHeader, batch: &'a [u8], budget: usize) -> Result<Cow<'a, [u8]>, BatchError> {
     let Some(stored) = batch.get(HEADER_BYTES..header.size()) else {
         return Err(BatchError::Truncated { have: batch.len(), need: header.size() });
@@ -256,7 +259,7 @@ pub(super) fn payload<'a>(header: &BatchHeader, batch: &'a [u8], budget: usize) 
     let Some(codec) = header.compression() else {
         return Err(BatchError::UnsupportedCompression { code: (header.attributes & 7) as u8 });
     };
-    // A batch whose records were all compacted away is its header alone, whatever its codec.
+    // A batch from which compaction removed all records consists of only its header, regardless of its codec.
     if codec == Compression::None || stored.is_empty() {
         return if stored.len() <= budget { Ok(Cow::Borrowed(stored)) } else { Err(BatchError::OverBudget { budget }) };
     }
@@ -270,13 +273,13 @@ pub(super) fn batch_error(error: CompressionError, budget: usize) -> BatchError 
     }
 }
 
-/// Decodes the records of the one whole batch in `batch`, decompressing where needed. The CRC is not checked: see
+/// Decodes the records of the complete batch in `batch`, decompressing them if necessary. The CRC is not checked; see
 /// [`super::check_crc`].
 ///
-/// `budget` is in bytes and bounds what is held: the decompressed bytes, and the space of records and headers.
+/// `budget` bounds the memory used, in bytes: the decompressed data plus the record and header structs.
 ///
 /// # Errors
-/// What is wrong with the batch or with a record; `OverBudget` if it would need more than `budget`.
+/// `OverBudget` if decoding needs more than `budget`; another [`BatchError`] if the batch or a record is malformed.
 pub fn records(batch: &[u8], budget: usize) -> Result<Vec<Record>, BatchError> {
     let header = BatchHeader::parse(batch)?;
     let bytes = match payload(&header, batch, budget)? {

@@ -19,7 +19,7 @@ fn batch_of(values: &[&str]) -> Vec<u8> {
     builder.finish(ProducerId(7), ProducerEpoch(1), Sequence(10)).to_vec()
 }
 
-/// Changes the header and sums the batch again, so that only the change itself is wrong.
+/// Modifies the header and recomputes the CRC, so that the modification is the only defect.
 fn with_header(mut batch: Vec<u8>, change: impl FnOnce(&mut BatchHeader)) -> Vec<u8> {
     let mut header = BatchHeader::parse(&batch).unwrap();
     change(&mut header);

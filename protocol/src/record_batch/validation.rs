@@ -1,65 +1,68 @@
-//! Pure. What a broker checks before a batch enters its log: from a producer, and from a partition's leader.
+//! Pure. Batch validation before an append, for batches from a producer and for batches replicated from the leader.
 //!
-//! Source: `ProduceRequest.validateRecords`, `UnifiedLog.analyzeAndValidateRecords` and `LogValidator.java`, in that order.
-//! Every record of a produced batch is parsed, because a consumer cannot read past a malformed one. A follower checks only
-//! headers and CRCs.
+//! Source: `ProduceRequest.validateRecords`, `UnifiedLog.analyzeAndValidateRecords` and `LogValidator.java`, in that
+//! order. The leader parses every record of a produced batch, because a consumer cannot read past a malformed one. A
+//! follower checks only headers and CRCs.
 
 use super::records::{RecordViews, batch_error};
 use super::{BatchError, BatchHeader, HEADER_BYTES, RECORD_BYTES_MIN, TimestampType, batches, check_crc};
 use crate::compression::{Compression, with_decompressed};
 use crate::ids::{Offset, WallMillis};
 
-/// How much a batch may grow when it is decompressed for a check, against `max.message.bytes`.
+/// The maximum decompressed size of a batch during validation, as a multiple of `max.message.bytes`.
 const DECOMPRESSION_FACTOR: usize = 64;
-/// The most bytes that a batch may grow to when it is decompressed for a check.
+/// The absolute limit on the decompressed size of a batch during validation, in bytes.
 const DECOMPRESSED_BYTES_MAX: usize = 100 * 1024 * 1024;
 
-/// Which timestamps a topic accepts.
+/// The rule by which a topic validates producer timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimestampRule {
-    /// `message.timestamp.type=LogAppendTime`: the producer's do not matter.
+    /// `message.timestamp.type=LogAppendTime`: producer timestamps are not checked.
     LogAppendTime,
-    /// `message.timestamp.type=CreateTime`: the producer's, not too far from the broker's clock.
+    /// `message.timestamp.type=CreateTime`: producer timestamps must be within a range around the broker's clock.
     CreateTime {
-        /// The broker's clock.
+        /// The broker's current time.
         now: WallMillis,
-        /// `message.timestamp.before.max.ms`: how far in the past.
+        /// `message.timestamp.before.max.ms`: the maximum time by which a timestamp may precede `now`.
         before_ms_max: i64,
-        /// `message.timestamp.after.max.ms`: how far in the future.
+        /// `message.timestamp.after.max.ms`: the maximum time by which a timestamp may exceed `now`.
         after_ms_max: i64,
     },
 }
 
-/// What a topic allows in a produced batch.
+/// The constraints that a produced batch must satisfy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProduceLimits {
-    /// `max.message.bytes`: the largest whole batch.
+    /// `max.message.bytes`: the maximum size of a batch, including its header.
     pub max_message_bytes: usize,
-    /// The version of the produce request; zstd is allowed from 7 on (KIP-110).
+    /// The version of the Produce request. Zstd requires version 7 or later (KIP-110).
     pub produce_version: i16,
-    /// Whether each record needs a key: the topic is compacted.
+    /// Whether every record must have a key, as in a compacted topic.
     pub keys_required: bool,
-    /// Which timestamps are accepted.
+    /// The rule for validating timestamps.
     pub timestamps: TimestampRule,
 }
 
-/// Checks the records of one partition of a produce request: exactly one batch, and nothing wrong with it.
+/// Validates the records of one partition in a Produce request, which must be exactly one valid batch.
 ///
-/// The returned header has the largest timestamp of the records. If the batch claims another, the caller must correct it
-/// ([`super::patch_max_timestamp`]), as `LogValidator` does: indexes, lookups and retention rely on it.
+/// The returned header holds the largest record timestamp. If the batch declares a different one, the caller must
+/// correct it ([`super::patch_max_timestamp`]), as `LogValidator` does, because indexes, timestamp lookups and
+/// retention rely on it.
 ///
-/// Stricter than Kafka in one thing: bytes after the batch are refused, where Kafka drops a last batch that is cut off.
+/// This is stricter than Kafka in one respect: it rejects any bytes after the batch, whereas Kafka drops a trailing
+/// partial batch.
 ///
 /// # Errors
-/// Says the first rule that was broken; [`BatchError::error_code`] is what the client is told.
+/// The first check that fails. [`BatchError::error_code`] gives the error code for the response.
 pub fn validate_produced(bytes: &[u8], limits: &ProduceLimits) -> Result<BatchHeader, BatchError> {
     validate_produced_within(bytes, limits, usize::MAX)
 }
 
-/// As [`validate_produced`], for a caller that has time to decompress no more than `budget` bytes.
+/// Like [`validate_produced`], but decompresses at most `budget` bytes, for a caller that must bound its processing
+/// time.
 ///
 /// # Errors
-/// As there, but `OverBudget` does not prove that the batch is invalid.
+/// The same as [`validate_produced`], except that `OverBudget` does not prove that the batch is invalid.
 pub fn validate_produced_within(
     bytes: &[u8],
     limits: &ProduceLimits,
@@ -93,7 +96,7 @@ pub fn validate_produced_within(
     Ok(BatchHeader { max_timestamp: latest, ..header })
 }
 
-/// How much a batch may be once it is decompressed.
+/// Returns the maximum decompressed size of a batch, in bytes.
 pub(super) fn decompression_budget(max_message_bytes: usize) -> usize {
     max_message_bytes.saturating_mul(DECOMPRESSION_FACTOR).min(DECOMPRESSED_BYTES_MAX)
 }
@@ -120,7 +123,8 @@ fn parse_single_batch(bytes: &[u8], produce_version: i16) -> Result<BatchHeader,
     Ok(header)
 }
 
-/// A produced batch holds every offset that it spans, and as many records as its bytes have room for.
+/// Checks that a produced batch has one record for every offset that it spans and, if uncompressed, is large enough for
+/// that many.
 fn check_count(header: &BatchHeader) -> Result<(), BatchError> {
     let spanned = i64::from(header.last_offset_delta) + 1;
     let uncompressed = header.compression() == Some(Compression::None);
@@ -135,7 +139,7 @@ fn check_count(header: &BatchHeader) -> Result<(), BatchError> {
 
 fn check_timestamps(first: WallMillis, last: WallMillis, rule: TimestampRule) -> Result<(), BatchError> {
     let TimestampRule::CreateTime { now, before_ms_max, after_ms_max } = rule else { return Ok(()) };
-    // -1 is "no timestamp", which any topic accepts.
+    // A timestamp of -1 means "no timestamp" and is always accepted.
     if first.0 != -1 && i128::from(now.0) - i128::from(first.0) > i128::from(before_ms_max) {
         return Err(BatchError::BadTimestamp { timestamp: first });
     }
@@ -145,15 +149,15 @@ fn check_timestamps(first: WallMillis, last: WallMillis, rule: TimestampRule) ->
     Ok(())
 }
 
-/// Offset deltas must increase, and [`check_count`] leaves room for no gap, so they are 0, 1, 2 and so on.
-/// Returns a lower bound of the timestamps, which is exact if one record has the base timestamp, and the largest.
+/// Validates every record. Offset deltas must increase and [`check_count`] rules out gaps, so they are 0, 1, 2 and so
+/// on. Returns a lower bound on the timestamps (exact if a record has the base timestamp) and the largest timestamp.
 fn check_records(
     header: &BatchHeader,
     payload: &[u8],
     keys_required: bool,
 ) -> Result<(WallMillis, WallMillis), BatchError> {
     let (base, mut records) = (header.base_timestamp.0, RecordViews::new(header, payload));
-    // With such a base a short delta can neither overflow nor give -1.
+    // With a base timestamp in this range, a short delta can neither overflow nor yield -1.
     let (skipped, delta) = if (0..1 << 62).contains(&base) { records.skip_simple(keys_required) } else { (0, 0) };
     let (mut earliest, mut latest) = if skipped > 0 { (base, base + delta) } else { (i64::MAX, i64::MIN) };
     for (index, record) in (skipped..).zip(records) {
@@ -170,13 +174,16 @@ fn check_records(
     Ok((WallMillis(earliest.min(latest)), WallMillis(latest)))
 }
 
-/// Checks what a leader sent to its follower: whole batches, sound, in order from `expected` on. Offsets may be missing before a
-/// batch: its log was compacted, whatever its topic's `cleanup.policy` is by now (`UnifiedLog.analyzeAndValidateRecords`).
+/// Validates the batches that a follower fetched from its leader: they must be intact and in offset order, starting at
+/// or after `expected`. Offset gaps are allowed, because the log may have been compacted regardless of the topic's
+/// current `cleanup.policy` (`UnifiedLog.analyzeAndValidateRecords`).
 ///
-/// A last batch that is cut off, as a fetch may be, is left out: the sizes of the returned headers say how many bytes count.
+/// A trailing partial batch, which a Fetch response may contain, is ignored. The sizes in the returned headers add up
+/// to the number of valid bytes.
 ///
 /// # Errors
-/// `OutOfOrderOffset` where a batch begins before the one before it ended; else what is wrong with a batch.
+/// `OutOfOrderOffset` if a batch starts below `expected` or overlaps the previous batch; another [`BatchError`] if a
+/// batch is corrupt.
 pub fn validate_replicated(bytes: &[u8], expected: Offset) -> Result<Vec<BatchHeader>, BatchError> {
     let mut headers = Vec::new();
     let mut expected = expected;

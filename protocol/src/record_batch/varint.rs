@@ -1,24 +1,26 @@
-//! Pure. Variable-length integers: seven bits a byte, the lowest first; signed ones zigzag (Kafka's `ByteUtils.java`).
+//! Pure. Variable-length integers: seven bits per byte, least significant first, with zigzag encoding for signed values
+//! (Kafka's `ByteUtils.java`).
 //!
-//! A reader takes at most five bytes for 32 bits and ten for 64, and refuses bits past the width.
+//! Decoding reads at most five bytes for a 32-bit value and ten for a 64-bit value, and rejects values that overflow
+//! the type.
 
 use bytes::BufMut;
 
-/// Takes an unsigned 32-bit number off the front of `bytes`; nothing if they end too early or hold more than 32 bits.
+/// Reads an unsigned varint and advances `bytes`. Returns `None` if it is truncated or exceeds 32 bits.
 #[inline]
 pub fn take_unsigned(bytes: &mut &[u8]) -> Option<u32> {
     let value = take(bytes, 5)?;
     u32::try_from(value).ok()
 }
 
-/// Takes a signed 32-bit number off the front of `bytes`; nothing if they end too early or hold more than 32 bits.
+/// Reads a zigzag varint and advances `bytes`. Returns `None` if it is truncated or exceeds 32 bits.
 #[inline]
 pub fn take_i32(bytes: &mut &[u8]) -> Option<i32> {
     let zigzag = take_unsigned(bytes)?;
     Some((zigzag >> 1) as i32 ^ -((zigzag & 1) as i32))
 }
 
-/// Takes a signed 64-bit number off the front of `bytes`; nothing if they end too early or hold more than 64 bits.
+/// Reads a zigzag varlong and advances `bytes`. Returns `None` if it is truncated or exceeds 64 bits.
 #[inline]
 pub fn take_i64(bytes: &mut &[u8]) -> Option<i64> {
     let zigzag = take(bytes, 10)?;
@@ -44,17 +46,17 @@ fn take(bytes: &mut &[u8], bytes_max: usize) -> Option<u64> {
     None
 }
 
-/// Appends an unsigned 32-bit number.
+/// Appends a 32-bit value as an unsigned varint.
 pub fn put_unsigned(out: &mut impl BufMut, value: u32) {
     put(out, u64::from(value));
 }
 
-/// Appends a signed 32-bit number.
+/// Appends a 32-bit value as a zigzag varint.
 pub fn put_i32(out: &mut impl BufMut, value: i32) {
     put(out, u64::from(((value << 1) ^ (value >> 31)) as u32));
 }
 
-/// Appends a signed 64-bit number.
+/// Appends a 64-bit value as a zigzag varlong.
 pub fn put_i64(out: &mut impl BufMut, value: i64) {
     put(out, ((value << 1) ^ (value >> 63)) as u64);
 }
@@ -67,17 +69,17 @@ fn put(out: &mut impl BufMut, mut value: u64) {
     out.put_u8(value as u8);
 }
 
-/// How many bytes [`put_unsigned`] appends.
+/// Returns the number of bytes that [`put_unsigned`] appends for `value`.
 pub fn unsigned_len(value: u32) -> usize {
     (38 - value.leading_zeros().min(31)) as usize / 7
 }
 
-/// How many bytes [`put_i32`] appends.
+/// Returns the number of bytes that [`put_i32`] appends for `value`.
 pub fn i32_len(value: i32) -> usize {
     unsigned_len(((value << 1) ^ (value >> 31)) as u32)
 }
 
-/// How many bytes [`put_i64`] appends.
+/// Returns the number of bytes that [`put_i64`] appends for `value`.
 pub fn i64_len(value: i64) -> usize {
     let zigzag = ((value << 1) ^ (value >> 63)) as u64;
     (70 - zigzag.leading_zeros().min(63)) as usize / 7

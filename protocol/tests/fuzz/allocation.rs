@@ -1,4 +1,4 @@
-//! Counts what the current thread allocates.
+//! A global allocator that counts the bytes allocated by each thread.
 #![allow(unsafe_code, reason = "an allocator can be written in no other way; it only counts and passes on")]
 
 use std::alloc::{GlobalAlloc, Layout, System};
@@ -11,26 +11,26 @@ thread_local! {
 struct CountingAllocator;
 
 fn count(bytes: usize) {
-    // A thread that ends may allocate when its locals are gone; nobody measures it then.
+    // An exiting thread may allocate after its thread-locals are destroyed. Those allocations are not measured.
     let _ = ALLOCATED.try_with(|allocated| allocated.set(allocated.get().saturating_add(bytes)));
 }
 
-// SAFETY: every call is passed on to the system's allocator unchanged.
+// SAFETY: every call is delegated unchanged to the system allocator.
 unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size());
-        // SAFETY: as the caller promised.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc::alloc`.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        // SAFETY: as the caller promised.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc::dealloc`.
         unsafe { System.dealloc(pointer, layout) }
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         count(size);
-        // SAFETY: as the caller promised.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc::realloc`.
         unsafe { System.realloc(pointer, layout, size) }
     }
 }
@@ -38,7 +38,7 @@ unsafe impl GlobalAlloc for CountingAllocator {
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
 
-/// Bytes that this thread asks the allocator for while `work` is done, given back or not.
+/// Returns the total bytes that this thread allocates while `work` runs, including memory that is freed again.
 pub fn allocated_by(work: impl FnOnce()) -> usize {
     let before = ALLOCATED.with(Cell::get);
     work();

@@ -1,5 +1,5 @@
-//! Broken requests for a node that runs: some are broken in a batch, some around one, some are captured frames with a few
-//! bytes changed. Included beside `mutation.rs` and `golden/files.rs` by whoever sends them.
+//! Generates malformed requests for a running node: Produce requests with a mutated batch, mutated Produce requests,
+//! and mutated golden frames. A test that includes this file must also include `mutation.rs` and `golden/files.rs`.
 
 use super::{files, mutation::Mutator};
 use bytes::Bytes;
@@ -18,10 +18,11 @@ use protocol::{
 
 const PRODUCE_VERSION: i16 = 9;
 
-/// What could be a rightful wish for something large, or take away what others write to.
+/// APIs that are not fuzzed, because a mutated request could validly create something very large or delete data that
+/// other clients use.
 const EXCLUDED_APIS: &[protocol::api::ApiKey] = &[CREATE_TOPICS, CREATE_PARTITIONS, DELETE_TOPICS, DELETE_RECORDS];
 
-/// Broken requests without end, the same for the same seed.
+/// An endless, deterministic stream of malformed requests.
 pub struct RequestFuzzer {
     mutator: Mutator,
     captured: Vec<Bytes>,
@@ -41,7 +42,7 @@ impl RequestFuzzer {
         Self { mutator: Mutator::new(seed), captured, batch: batch(), case: 0 }
     }
 
-    /// The next one, as a frame.
+    /// Returns the next request, with its length prefix.
     pub fn next(&mut self) -> Vec<u8> {
         self.case += 1;
         let request = match self.case % 3 {
@@ -53,13 +54,13 @@ impl RequestFuzzer {
     }
 }
 
-/// A request behind its length.
+/// Prepends the length prefix to a request.
 pub fn framed(request: &[u8]) -> Vec<u8> {
     let length = i32::try_from(request.len()).expect("a small request").to_be_bytes();
     [&length[..], request].concat()
 }
 
-/// Twenty records, sound.
+/// Returns a valid batch of twenty records.
 pub fn batch() -> Vec<u8> {
     let mut builder = BatchBuilder::new(Compression::Gzip);
     for at in 0..20 {
@@ -68,7 +69,7 @@ pub fn batch() -> Vec<u8> {
     builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE).to_vec()
 }
 
-/// A Produce request for the topic `orders`, without its length.
+/// Returns a Produce request for the topic `orders`, without its length prefix.
 pub fn produce(batch: &[u8]) -> Vec<u8> {
     let data = PartitionProduceData::default().with_records(Some(Bytes::copy_from_slice(batch)));
     let topic = TopicProduceData::default().with_name(topic_name("orders")).with_partition_data(vec![data]);

@@ -1,6 +1,7 @@
-//! Broken bytes out of good ones, the same on every run.
+//! Deterministic mutation of valid input for fuzz tests.
 
-/// A small generator of its own (SplitMix64), so that cases do not change with a library's version.
+/// A seeded byte mutator. It implements SplitMix64 itself, so that test cases do not change with the version of a
+/// library.
 pub struct Mutator {
     state: u64,
 }
@@ -22,13 +23,13 @@ impl Mutator {
         (self.next() % bound.max(1) as u64) as usize
     }
 
-    /// Up to `length_max` bytes of anything.
+    /// Returns up to `length_max` random bytes.
     pub fn random_bytes(&mut self, length_max: usize) -> Vec<u8> {
         let length = self.below(length_max + 1);
         (0..length).map(|_| self.next() as u8).collect()
     }
 
-    /// `good` with one to four things broken in it.
+    /// Returns a copy of `valid` with one to four mutations.
     pub fn mutated(&mut self, valid: &[u8]) -> Vec<u8> {
         let mut bytes = valid.to_vec();
         for _ in 0..=self.below(4) {

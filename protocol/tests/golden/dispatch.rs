@@ -1,4 +1,4 @@
-//! Decodes and encodes by key, for every API in the table.
+//! Decodes and re-encodes a message of any supported API, dispatching on its API key.
 
 use bytes::{Bytes, BytesMut};
 use protocol::frame::{
@@ -9,7 +9,7 @@ use protocol::internal::{
 };
 use protocol::messages::*;
 
-/// Calls `$call::<Message>($arguments)` with the request type of a key.
+/// Calls `$call::<Message>($arguments)` with the request type of an API key.
 macro_rules! by_key {
     ($key:expr, $call:ident ( $($argument:expr),* )) => {
         match $key {
@@ -74,7 +74,7 @@ macro_rules! by_key {
     };
 }
 
-/// The request, decoded and encoded again.
+/// Decodes a request and encodes it again.
 pub fn reencode_request(head: &RequestHead) -> Result<BytesMut, FrameError> {
     by_key!(head.api_key.0, reencode_request_as(head))
 }
@@ -84,7 +84,7 @@ fn reencode_request_as<T: Request>(head: &RequestHead) -> Result<BytesMut, Frame
     encode_request(head.correlation_id, head.client_id.as_deref(), head.api_version, &request)
 }
 
-/// The response to a request of this key and version, decoded and encoded again.
+/// Decodes a response of this API key and version and encodes it again.
 pub fn reencode_response(key: i16, version: i16, frame: Bytes) -> Result<BytesMut, FrameError> {
     by_key!(key, reencode_response_as(version, frame))
 }

@@ -1,18 +1,18 @@
-//! The golden files, read from the folder beside this file.
+//! Loads the golden files from the subdirectories of `protocol/tests/golden`.
 
 use bytes::Bytes;
 use protocol::api::{API_VERSIONS, ApiKey, Plane, find};
 use std::fs;
 use std::path::Path;
 
-/// Who sent it to whom.
+/// Whether a frame is a request or a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     Request,
     Response,
 }
 
-/// One captured frame.
+/// One captured frame, with the API key, version and direction from its file name.
 #[derive(Clone, Debug)]
 pub struct GoldenFrame {
     pub path: String,
@@ -23,7 +23,7 @@ pub struct GoldenFrame {
 }
 
 impl GoldenFrame {
-    /// A listener where its API exists.
+    /// Returns a listener type that serves the frame's API.
     pub fn plane(&self) -> Plane {
         find(ApiKey(self.key)).expect("golden files are of served APIs").planes[0]
     }
@@ -33,7 +33,7 @@ impl GoldenFrame {
     }
 }
 
-/// All of them, in the order of their names.
+/// Returns all golden frames, sorted by path.
 pub fn all() -> Vec<GoldenFrame> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/tests/golden");
     let mut found = Vec::new();

@@ -1,4 +1,4 @@
-//! Pure. The APIs that administer topics and configurations.
+//! Pure. Schemas of the topic and configuration admin APIs.
 //!
 //! Source: the message definitions of Apache Kafka 4.1, `clients/src/main/resources/common/message/*.json`.
 
@@ -120,7 +120,7 @@ pub const INCREMENTAL_ALTER_CONFIGS_REQUEST: Schema = Schema {
 /// IncrementalAlterConfigsResponse, versions 0 to 1.
 pub const INCREMENTAL_ALTER_CONFIGS_RESPONSE: Schema = Schema { flexible_since: 1, fields: ALTERED_CONFIGS };
 
-/// What both ways of altering configurations answer.
+/// The response fields that AlterConfigs and IncrementalAlterConfigs share.
 const ALTERED_CONFIGS: &[Field] = &[
     int32("throttle_time_ms"),
     structs(

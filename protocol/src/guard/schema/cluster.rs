@@ -1,4 +1,4 @@
-//! Pure. The APIs by which a client learns what there is.
+//! Pure. Schemas of the metadata and version discovery APIs.
 //!
 //! Source: the message definitions of Apache Kafka 4.1, `clients/src/main/resources/common/message/*.json`.
 

@@ -1,4 +1,4 @@
-//! Pure. The APIs between brokers and controllers that are Kafka's own.
+//! Pure. Schemas of Kafka's broker-to-controller APIs.
 //!
 //! Source: the message definitions of Apache Kafka 4.1, `clients/src/main/resources/common/message/*.json`.
 

@@ -1,4 +1,5 @@
-//! Pure. The APIs of consumer groups: who coordinates, joining and leaving, committing, describing.
+//! Pure. Schemas of the consumer group APIs: coordinator discovery, membership, offset commits and group
+//! administration.
 //!
 //! Source: the message definitions of Apache Kafka 4.1, `clients/src/main/resources/common/message/*.json`.
 

@@ -1,4 +1,4 @@
-//! Pure. The calls among gregor's own nodes: see [`crate::internal`].
+//! Pure. Schemas of gregor's internal RPCs, which are defined in [`crate::internal`].
 
 use super::{FieldType, Schema, array, bytes, int8, int16, int32, int64, nested, string, structs, uuid};
 

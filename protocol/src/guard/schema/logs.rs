@@ -1,4 +1,4 @@
-//! Pure. The APIs about the logs that a broker keeps.
+//! Pure. Schemas of the APIs for record deletion, log directories and producer state.
 //!
 //! Source: the message definitions of Apache Kafka 4.1, `clients/src/main/resources/common/message/*.json`.
 

@@ -1,4 +1,4 @@
-//! Pure. The APIs that administer partitions: how many there are, who leads them, who keeps them.
+//! Pure. Schemas of the APIs for partition creation, leader election and reassignment.
 //!
 //! Source: the message definitions of Apache Kafka 4.1, `clients/src/main/resources/common/message/*.json`.
 

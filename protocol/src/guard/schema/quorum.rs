@@ -1,4 +1,4 @@
-//! Pure. The APIs that administer the cluster's nodes: its quorum, its brokers, its features.
+//! Pure. Schemas of the APIs for the controller quorum, feature levels and broker unregistration.
 //!
 //! Source: the message definitions of Apache Kafka 4.1, `clients/src/main/resources/common/message/*.json`.
 

@@ -1,4 +1,4 @@
-//! Pure. The APIs that carry records, or positions in a log.
+//! Pure. Schemas of the data path APIs: Produce, Fetch, offset lookups and InitProducerId.
 //!
 //! Source: the message definitions of Apache Kafka 4.1, `clients/src/main/resources/common/message/*.json`.
 

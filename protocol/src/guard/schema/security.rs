@@ -1,10 +1,10 @@
-//! Pure. The APIs of ACLs, client quotas and SCRAM credentials.
+//! Pure. Schemas of the APIs for ACLs, client quotas and SCRAM credentials.
 //!
 //! Source: the message definitions of Apache Kafka 4.1, `clients/src/main/resources/common/message/*.json`.
 
 use super::{Field, Schema, bool, int8, int16, int32, int64, string, structs};
 
-/// Selects ACLs, to describe or to delete them.
+/// The ACL filter fields that DescribeAcls and DeleteAcls share.
 const ACL_FILTER: &[Field] = &[
     int8("resource_type_filter"),
     string("resource_name_filter").nullable(),
@@ -104,7 +104,8 @@ pub const DESCRIBE_CLIENT_QUOTAS_REQUEST: Schema = Schema {
     ],
 };
 
-/// DescribeClientQuotasResponse, versions 0 to 1. A quota's value is a float64: eight bytes, as far as the walk goes.
+/// DescribeClientQuotasResponse, versions 0 to 1. A quota value is a float64, declared here as an int64 because the
+/// guard checks only its size.
 pub const DESCRIBE_CLIENT_QUOTAS_RESPONSE: Schema = Schema {
     flexible_since: 1,
     fields: &[

@@ -1,4 +1,4 @@
-//! Pure. The APIs of transactions.
+//! Pure. Schemas of the transaction APIs.
 //!
 //! Source: the message definitions of Apache Kafka 4.1, `clients/src/main/resources/common/message/*.json`.
 
