@@ -1,7 +1,9 @@
-//! The process's limit on file descriptors, which log files and connections share.
+//! File descriptor management under the process's open file limit (`RLIMIT_NOFILE`), which log files and connections
+//! share.
 //!
-//! Files use at most half of the limit: idle ones are closed, and reopened when they are needed. The last descriptors below the
-//! limit are a reserve. Client connections get none of it, other connections its first half, and files all of it.
+//! Files use at most half of the limit: idle files are closed and reopened on demand. The highest descriptors below the
+//! limit are reserved. Client connections may use none of the reserve, other connections its first half, and files all
+//! of it.
 
 mod cache;
 
@@ -15,9 +17,9 @@ use std::{fmt, io, os::fd::AsRawFd, sync::OnceLock, time::Duration};
 
 /// The reserve is an eighth of the limit, and at most this many descriptors.
 const RESERVED_MAX: u64 = 4_096;
-/// The pause before a system call is repeated that lacked descriptors or memory.
+/// The backoff before retrying a system call that failed for lack of descriptors or memory.
 const SHORTAGE_PAUSE: Duration = Duration::from_millis(5);
-/// A call reports a shortage each time that it has paused this often.
+/// The number of backoffs between two calls of the shortage handler.
 const SHORTAGE_REPORT_EVERY: u64 = 1_000;
 
 static SHORTAGE_HANDLER: OnceLock<fn(&io::Error)> = OnceLock::new();
@@ -25,18 +27,19 @@ static SHORTAGE_HANDLER: OnceLock<fn(&io::Error)> = OnceLock::new();
 /// Raises the soft limit to the hard limit, as the JVM does for Kafka.
 ///
 /// # Errors
-/// When the system refuses; the limit is then unchanged.
+/// Fails if `setrlimit` fails; the limit is then unchanged.
 pub fn raise_limit() -> io::Result<()> {
     let maximum = getrlimit(Resource::Nofile).maximum;
     Ok(setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?)
 }
 
-/// Sets the function that is called every five seconds while a file operation waits for descriptors or memory. The first one stays.
+/// Sets the handler that is called every five seconds while a file operation waits for descriptors or memory. Only the
+/// first call has an effect.
 pub fn set_shortage_handler(handler: fn(&io::Error)) {
     let _ = SHORTAGE_HANDLER.set(handler);
 }
 
-/// The error of a file that this process removed and then had to close, although it still had readers.
+/// The error returned to the remaining readers of a file that this process removed and then had to close.
 #[derive(Debug)]
 struct RemovedFile;
 
@@ -48,7 +51,8 @@ impl fmt::Display for RemovedFile {
 
 impl std::error::Error for RemovedFile {}
 
-/// Whether an operation failed because this process removed the file and had no descriptor to spare for it. The disk is sound.
+/// Returns whether an operation failed because this process removed the file and then closed it to free its descriptor.
+/// Such an error does not indicate a disk failure.
 pub fn is_removed_file(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|cause| cause.is::<RemovedFile>())
 }
@@ -61,24 +65,24 @@ fn reserve(limit: u64) -> u64 {
     (limit / 8).min(RESERVED_MAX)
 }
 
-/// POSIX assigns the lowest free number, so a new descriptor's number shows that all below it are in use.
+/// POSIX assigns the lowest free number, so all descriptors below a new one are in use.
 fn is_in_reserve(descriptor: &impl AsRawFd, divisor: u64) -> bool {
     let limit = limit();
     descriptor.as_raw_fd() as u64 >= limit - reserve(limit) / divisor
 }
 
-/// Whether a client connection must not have this new descriptor.
+/// Returns whether a new descriptor is in the reserve, which client connections must not use.
 pub(crate) fn is_reserved(descriptor: &impl AsRawFd) -> bool {
     is_in_reserve(descriptor, 1)
 }
 
-/// Whether no connection may have this new descriptor.
+/// Returns whether a new descriptor is in the upper half of the reserve, which only files may use.
 pub(crate) fn is_reserved_for_files(descriptor: &impl AsRawFd) -> bool {
     is_in_reserve(descriptor, 2)
 }
 
-/// Repeats an idempotent file operation while the system lacks descriptors or memory, which says nothing about the disk.
-/// Not for `fsync`: a second one would hide the pages that the first one dropped.
+/// Retries an idempotent file operation while the system is out of descriptors or memory; such errors are not disk
+/// failures. Must not be used for `fsync`: a retry could succeed although the kernel dropped the dirty pages.
 pub(crate) fn retry_while_busy<T>(mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     let mut pauses = 0u64;
     loop {
@@ -115,7 +119,7 @@ mod tests {
         const NAME: &str = "descriptors::tests::operation_is_repeated_when_the_process_or_the_system_lacks_descriptors";
         const IS_ALONE: &str = "DESCRIPTORS_TEST_IS_ALONE";
         if std::env::var_os(IS_ALONE).is_none() {
-            // These errors close idle files, those of other tests too, so this test runs in a process of its own.
+            // These errors close idle files, including those of other tests, so this test runs in a separate process.
             let mut command = std::process::Command::new(std::env::current_exe().unwrap());
             let output = command.args(["--exact", NAME]).env(IS_ALONE, "1").output().unwrap();
             let report = String::from_utf8_lossy(&output.stdout);

@@ -1,12 +1,13 @@
-//! Files and directories of one disk, real or simulated.
+//! File system access for one disk, real or simulated.
 //!
-//! What touches only the page cache (`append`, `read_at`, `truncate`, `rename`, `list`) is synchronous: a trip to a
-//! thread pool would cost more than the work. Only what waits for the device (`sync`, `sync_directory`,
-//! `write_atomically`) is async; none of it may run under a partition's lock. Reads that may miss the page cache go through
-//! [`cached_only`]. Each disk has its own threads ([`DiskWork`]), so that a slow disk does not delay another.
+//! Operations that touch only the page cache (`append`, `read_at`, `truncate`, `rename`, `list`) are synchronous,
+//! because a hand-off to a thread pool would cost more than the work. Operations that wait for the device (`sync`,
+//! `sync_directory`, `write_atomically`) are async and must not run under a partition's lock. Reads that may miss the
+//! page cache go through [`cached_only`]. Each disk has its own threads ([`DiskWork`]), so that a slow disk does not
+//! delay another.
 //!
-//! A [`Disk`] is a value that somebody is given: it belongs to one node and outlives that node's crashes. Paths are
-//! relative to its root, with `/` between names; the empty path is the root itself.
+//! A [`Disk`] is passed to the code that uses it. It belongs to one node and survives that node's crashes. Paths are
+//! relative to its root and separated by `/`; the empty path is the root.
 
 mod page_cache;
 mod real;
@@ -27,7 +28,7 @@ use std::{
 #[cfg(madsim)]
 use crate::simulation::disk as simulated;
 
-/// A directory of the machine, or a simulated disk. Cheap to clone; clones are the same disk.
+/// A directory of the host's file system, or a simulated disk. Cheap to clone; clones refer to the same disk.
 #[derive(Clone)]
 pub struct Disk(Backend);
 
@@ -38,28 +39,28 @@ enum Backend {
     Simulated(simulated::SimDisk),
 }
 
-/// How [`Disk::open`] treats a file that does not exist, or does.
+/// Whether [`Disk::open`] creates the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
-    /// The file must exist: `NotFound` otherwise.
+    /// The file must exist; otherwise the call fails with `NotFound`.
     Existing,
-    /// The file is created if need be. Its name is durable after the directory's next sync.
+    /// The file is created if it is missing. Its directory entry is durable after the directory's next sync.
     Create,
-    /// The file must not exist: `AlreadyExists` otherwise.
+    /// The file must not exist; otherwise the call fails with `AlreadyExists`.
     CreateNew,
 }
 
-/// One name in a directory.
+/// A file or subdirectory returned by [`Disk::list`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DirEntry {
-    /// The last component of its path.
+    /// The last component of the entry's path.
     pub name: String,
-    /// Whether it is a directory; everything else is a file.
+    /// Whether the entry is a directory; any other entry is treated as a file.
     pub is_directory: bool,
 }
 
-/// An open file. Cheap to clone; clones are the same file, and it stays open until the last of them is gone, also when
-/// its name was changed or removed meanwhile.
+/// An open file. Cheap to clone; clones refer to the same file, which stays open until the last clone is dropped, even
+/// after a rename or removal.
 #[derive(Clone)]
 pub struct File(Handle);
 
@@ -75,30 +76,30 @@ enum Handle {
 pub enum DiskWork {
     /// Syncs, and the creation of files that are synced next.
     Sync,
-    /// Lookups of names and of free space.
+    /// Path lookups and free space checks.
     Lookup,
     /// Reads of bounded size that a client waits for.
     Read,
-    /// Reads for replication and for coordinators, which must not queue behind consumers.
+    /// Reads for replication and coordinators, which must not queue behind consumer fetches.
     InternalRead,
-    /// Searches whose cost a client controls. They get half of the processors at most.
+    /// Searches whose cost a client controls. They use at most half of the processors.
     Scan,
-    /// Compaction, copies and removals.
+    /// Log compaction, file copies and deletions.
     Maintenance,
 }
 
-/// A range of a file, to be sent without passing through this process's memory.
+/// A byte range of a file, for zero-copy transfer to a socket.
 #[derive(Clone, Debug)]
 pub struct FileSlice {
-    /// The file.
+    /// The file that contains the range.
     pub file: File,
-    /// Where the range begins, in bytes from the file's start.
+    /// The start of the range, in bytes from the start of the file.
     pub position: u64,
-    /// How many bytes it has.
+    /// The length of the range in bytes.
     pub length: u64,
 }
 
-/// An exclusive claim on a path, held until this is dropped or its process dies.
+/// An exclusive lock on a path, released when this value is dropped or its process dies.
 #[derive(Debug)]
 pub struct DirectoryLock {
     _handle: LockHandle,
@@ -112,40 +113,41 @@ enum LockHandle {
     Simulated(simulated::SimLock),
 }
 
-/// The size of a file system.
+/// The capacity and free space of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// All of it.
+    /// The capacity in bytes.
     pub total_bytes: u64,
-    /// What this process may still use.
+    /// The free bytes available to this process.
     pub usable_bytes: u64,
 }
 
-/// The directory that holds `path`; the root holds names without a `/`.
+/// Returns the directory that contains `path`, which is the root for a path without `/`.
 fn parent(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(directory, _)| directory)
 }
 
 impl Disk {
-    /// A directory of this machine, created with its parents if need be.
+    /// Returns a disk rooted at a host directory, which is created with its parents if it is missing.
     ///
     /// # Errors
-    /// When the directory cannot be created.
+    /// Fails if the directory cannot be created.
     pub fn real(root: impl Into<PathBuf>) -> io::Result<Self> {
         let root = root.into();
         fs::create_dir_all(&root)?;
         Ok(Self::real_unchecked(root))
     }
 
-    /// A directory of this machine that is not touched yet: if it is missing or its mount is dead, its operations fail.
+    /// Returns a disk without accessing its root. If the root is missing or its mount has failed, later operations
+    /// fail.
     pub fn real_unchecked(root: impl Into<PathBuf>) -> Self {
         Self(Backend::Real(Arc::new(RealDisk::new(root.into()))))
     }
 
-    /// As [`crate::task::blocking`], on one of this disk's threads for that kind of work.
+    /// Like [`crate::task::blocking`], but runs on one of this disk's threads for that kind of work.
     ///
     /// # Errors
-    /// When the work panicked, or the runtime is shutting down.
+    /// Fails if the work panics or the runtime is shutting down.
     pub async fn blocking<T: Send + 'static>(
         &self,
         kind: DiskWork,
@@ -153,7 +155,7 @@ impl Disk {
     ) -> io::Result<T> {
         match &self.0 {
             Backend::Real(real) => real.run(kind, work).await,
-            // Operations on names take no time on a simulated disk.
+            // A simulated disk runs this work inline, without a thread pool delay.
             #[cfg(madsim)]
             Backend::Simulated(_) if matches!(kind, DiskWork::Sync | DiskWork::Lookup) => Ok(work()),
             #[cfg(madsim)]
@@ -161,13 +163,13 @@ impl Disk {
         }
     }
 
-    /// Wraps a simulated disk, which the scenario keeps a clone of to break it.
+    /// Wraps a simulated disk. The scenario keeps a clone of it to inject faults.
     #[cfg(madsim)]
     pub fn simulated(disk: simulated::SimDisk) -> Self {
         Self(Backend::Simulated(disk))
     }
 
-    /// The root's path for messages and metrics.
+    /// Returns the root path, for messages and metrics.
     pub fn root(&self) -> String {
         match &self.0 {
             Backend::Real(real) => real.root.display().to_string(),
@@ -179,7 +181,7 @@ impl Disk {
     /// Opens a file for reading and writing.
     ///
     /// # Errors
-    /// `NotFound` and `AlreadyExists` as [`Open`] says; otherwise whatever the system says.
+    /// `NotFound` or `AlreadyExists` as described by [`OpenMode`], or any other I/O error.
     pub fn open(&self, path: &str, mode: OpenMode) -> io::Result<File> {
         match &self.0 {
             Backend::Real(real) => real.open(path, mode, true).map(|file| File(Handle::Real(file))),
@@ -188,11 +190,11 @@ impl Disk {
         }
     }
 
-    /// Creates a directory, and its parents if need be; it may exist already. Each new name is durable after the sync
-    /// of the directory that holds it.
+    /// Creates a directory and any missing parents; succeeds if it already exists. Each new directory is durable after
+    /// its parent is synced.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Any I/O error.
     pub fn create_directory(&self, path: &str) -> io::Result<()> {
         match &self.0 {
             Backend::Real(real) => retry_while_busy(|| fs::create_dir_all(real.resolve(path))),
@@ -201,10 +203,10 @@ impl Disk {
         }
     }
 
-    /// What a directory holds, sorted by name.
+    /// Returns the entries of a directory, sorted by name.
     ///
     /// # Errors
-    /// `NotFound` when there is no such directory.
+    /// `NotFound` if the directory does not exist.
     pub fn list(&self, path: &str) -> io::Result<Vec<DirEntry>> {
         match &self.0 {
             Backend::Real(real) => {
@@ -222,11 +224,11 @@ impl Disk {
         }
     }
 
-    /// Gives a file or a directory another name in the same directory, replacing a file that has it. Atomic, and
+    /// Atomically renames a file or a directory within its directory, replacing any file named `to`. The rename is
     /// durable after the directory's next sync.
     ///
     /// # Errors
-    /// `NotFound` when there is no `from`.
+    /// `NotFound` if `from` does not exist.
     pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         assert_eq!(parent(from), parent(to), "a rename stays in its directory: {from:?} to {to:?}");
         match &self.0 {
@@ -236,10 +238,10 @@ impl Disk {
         }
     }
 
-    /// Removes a file's name; whoever has it open goes on reading it.
+    /// Unlinks a file. Open handles stay readable.
     ///
     /// # Errors
-    /// `NotFound` when there is no such file.
+    /// `NotFound` if the file does not exist.
     pub fn remove_file(&self, path: &str) -> io::Result<()> {
         match &self.0 {
             Backend::Real(real) => descriptors::remove(&real.resolve(path), |path| fs::remove_file(path)),
@@ -248,10 +250,10 @@ impl Disk {
         }
     }
 
-    /// Removes a directory with everything in it.
+    /// Removes a directory recursively.
     ///
     /// # Errors
-    /// `NotFound` when there is no such directory.
+    /// `NotFound` if the directory does not exist.
     pub fn remove_directory(&self, path: &str) -> io::Result<()> {
         match &self.0 {
             Backend::Real(real) => descriptors::remove(&real.resolve(path), |path| fs::remove_dir_all(path)),
@@ -260,7 +262,7 @@ impl Disk {
         }
     }
 
-    /// Whether a file or a directory has this name.
+    /// Returns whether a file or a directory exists at this path.
     pub fn exists(&self, path: &str) -> bool {
         match &self.0 {
             Backend::Real(real) => real.resolve(path).exists(),
@@ -269,10 +271,10 @@ impl Disk {
         }
     }
 
-    /// A whole file.
+    /// Reads an entire file into memory.
     ///
     /// # Errors
-    /// `NotFound` when there is no such file.
+    /// `NotFound` if the file does not exist.
     pub fn read(&self, path: &str) -> io::Result<Vec<u8>> {
         let file = self.open_to_read(path)?;
         let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
@@ -280,7 +282,7 @@ impl Disk {
         Ok(bytes)
     }
 
-    /// As `open(path, Existing)`, for files that this process may not be allowed to write.
+    /// Opens an existing file read-only, because this process may not have write permission.
     fn open_to_read(&self, path: &str) -> io::Result<File> {
         match &self.0 {
             Backend::Real(real) => real.open(path, OpenMode::Existing, false).map(|file| File(Handle::Real(file))),
@@ -289,10 +291,10 @@ impl Disk {
         }
     }
 
-    /// How large the file system is that the disk lies on, and how much of it this process may still use.
+    /// Returns the capacity and free space of the disk's file system. A simulated disk reports a fixed capacity.
     ///
     /// # Errors
-    /// Whatever the system says; `Unsupported` of a simulated disk, which has no size.
+    /// Any I/O error.
     pub fn space(&self) -> io::Result<DiskSpace> {
         match &self.0 {
             Backend::Real(real) => {
@@ -305,11 +307,10 @@ impl Disk {
         }
     }
 
-    /// Creates a file of so many bytes, for which there is space from now on, whatever else is written. Does nothing on a simulated
-    /// disk.
+    /// Creates a file and preallocates `bytes` of disk space for it. Does nothing on a simulated disk.
     ///
     /// # Errors
-    /// `Unsupported` where the file system cannot; otherwise whatever the system says. Then there is no such file.
+    /// `Unsupported` if the file system cannot preallocate, or any other I/O error. No new file is left behind.
     pub fn reserve(&self, path: &str, bytes: u64) -> io::Result<()> {
         match &self.0 {
             Backend::Real(real) => {
@@ -326,10 +327,10 @@ impl Disk {
         }
     }
 
-    /// Makes the names in a directory durable: creations, renames and removals made before this call.
+    /// Fsyncs a directory, which makes the creations, renames and removals before this call durable.
     ///
     /// # Errors
-    /// When the device failed; what was pending may then never become durable.
+    /// Fails if the device fails; the pending changes may then never become durable.
     pub fn sync_directory(&self, path: &str) -> impl Future<Output = io::Result<()>> + Send + 'static + use<> {
         let (disk, path) = (self.clone(), path.to_owned());
         async move {
@@ -341,11 +342,11 @@ impl Disk {
         }
     }
 
-    /// Replaces a small file so that a crash leaves the old contents or the new, and durably: writes `<path>.tmp`,
-    /// syncs it, renames it, syncs the directory.
+    /// Replaces a small file atomically and durably, so that a crash leaves either the old or the new contents: writes
+    /// `<path>.tmp`, syncs it, renames it and syncs the directory.
     ///
     /// # Errors
-    /// Whatever the system says; the old contents are then still there, unless the last step failed.
+    /// Any I/O error. The old contents remain, unless only the directory sync failed.
     pub fn write_atomically(
         &self,
         path: &str,
@@ -369,10 +370,10 @@ impl Disk {
         }
     }
 
-    /// Claims a path for this process: creates the file if need be and takes `flock` on it.
+    /// Takes an exclusive `flock` on a file, creating the file if it is missing.
     ///
     /// # Errors
-    /// `WouldBlock` when another process holds it.
+    /// `WouldBlock` if another process holds the lock.
     pub fn lock(&self, path: &str) -> io::Result<DirectoryLock> {
         let handle = match &self.0 {
             Backend::Real(real) => {
@@ -396,10 +397,10 @@ impl fmt::Debug for Disk {
 }
 
 impl File {
-    /// Writes at the end, and returns where the data begins.
+    /// Appends data and returns the position of its first byte.
     ///
     /// # Errors
-    /// Whatever the system says. A part of the data may then have been written past the end that [`Self::len`] tells.
+    /// Any I/O error. Part of the data may then have been written beyond the length that [`Self::len`] returns.
     pub fn append(&self, data: &[u8]) -> io::Result<u64> {
         match &self.0 {
             Handle::Real(real) => real.write(data, None),
@@ -408,27 +409,28 @@ impl File {
         }
     }
 
-    /// Reads at a position; fewer bytes than asked only at the end, none past it.
+    /// Reads at a position and returns the byte count, which is less than the buffer's size only at the end of the
+    /// file.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Any I/O error.
     pub fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         page_cache::read_at(self, buffer, position)
     }
 
-    /// Fills the buffer from a position.
+    /// Fills the buffer with the bytes at a position.
     ///
     /// # Errors
-    /// `UnexpectedEof` when the file ends before; otherwise whatever the system says.
+    /// `UnexpectedEof` if the file ends before the buffer is full, or any other I/O error.
     pub fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
         let count = self.read_at(buffer, position)?;
         if count == buffer.len() { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
     }
 
-    /// Writes at a position, over what is there; the file grows if the data reaches past its end.
+    /// Overwrites the bytes at a position, extending the file if the data reaches past its end.
     ///
     /// # Errors
-    /// Whatever the system says; a part of the data may then have been written.
+    /// Any I/O error. Part of the data may then have been written.
     pub fn write_at(&self, data: &[u8], position: u64) -> io::Result<()> {
         match &self.0 {
             Handle::Real(real) => real.write(data, Some(position)).map(drop),
@@ -437,10 +439,10 @@ impl File {
         }
     }
 
-    /// Cuts the file to `length` bytes, or extends it with zeroes.
+    /// Truncates the file to `length` bytes, or extends it with zeroes.
     ///
     /// # Errors
-    /// Whatever the system says; the length is then as before.
+    /// Any I/O error. The length is then unchanged.
     pub fn truncate(&self, length: u64) -> io::Result<()> {
         match &self.0 {
             Handle::Real(real) => real.truncate(length),
@@ -449,10 +451,10 @@ impl File {
         }
     }
 
-    /// How many bytes it has.
+    /// Returns the length in bytes.
     ///
     /// # Errors
-    /// Only when the asker's node has crashed.
+    /// Fails only if the caller's simulated node has crashed.
     pub fn len(&self) -> io::Result<u64> {
         match &self.0 {
             Handle::Real(real) => Ok(real.len()),
@@ -461,10 +463,10 @@ impl File {
         }
     }
 
-    /// When it was last written to, in milliseconds since 1970 by this node's wall clock at that time.
+    /// Returns the last-modified time, in milliseconds since the Unix epoch on the node's wall clock.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Any I/O error.
     pub fn modified(&self) -> io::Result<i64> {
         match &self.0 {
             Handle::Real(real) => {
@@ -477,10 +479,10 @@ impl File {
         }
     }
 
-    /// Gives it another time of its last write: that of what was copied into it.
+    /// Sets the last-modified time, so that a copy can keep the time of its source.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Any I/O error.
     pub fn set_modified(&self, millis: i64) -> io::Result<()> {
         match &self.0 {
             Handle::Real(real) => {
@@ -492,20 +494,20 @@ impl File {
         }
     }
 
-    /// Whether it has no bytes.
+    /// Returns whether the length is zero.
     ///
     /// # Errors
-    /// As [`Self::len`].
+    /// See [`Self::len`].
     pub fn is_empty(&self) -> io::Result<bool> {
         self.len().map(|length| length == 0)
     }
 
-    /// Waits until what was written before this call is on the device. The future owns what it needs: it is made under
-    /// a lock and awaited outside it.
+    /// Fsyncs all data written before this call. The future borrows nothing, so it can be created under a lock and
+    /// awaited after the lock is released.
     ///
     /// # Errors
-    /// When the device failed. What was not synced before may be lost, also if a later sync succeeds: the file must not
-    /// be trusted any more.
+    /// Fails if the device fails. Unsynced data may then be lost even if a later sync succeeds, so the file must no
+    /// longer be trusted.
     pub fn sync(&self) -> impl Future<Output = io::Result<()>> + Send + 'static + use<> {
         #[cfg(madsim)]
         let token = match &self.0 {
@@ -522,7 +524,7 @@ impl File {
         }
     }
 
-    /// The machine's own file, for one call of `sendfile`; none when simulated.
+    /// Returns the OS file for one `sendfile` call, or `None` for a simulated file.
     pub(crate) fn real(&self) -> Option<io::Result<Arc<fs::File>>> {
         match &self.0 {
             Handle::Real(real) => Some(real.descriptor.get()),
@@ -539,20 +541,20 @@ impl fmt::Debug for File {
 }
 
 impl FileSlice {
-    /// How many bytes it has.
+    /// Returns the length in bytes.
     pub fn len(&self) -> u64 {
         self.length
     }
 
-    /// Whether it has none.
+    /// Returns whether the length is zero.
     pub fn is_empty(&self) -> bool {
         self.length == 0
     }
 
-    /// Its bytes, copied.
+    /// Copies the range into memory.
     ///
     /// # Errors
-    /// `UnexpectedEof` when the file was truncated meanwhile; otherwise whatever the system says.
+    /// `UnexpectedEof` if the file has since been truncated, or any other I/O error.
     pub fn read(&self) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; usize::try_from(self.length).map_err(io::Error::other)?];
         self.file.read_exact_at(&mut bytes, self.position)?;
@@ -565,7 +567,7 @@ mod tests {
     use super::*;
     use crate::task::block_on_real;
 
-    /// A directory of the machine that goes when this does.
+    /// A temporary directory that is removed on drop.
     struct TempDir(PathBuf);
 
     impl TempDir {

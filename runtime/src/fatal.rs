@@ -1,18 +1,19 @@
-//! Panics that a process must not survive: under a [`crate::sync::Lock`], whose state may be inconsistent afterwards, and in a
-//! task of [`crate::task::spawn_critical`]. In a simulated world every panic fails the run.
+//! Fatal panics, which must terminate the process: a panic under a [`crate::sync::Lock`], whose state may be left
+//! inconsistent, and a panic in a task started by [`crate::task::spawn_critical`]. In a simulation, every panic fails
+//! the run.
 
 use std::{sync::OnceLock, thread};
 
 static HANDLER: OnceLock<fn()> = OnceLock::new();
 
-/// Sets what ends the process after such a panic. Only the first call has an effect.
+/// Sets the handler that terminates the process after a fatal panic. Only the first call has an effect.
 pub fn set_handler(handler: fn()) {
     let _ = HANDLER.set(handler);
 }
 
-/// Calls the handler if a panic starts while it lives.
+/// Calls the fatal panic handler if a panic starts while this guard is in scope.
 pub(crate) struct PanicGuard {
-    /// A destructor can take a lock during the unwinding of a harmless panic.
+    /// Whether the thread was already unwinding: a destructor can take a lock during a non-fatal panic.
     was_panicking: bool,
 }
 

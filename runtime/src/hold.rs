@@ -1,19 +1,20 @@
-//! Messages of one kind that are held back where they leave or arrive: a fault that only the simulated world knows.
+//! Fault injection that delays outbound or inbound messages of one kind. It has an effect only in a simulation.
 //!
-//! Whoever speaks a protocol says what kind a message is, as a number of its own, and asks here how long it is to wait.
+//! Protocol code identifies the kind of a message by a number, such as its API key, and looks up the delay here.
 
 use std::time::Duration;
 
-/// Where a message is held back.
+/// The point at which a message is delayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum HoldPoint {
-    /// Where it leaves.
+    /// Before the node sends the message.
     Outbound,
-    /// Where it arrives.
+    /// After the node receives the message.
     Inbound,
 }
 
-/// How long a message waits on this node before it goes on; never in the real world, where nobody is asked for its kind.
+/// Returns the injected delay for a message on the current node. Outside a simulation, returns `None` without calling
+/// `kind`.
 pub fn injected_delay(at: HoldPoint, kind: impl FnOnce() -> Option<i16>) -> Option<Duration> {
     #[cfg(madsim)]
     if let Some(process) = crate::simulation::current_process() {

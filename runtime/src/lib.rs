@@ -1,16 +1,17 @@
-//! One door to the world: time, tasks, network, disk, randomness, and what the program says about itself.
+//! The runtime abstraction: time, tasks, network, disk, randomness and events, either real or simulated.
 //!
-//! Every function decides when it is called whether its caller is a task of a simulated node (a thread-local says so):
-//! then it acts on the simulated world, otherwise on the real one through tokio. The types are small enums with a real
-//! and a simulated form, so no type parameter spreads through callers, and the same source is the server that users
-//! deploy and the cluster that one seed runs. In a build without `--cfg madsim` the simulated forms do not exist.
+//! Each function checks a thread-local to find out whether its caller is a task of a simulated node. If so, it acts on
+//! the simulation; otherwise it uses tokio and the operating system. The types are small enums with a real and a
+//! simulated variant, so callers need no type parameter, and the production server and the simulated cluster run the
+//! same source. A build without `--cfg madsim` omits the simulated variants.
 //!
-//! It knows nothing of Kafka, and imports nothing of ours. Everybody else reaches the world only through it.
+//! This crate contains nothing specific to Kafka and depends on no other gregor crate. The other crates do their I/O
+//! through it.
 
-// This crate is the door: what the others may not name is what it is made of.
+// This crate wraps the APIs that clippy.toml forbids in the other crates.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::disallowed_macros)]
 
-/// `match` on a two-world enum; the second arm is there only in builds that hold the simulator.
+/// Matches on an enum with `Real` and `Simulated` variants. The second arm is compiled only with the simulator.
 macro_rules! either {
     ($value:expr, $kind:ident, $real:pat => $on_real:expr, $simulated:pat => $on_simulated:expr $(,)?) => {
         match $value {
@@ -40,7 +41,7 @@ pub mod time;
 #[cfg(madsim)]
 pub mod simulation;
 
-/// What the macros of this crate expand to; not for use by name.
+/// Items used by the expansions of this crate's macros; not public API.
 #[doc(hidden)]
 pub mod __private {
     pub use crate::select::{Branch, BranchPoll, Branches, Either, End, Select, branch, first_of};

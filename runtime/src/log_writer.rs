@@ -1,6 +1,8 @@
-//! Writes a server's log on a thread of its own, so that a closed or full pipe, or a full disk, costs log lines and nothing else.
+//! Asynchronous application logging. A dedicated thread writes the lines, so a closed or full pipe, or a full disk,
+//! drops lines and does not block the server.
 //!
-//! `tracing-appender` bounds its queue in lines rather than bytes, and does not count failed writes.
+//! `tracing-appender` is not used because it bounds its queue in lines rather than bytes, and does not count failed
+//! writes.
 
 use std::{
     io::{self, Write},
@@ -8,10 +10,10 @@ use std::{
     time::Duration,
 };
 
-/// How many bytes may wait for the thread.
+/// The capacity of the queue in bytes.
 const QUEUED_BYTES_MAX: usize = 1 << 20;
 
-/// A queue of log lines. Its thread lives as long as the process.
+/// A bounded queue of log lines. Its writer thread runs until the process exits.
 #[derive(Default)]
 pub struct LogWriter {
     queue: Mutex<Queue>,
@@ -30,7 +32,7 @@ impl LogWriter {
     /// Starts the thread that writes to `output`.
     ///
     /// # Errors
-    /// When the system refuses a thread.
+    /// Fails if the thread cannot be created.
     pub fn start(output: impl Write + Send + 'static) -> io::Result<Arc<Self>> {
         let writer = Arc::new(Self::default());
         let shared = writer.clone();
@@ -38,7 +40,7 @@ impl LogWriter {
         Ok(writer)
     }
 
-    /// Queues a line, newline included, or drops it if the queue is full. Never waits for the output.
+    /// Queues a line, which includes its newline, or drops it if the queue is full. Never waits for the output.
     pub fn push(&self, line: &[u8]) {
         let mut queue = self.lock();
         if queue.bytes.len() + line.len() > QUEUED_BYTES_MAX {
@@ -50,12 +52,12 @@ impl LogWriter {
         self.changed.notify_all();
     }
 
-    /// How many lines did not fit the queue or were part of a failed write.
+    /// Returns the number of lines lost to a full queue or a failed write.
     pub fn dropped(&self) -> u64 {
         self.lock().dropped
     }
 
-    /// Blocks until the queue is written, for `timeout` at most.
+    /// Blocks until all queued lines are written or `timeout` elapses.
     pub fn flush(&self, timeout: Duration) {
         drop(self.changed.wait_timeout_while(self.lock(), timeout, |queue| queue.is_writing || queue.lines > 0));
     }

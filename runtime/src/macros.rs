@@ -1,9 +1,9 @@
-//! The marks of a searched program.
+//! Instrumentation macros for simulation testing: coverage points, rare behavior injection and mutants.
 //!
-//! Each mark (`sometimes!`, `reachable!`, `buggify!`, `mutant!`) has two definitions: one for builds that hold the
-//! simulator, which registers its name at link time, and one that leaves nothing behind.
+//! Each macro (`sometimes!`, `reachable!`, `buggify!`, `mutant!`) has two definitions. With the simulator, it registers
+//! its name at link time; without the simulator, it compiles to nothing.
 
-/// Registers a mark of this program at link time, so that a sweep can tell which were never reached.
+/// Registers a macro call site at link time, so that a sweep can report the sites that it never reached.
 #[cfg(madsim)]
 #[doc(hidden)]
 #[macro_export]
@@ -17,7 +17,8 @@ macro_rules! __site {
     }};
 }
 
-/// Says that a condition must be true at least once over a sweep: what the search has to reach. Counts only.
+/// Declares a coverage point: the condition must be true at least once in a sweep. Only counts hits, and never fails a
+/// run.
 #[cfg(madsim)]
 #[macro_export]
 macro_rules! sometimes {
@@ -29,7 +30,7 @@ macro_rules! sometimes {
     }};
 }
 
-/// Says that a condition must be true at least once over a sweep; nothing in a build without the simulator.
+/// Declares a conditional coverage point; a no-op in a build without the simulator.
 #[cfg(not(madsim))]
 #[macro_export]
 macro_rules! sometimes {
@@ -40,7 +41,7 @@ macro_rules! sometimes {
     }};
 }
 
-/// Says that this line must be reached at least once over a sweep.
+/// Declares a coverage point: this line must be reached at least once in a sweep.
 #[cfg(madsim)]
 #[macro_export]
 macro_rules! reachable {
@@ -49,15 +50,15 @@ macro_rules! reachable {
     }};
 }
 
-/// Says that this line must be reached at least once over a sweep; nothing in a build without the simulator.
+/// Declares a coverage point; a no-op in a build without the simulator.
 #[cfg(not(madsim))]
 #[macro_export]
 macro_rules! reachable {
     ($name:literal) => {{}};
 }
 
-/// A rare but legal choice, as a `bool`: each named site is active in a quarter of the runs and then true a quarter of
-/// the time, and only in a run that enables it. Always `false` in the real world.
+/// Returns whether to take a rare but legal code path. If the run enables buggify, each named site is active in a
+/// quarter of the runs, and an active site returns `true` a quarter of the time. Always `false` outside a simulation.
 #[cfg(madsim)]
 #[macro_export]
 macro_rules! buggify {
@@ -66,7 +67,7 @@ macro_rules! buggify {
     };
 }
 
-/// A rare but legal choice; always `false` in a build without the simulator.
+/// Returns whether to take a rare but legal code path; always `false` in a build without the simulator.
 #[cfg(not(madsim))]
 #[macro_export]
 macro_rules! buggify {
@@ -75,7 +76,7 @@ macro_rules! buggify {
     };
 }
 
-/// Whether the mutant of the bug zoo with this id is switched on in this run. Always `false` in the real world.
+/// Returns whether the mutant (injected bug) with this id is enabled in this run. Always `false` in a real server.
 #[cfg(madsim)]
 #[macro_export]
 macro_rules! mutant {
@@ -85,7 +86,7 @@ macro_rules! mutant {
     }};
 }
 
-/// Whether a mutant is switched on; always `false` in a build without the simulator.
+/// Returns whether a mutant is enabled; always `false` in a build without the simulator.
 #[cfg(not(madsim))]
 #[macro_export]
 macro_rules! mutant {
@@ -94,7 +95,7 @@ macro_rules! mutant {
     };
 }
 
-/// Counts that the mutant with this id, being switched on, took another branch than the right one.
+/// Records that the enabled mutant with this id took a different branch than the correct code would.
 #[cfg(madsim)]
 #[macro_export]
 macro_rules! mutant_diverged {
@@ -103,7 +104,7 @@ macro_rules! mutant_diverged {
     };
 }
 
-/// Counts that a mutant took another branch; nothing in a build without the simulator.
+/// Records that a mutant took a different branch; a no-op in a build without the simulator.
 #[cfg(not(madsim))]
 #[macro_export]
 macro_rules! mutant_diverged {

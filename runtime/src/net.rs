@@ -1,8 +1,8 @@
-//! TCP streams: real sockets, or the simulated network.
+//! TCP streams over real sockets or the simulated network.
 //!
-//! Reading appends to a buffer what has arrived; there is one way to write, [`WriteHalf::send`], which takes a whole
-//! frame as pieces and never copies the bytes of a file through this process where the system can avoid it. An
-//! enumeration of streams leaves a place for TLS beside the real one.
+//! A read appends the received bytes to a buffer. The only write operation is [`WriteHalf::send`], which takes a whole
+//! frame as a list of slices and sends file ranges with zero-copy where the platform supports it. Streams are enums, so
+//! that a TLS variant can be added.
 
 mod real;
 
@@ -12,17 +12,17 @@ use crate::simulation::net as simulated;
 use bytes::{Bytes, BytesMut};
 use std::{fmt, io, net::SocketAddr};
 
-/// A piece of what is sent.
+/// A part of the body of an outgoing frame.
 #[derive(Clone, Debug)]
 pub enum BodySlice {
     /// Bytes in memory.
     Bytes(Bytes),
-    /// A range of a file.
+    /// A range of a file, sent with `sendfile` where possible.
     File(FileSlice),
 }
 
 impl BodySlice {
-    /// How many bytes it has.
+    /// Returns the length in bytes.
     pub fn len(&self) -> u64 {
         match self {
             Self::Bytes(bytes) => bytes.len() as u64,
@@ -30,7 +30,7 @@ impl BodySlice {
         }
     }
 
-    /// Whether it has none.
+    /// Returns whether the length is zero.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -48,7 +48,7 @@ impl From<FileSlice> for BodySlice {
     }
 }
 
-/// A socket that accepts connections. Dropping it refuses those that come later, and resets those not yet accepted.
+/// A listening socket. Dropping it resets the connections in the backlog, and later connection attempts are refused.
 #[derive(Debug)]
 pub struct Listener(Listening);
 
@@ -59,14 +59,14 @@ enum Listening {
     Simulated(simulated::SimListener),
 }
 
-/// One connection. Dropping it closes both directions; unread bytes make that a reset.
+/// A TCP connection. Dropping it closes both directions, with a reset if there are unread bytes.
 #[derive(Debug)]
 pub struct Stream {
     read: ReadHalf,
     write: WriteHalf,
 }
 
-/// The receiving direction of a connection. The connection is closed when both halves are dropped.
+/// The read half of a connection. The connection is closed when both halves are dropped.
 pub struct ReadHalf(Reading);
 
 enum Reading {
@@ -75,7 +75,7 @@ enum Reading {
     Simulated(simulated::SimReadHalf),
 }
 
-/// The sending direction of a connection. Dropping it ends that direction (FIN): the peer reads to the end.
+/// The write half of a connection. Dropping it sends a FIN, so the peer reads end of stream.
 pub struct WriteHalf(Writing);
 
 enum Writing {
@@ -85,10 +85,10 @@ enum Writing {
 }
 
 impl Listener {
-    /// Listens at `host:port`; port 0 lets the system choose.
+    /// Listens on `host:port`; port 0 selects an ephemeral port.
     ///
     /// # Errors
-    /// `AddrInUse` when somebody listens there, `AddrNotAvailable` when this node has no such address.
+    /// `AddrInUse` if the address is already bound, `AddrNotAvailable` if it is not an address of this node.
     pub async fn bind(address: &str) -> io::Result<Self> {
         #[cfg(madsim)]
         if let Some(process) = crate::simulation::current_process() {
@@ -97,15 +97,15 @@ impl Listener {
         real::RealListener::bind(address).await.map(|listener| Self(Listening::Real(listener)))
     }
 
-    /// Where it listens, with the port that the system chose.
+    /// Returns the bound address, with the actual port if port 0 was requested.
     pub fn local_address(&self) -> SocketAddr {
         either!(&self.0, Listening, listener => listener.local_address(), listener => listener.local_address())
     }
 
-    /// Waits for a connection, and says from where it comes. A cancelled call loses none.
+    /// Accepts a connection and returns it with the peer's address. Cancel safe.
     ///
     /// # Errors
-    /// When this process cannot take one more (too many open files): a caller waits a little and tries again.
+    /// Fails if the process cannot accept more connections (too many open files); the caller should back off and retry.
     pub async fn accept(&self) -> io::Result<(Stream, SocketAddr)> {
         either!(&self.0, Listening,
         listener => {
@@ -120,11 +120,11 @@ impl Listener {
 }
 
 impl Stream {
-    /// Connects to `host:port`. Has no deadline of its own but the system's (minutes): bound it with
+    /// Connects to `host:port`. Only the operating system's timeout applies, which is minutes, so wrap the call in
     /// [`crate::time::timeout`].
     ///
     /// # Errors
-    /// `ConnectionRefused`, `TimedOut`, and what name resolution says.
+    /// `ConnectionRefused`, `TimedOut`, or a name resolution error.
     pub async fn connect(address: &str) -> io::Result<Self> {
         #[cfg(madsim)]
         if let Some(process) = crate::simulation::current_process() {
@@ -140,73 +140,74 @@ impl Stream {
         Self { read: ReadHalf(Reading::Simulated(read)), write: WriteHalf(Writing::Simulated(write)) }
     }
 
-    /// The two directions, for two tasks.
+    /// Splits the stream into halves that separate tasks can own.
     pub fn into_split(self) -> (ReadHalf, WriteHalf) {
         (self.read, self.write)
     }
 
-    /// Whether the process was close to its limit of open files when this connection was made. Never in a simulated world.
+    /// Returns whether the process was close to its open file limit when this connection was established. Always
+    /// `false` in a simulation.
     pub fn uses_reserved_descriptor(&self) -> bool {
         either!(&self.read.0, Reading, half => half.uses_reserved_descriptor(), _ => false)
     }
 
-    /// As [`ReadHalf::read`].
+    /// Appends received bytes to the buffer and returns their count; 0 means end of stream.
     ///
     /// # Errors
-    /// As there.
+    /// See [`ReadHalf::read`].
     pub async fn read(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         self.read.read(buffer).await
     }
 
-    /// As [`WriteHalf::send`].
+    /// Sends a frame: the header, then the slices of the body.
     ///
     /// # Errors
-    /// As there.
+    /// See [`WriteHalf::send`].
     pub async fn send(&mut self, header: &[u8], body: &[BodySlice]) -> io::Result<()> {
         self.write.send(header, body).await
     }
 
-    /// As [`WriteHalf::shutdown`].
+    /// Shuts down the write direction.
     ///
     /// # Errors
-    /// As there.
+    /// See [`WriteHalf::shutdown`].
     pub async fn shutdown(&mut self) -> io::Result<()> {
         self.write.shutdown().await
     }
 
-    /// The other end's address.
+    /// Returns the remote address.
     ///
     /// # Errors
-    /// When the connection is gone already.
+    /// Fails if the connection is already closed.
     pub fn peer_address(&self) -> io::Result<SocketAddr> {
         self.read.peer_address()
     }
 
-    /// This end's address.
+    /// Returns the local address.
     ///
     /// # Errors
-    /// When the connection is gone already.
+    /// Fails if the connection is already closed.
     pub fn local_address(&self) -> io::Result<SocketAddr> {
         self.read.local_address()
     }
 }
 
 impl ReadHalf {
-    /// Waits until something has arrived, appends some of it to the buffer, and returns how many bytes; 0 is the end.
-    /// The buffer grows only by what arrived. A cancelled call loses nothing.
+    /// Waits for data, appends some of it to the buffer and returns the byte count; 0 means end of stream. The buffer
+    /// grows only by the bytes received. Cancel safe.
     ///
     /// # Errors
-    /// `ConnectionReset` when the peer or its machine broke off; bytes that arrived before are then lost.
+    /// `ConnectionReset` if the peer or its host aborted the connection; unread bytes are then lost.
     pub async fn read(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         self.read_wanted(buffer, None, || false).await
     }
 
-    /// As [`Self::read`]. A real socket makes room for `wanted` bytes, within a bound, and reads no more, so that a message
-    /// need not be copied out of a buffer that it shares. It calls `is_low_priority` when bytes have arrived, and on `true` lets
-    /// cheap work run before it copies them. Both are only hints: a simulated socket ignores them.
+    /// Like [`Self::read`], with two hints that a simulated socket ignores. A real socket reserves space for `wanted`
+    /// bytes, up to a bound, and reads no more than that, so that a message need not be copied out of a shared buffer.
+    /// It calls `is_low_priority` when data is available, and on `true` yields to cheap work before reading.
     ///
     /// # Errors
-    /// As there.
+    /// See [`Self::read`].
     pub async fn read_wanted(
         &mut self,
         buffer: &mut BytesMut,
@@ -216,38 +217,39 @@ impl ReadHalf {
         either!(&mut self.0, Reading, half => half.read(buffer, wanted, is_low_priority).await, half => half.read(buffer).await)
     }
 
-    /// The other end's address.
+    /// Returns the remote address.
     ///
     /// # Errors
-    /// When the connection is gone already.
+    /// Fails if the connection is already closed.
     pub fn peer_address(&self) -> io::Result<SocketAddr> {
         either!(&self.0, Reading, half => half.peer_address(), half => half.peer_address())
     }
 
-    /// This end's address.
+    /// Returns the local address.
     ///
     /// # Errors
-    /// When the connection is gone already.
+    /// Fails if the connection is already closed.
     pub fn local_address(&self) -> io::Result<SocketAddr> {
         either!(&self.0, Reading, half => half.local_address(), half => half.local_address())
     }
 }
 
 impl WriteHalf {
-    /// Sends the header and then the body's pieces, and waits until the system has taken all of it: a peer that does
-    /// not read makes this wait. Not safe to cancel: a part may have been sent.
+    /// Sends the header and then the slices of the body, and waits until the kernel has accepted all bytes, so a peer
+    /// that does not read applies backpressure. Not cancel safe.
     ///
     /// # Errors
-    /// `BrokenPipe` or `ConnectionReset` when the connection is gone, `UnexpectedEof` when a file is shorter than its
-    /// slice. After an error, and after a cancelled call, the connection must be dropped: a part may have been sent.
+    /// `BrokenPipe` or `ConnectionReset` if the connection is closed, `UnexpectedEof` if a file is shorter than its
+    /// slice. After an error or a cancellation the connection must be dropped, because a partial frame may have been
+    /// sent.
     pub async fn send(&mut self, header: &[u8], body: &[BodySlice]) -> io::Result<()> {
         either!(&mut self.0, Writing, half => half.send(header, body).await, half => half.send(header, body).await)
     }
 
-    /// Ends this direction (FIN) once everything sent has left; the other one stays open.
+    /// Sends a FIN after all pending data. The read direction stays open.
     ///
     /// # Errors
-    /// When the connection is gone already.
+    /// Fails if the connection is already closed.
     pub async fn shutdown(&mut self) -> io::Result<()> {
         either!(&mut self.0, Writing, half => half.shutdown(), half => half.shutdown())
     }

@@ -1,8 +1,9 @@
-//! What the program says about itself: typed events for the trace, invariants, timelines and metrics.
+//! Typed events for the simulation trace, the invariant checkers and the timelines.
 //!
-//! A crate emits its own [`Event`] types and knows no listener. In a simulation every event enters the trace hash and
-//! then goes to the world's subscribers; in a deploy build it goes to the process's subscribers, and when there are none
-//! [`emit`] costs one relaxed load. The marks of the search (`sometimes!` and its kin) are counted here too.
+//! Each crate emits its own [`Event`] types and does not depend on any subscriber. In a simulation, every event is
+//! added to the trace hash and then passed to the run's subscribers. Otherwise it is passed to the process's
+//! subscribers; if there are none, [`emit`] costs one relaxed load. This module also registers and counts coverage
+//! points (`sometimes!` and the related macros).
 
 use std::{
     any::Any,
@@ -13,7 +14,7 @@ use std::{
     },
 };
 
-/// One machine of a simulated world; 0 is the harness (and, in the real world, this process).
+/// The id of a simulated node. Node 0 is the harness or, outside a simulation, this process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u32);
 
@@ -23,32 +24,32 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// Something that happened, in the words of the crate that emits it. A listener finds the type again by
-/// `(event as &dyn Any).downcast_ref()`.
+/// An event defined by the crate that emits it. A subscriber recovers the concrete type with `(event as &dyn
+/// Any).downcast_ref()`.
 pub trait Event: Any + Debug + Send {
-    /// What happened, in one hyphenated word: for traces, counters and filters.
+    /// Returns the hyphenated name of the event type, for traces, counters and filters.
     fn kind(&self) -> &'static str;
 
-    /// Feeds what identifies the event into the trace hash: ids and numbers, and never what could differ between two
-    /// runs of one seed (an address, an order of hashing).
+    /// Adds the event's identifying ids and numbers to the trace hash. Must not add a value that can differ between two
+    /// runs of one seed, such as a memory address or a hash iteration order.
     fn digest(&self, into: &mut Digest);
 }
 
-/// When and where an event happened.
+/// The time and origin of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EventEnvelope {
-    /// Virtual nanoseconds since the run began, on the one clock under all the nodes' own; in the real world,
-    /// nanoseconds since the process began.
+    /// The global virtual time in nanoseconds since the start of the run, unaffected by clock skew. Outside a
+    /// simulation, nanoseconds since the start of the process.
     pub at: u64,
-    /// Who emitted it.
+    /// The node that emitted the event.
     pub node: NodeId,
-    /// In which of its lives, counted from one; the harness lives in life zero.
+    /// The node's incarnation, counted from one; the harness has incarnation zero.
     pub incarnation: u32,
-    /// The event's number in this run, from zero; network events are counted too.
+    /// The event's zero-based index in the run, network events included.
     pub ordinal: u64,
 }
 
-/// A rolling 128-bit hash, fed with integers and bytes. Not cryptographic: it tells runs apart, not enemies.
+/// A rolling 128-bit hash of integers and bytes. It distinguishes runs, but is not cryptographic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Digest {
     low: u64,
@@ -69,27 +70,27 @@ impl Default for Digest {
 }
 
 impl Digest {
-    /// A hash that was fed nothing.
+    /// Returns the hash of the empty input.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Feeds a number.
+    /// Adds an unsigned integer to the hash.
     #[inline]
     pub fn u64(&mut self, word: u64) {
-        // The lanes are multiplied by different odd constants, and cannot collapse to zero: each keeps a rotated part
-        // of its former state.
+        // The lanes use different odd multipliers and cannot collapse to zero, because each mixes in its rotated
+        // previous state.
         self.low = fold(self.low ^ word, 0x8ebc_6af0_9c88_c6e3) ^ self.low.rotate_left(23);
         self.high = fold(self.high ^ word, 0x5899_65cc_7537_4cc3) ^ self.high.rotate_left(41);
     }
 
-    /// Feeds a signed number.
+    /// Adds a signed integer to the hash.
     #[inline]
     pub fn i64(&mut self, number: i64) {
         self.u64(number as u64);
     }
 
-    /// Feeds bytes, and how many they are.
+    /// Adds a byte string to the hash, prefixed by its length.
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.u64(bytes.len() as u64);
         let (words, rest) = bytes.as_chunks::<8>();
@@ -101,32 +102,32 @@ impl Digest {
         }
     }
 
-    /// Feeds text.
+    /// Adds a string to the hash, prefixed by its length.
     pub fn str(&mut self, text: &str) {
         self.bytes(text.as_bytes());
     }
 
-    /// The hash of everything fed until now.
+    /// Returns the hash of the input so far.
     pub fn value(&self) -> u128 {
         u128::from(self.high) << 64 | u128::from(self.low)
     }
 }
 
-/// A listener of the whole process: the real world's.
+/// A process-wide subscriber to events emitted outside a simulation.
 pub type ProcessSubscriber = Box<dyn Fn(&EventEnvelope, &dyn Event) + Send + Sync>;
 
 static HAS_SUBSCRIBERS: AtomicBool = AtomicBool::new(false);
 static SUBSCRIBERS: RwLock<Vec<ProcessSubscriber>> = RwLock::new(Vec::new());
 static ORDINAL: AtomicU64 = AtomicU64::new(0);
 
-/// Adds a listener to this process's real world, for the rest of its time. It is called on the emitting task's thread,
-/// must not block, and must not subscribe. Simulated worlds do not reach it.
+/// Adds a subscriber for the lifetime of the process. It runs on the emitting task's thread, and must neither block nor
+/// subscribe. It receives no events from simulations.
 pub fn subscribe_process(subscriber: ProcessSubscriber) {
     SUBSCRIBERS.write().unwrap_or_else(PoisonError::into_inner).push(subscriber);
     HAS_SUBSCRIBERS.store(true, Ordering::Release);
 }
 
-/// Says that something happened. The closure runs only if somebody listens: in a simulation always.
+/// Emits an event. The closure runs only in a simulation or if the process has a subscriber.
 #[inline]
 pub fn emit<E: Event>(event: impl FnOnce() -> E) {
     #[cfg(madsim)]
@@ -138,7 +139,7 @@ pub fn emit<E: Event>(event: impl FnOnce() -> E) {
     }
 }
 
-/// Whether [`emit`] would run its closure: for what must be gathered before it can be said.
+/// Returns whether [`emit`] would run its closure. Callers use it to skip collecting data that only an event needs.
 pub fn is_observed() -> bool {
     #[cfg(madsim)]
     if crate::simulation::current_process().is_some() {
@@ -156,29 +157,29 @@ fn notify_subscribers(event: &dyn Event) {
     subscribers.iter().for_each(|subscriber| subscriber(&envelope, event));
 }
 
-/// What a mark in the program is for.
+/// The macro that declared an instrumentation site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SiteKind {
-    /// `sometimes!`: a condition that the search must see true.
+    /// `sometimes!`: a condition that must be true in some run of a sweep.
     Sometimes,
-    /// `reachable!`: a line that the search must reach.
+    /// `reachable!`: a line that some run of a sweep must reach.
     Reachable,
-    /// `buggify!`: a rare but legal choice.
+    /// `buggify!`: a rare but legal code path.
     Buggify,
-    /// `mutant!`: a bug of the zoo that can be switched on.
+    /// `mutant!`: an injected bug that a run can enable.
     Mutant,
 }
 
-/// One mark in the program.
+/// An instrumentation site: one call of `sometimes!`, `reachable!`, `buggify!` or `mutant!`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Site {
-    /// What it is for.
+    /// The macro that declared the site.
     pub kind: SiteKind,
-    /// Its name; several sites may share one.
+    /// The site's name; several sites may share one.
     pub name: &'static str,
-    /// Where it stands, as the compiler names the file.
+    /// The source file, as returned by `file!()`.
     pub file: &'static str,
-    /// On which line.
+    /// The line in the source file.
     pub line: u32,
 }
 
@@ -190,18 +191,18 @@ mod sites {
     use super::{Site, SiteKind};
     use crate::simulation;
 
-    /// Every mark linked into this program, in the linker's order; [`sites`] sorts them.
+    /// All sites linked into this program, in link order; [`sites`] sorts them.
     #[linkme::distributed_slice]
     pub static SITES: [Site];
 
-    /// Every mark linked into this program, by kind and name.
+    /// Returns all sites linked into this program, sorted by kind and name.
     pub fn sites() -> Vec<Site> {
         let mut sites: Vec<Site> = SITES.iter().copied().collect();
         sites.sort();
         sites
     }
 
-    /// A name as a number, at compile time where the name is a constant (FNV-1a, 64 bits).
+    /// Hashes a name with 64-bit FNV-1a, at compile time if the name is a constant.
     pub const fn name_hash(name: &str) -> u64 {
         let (bytes, mut hash, mut index) = (name.as_bytes(), 0xcbf2_9ce4_8422_2325_u64, 0);
         while index < bytes.len() {
@@ -262,7 +263,7 @@ mod tests {
             digest(|d| (d.u64(2), d.u64(1)).0),
             digest(|d| (d.str("a"), d.str("b")).0),
         ];
-        // An empty byte string is the length zero: the one pair that is meant to be equal.
+        // An empty byte string hashes as its length, zero. This is the only intended collision.
         assert_eq!(all[1], all[2]);
         let mut distinct = all.to_vec();
         distinct.sort_unstable();

@@ -1,7 +1,7 @@
-//! openraft's view of this crate: one concrete runtime for both worlds.
+//! The openraft runtime adapter: one implementation for both real and simulated execution.
 //!
-//! By the orphan rule openraft's traits are implemented where the types are, so this file names `openraft-rt` (traits
-//! only); openraft itself is the controller's alone.
+//! The orphan rule requires openraft's traits to be implemented in the crate that defines the types, so this file
+//! depends on `openraft-rt` (traits only). Only the controller depends on openraft itself.
 
 use crate::{
     rand,
@@ -16,7 +16,7 @@ use std::{future::Future, io, time::Duration};
 #[derive(Debug)]
 pub struct RaftRuntime;
 
-/// Our [`watch`] channel, as openraft names it.
+/// Exposes this crate's [`watch`] channel to openraft.
 #[derive(Debug)]
 pub struct Watch;
 
@@ -79,7 +79,7 @@ impl AsyncRuntime for RaftRuntime {
         task::block_on_real(future)
     }
 
-    // openraft's default starts a thread of the operating system, which a simulation forbids.
+    // openraft's default implementation starts an OS thread, which a simulation forbids.
     fn spawn_blocking<F, T>(work: F) -> impl Future<Output = io::Result<T>> + Send
     where
         F: FnOnce() -> T + Send + 'static,

@@ -1,8 +1,8 @@
-//! Randomness: the operating system's in the real world, keyed by seed, node and task in a simulated one.
+//! Random numbers: seeded by the operating system in production, and keyed by seed, node and task in a simulation.
 
 use std::{convert::Infallible, ops::Range};
 
-/// A generator without state of its own; make one where you need it and drop it.
+/// A stateless random number generator that can be created wherever it is needed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Rng;
 
@@ -23,7 +23,7 @@ impl rand::TryRng for Rng {
     }
 }
 
-/// 64 random bits.
+/// Returns 64 random bits.
 pub fn next() -> u64 {
     #[cfg(madsim)]
     if let Some(process) = crate::simulation::current_process() {
@@ -33,10 +33,10 @@ pub fn next() -> u64 {
     rand::rng().next_u64()
 }
 
-/// A number in the range, every one as likely (to within one part in 2^64 divided by the range's size).
+/// Returns a uniformly distributed number in the range. The relative bias is at most the range's size divided by 2^64.
 ///
 /// # Panics
-/// When the range is empty.
+/// Panics if the range is empty.
 pub fn range(range: Range<u64>) -> u64 {
     assert!(range.start < range.end, "an empty range {range:?} holds no number");
     let size = u128::from(range.end - range.start);
@@ -50,7 +50,7 @@ pub fn fill(bytes: &mut [u8]) {
     }
 }
 
-/// A random UUID (version 4).
+/// Returns a random (version 4) UUID.
 pub fn uuid() -> uuid::Uuid {
     let mut bytes = [0; 16];
     fill(&mut bytes);

@@ -1,7 +1,7 @@
-//! `select!`: waits for the first of several futures, in the order written.
+//! A deterministic `select!`: waits for the first of several futures, polling them in source order.
 //!
-//! Ours, because tokio's begins at a random branch unless told otherwise, and other crates may not name tokio. The
-//! futures are a list that is polled from its head; the macro builds the list and takes the result apart.
+//! tokio's macro starts at a random branch by default, and other crates may not depend on tokio. This macro builds a
+//! list of the futures, polls it from the head and destructures the result.
 
 use pin_project_lite::pin_project;
 use std::{
@@ -11,8 +11,8 @@ use std::{
     task::{Context, Poll},
 };
 
-/// Waits for the first of several futures, in both worlds: the branches are polled in the order written and the first
-/// that is ready wins. Put what may be always ready last.
+/// Waits for the first of several futures. The branches are polled in source order and the first ready branch wins, so
+/// put a branch that may always be ready last.
 ///
 /// ```text
 /// runtime::select! {
@@ -22,9 +22,9 @@ use std::{
 /// }
 /// ```
 ///
-/// As tokio's: the other futures are dropped before the winner's handler runs; a branch whose `if` is false is not
-/// polled; one whose result does not match its pattern is given up, and the others go on; with all given up, `else`
-/// runs, and without one it panics. Inside a pattern, `mut` and `ref` are not allowed.
+/// As in tokio, the other futures are dropped before the winner's handler runs. A branch is disabled if its `if` is
+/// false or its result does not match its pattern. If all branches are disabled, `else` runs; without `else`, the macro
+/// panics. Patterns must not contain `mut` or `ref`.
 #[macro_export]
 macro_rules! select {
     (biased; $($branches:tt)+) => { $crate::select!(@normalize () $($branches)+) };
@@ -60,7 +60,7 @@ macro_rules! select {
         $crate::select!(@normalize ($($done)* ($pattern, $future, true, $handler)) $($rest)*)
     };
 
-    // The conditions come first: they may look at what the futures then borrow.
+    // The conditions are evaluated first, because they may read values that the futures borrow.
     (@build ($(($pattern:pat, $future:expr, $enabled:expr, $handler:expr))+) $otherwise:expr) => {{
         let mut enabled = [$($enabled),+].into_iter();
         let selected = $crate::__private::first_of($crate::select!(@list enabled $(($pattern, $future))+)).await;
@@ -98,38 +98,38 @@ macro_rules! select {
     ($($branches:tt)+) => { $crate::select!(@normalize () $($branches)+) };
 }
 
-/// The output of a list: of its first branch, or of a later one.
+/// The output of a branch list, from its first branch or a later one.
 pub enum Either<First, Later> {
     /// The first branch won.
     First(First),
-    /// A later one did.
+    /// A later branch won.
     Later(Later),
 }
 
-/// What a list of branches answers when it is polled.
+/// The result of polling a branch list.
 pub enum BranchPoll<Output> {
-    /// A branch is ready and accepted.
+    /// A branch completed and its output matches its pattern.
     Ready(Output),
-    /// None is yet.
+    /// No enabled branch has completed yet.
     Pending,
-    /// No branch of it will ever be ready.
+    /// All branches are disabled.
     Disabled,
 }
 
-/// A list of branches.
+/// A list of `select!` branches.
 pub trait Branches {
-    /// What the branches give, one inside the other.
+    /// The outputs of the branches, as nested [`Either`] values.
     type Output;
 
-    /// Polls the branches in order until one is ready and accepted.
+    /// Polls the branches in order until one completes with an output that matches its pattern.
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> BranchPoll<Self::Output>;
 }
 
-/// The empty list.
+/// The empty branch list.
 pub struct End;
 
 pin_project! {
-    /// A branch, and those after it.
+    /// A branch list: its first branch and the rest.
     pub struct Branch<F, Accepts, Rest> {
         #[pin] future: F,
         enabled: bool,
@@ -138,7 +138,7 @@ pin_project! {
     }
 }
 
-/// Puts a branch before others.
+/// Prepends a branch to a list.
 pub fn branch<F, Accepts, Rest>(
     future: F,
     enabled: bool,
@@ -187,11 +187,11 @@ where
 }
 
 pin_project! {
-    /// The future of a list: nothing when every branch was given up.
+    /// The future of a branch list. It resolves to `None` if all branches are disabled.
     pub struct Select<B> { #[pin] branches: B }
 }
 
-/// Makes the future of a list.
+/// Returns the future that polls a branch list.
 pub fn first_of<B: Branches>(branches: B) -> Select<B> {
     Select { branches }
 }

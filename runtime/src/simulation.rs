@@ -1,17 +1,16 @@
-//! The simulated world: machines, their clocks, network and disks, all run on one thread from one seed.
+//! The deterministic simulator: nodes with their clocks, network and disks, all run on one thread from one seed.
 //!
-//! One world lives on one operating system thread. Its executor, clock and network are ours; madsim stands underneath
-//! for what third-party code asks of the C library (the time, entropy, threads), so that those answers are the seed's
-//! too. A thread-local says which node (and which life of it) the code being run belongs to; the rest of this crate asks
-//! [`here`] and acts on the world or on the machine.
+//! Each simulation runs on one OS thread. The executor, clock and network are implemented here. madsim intercepts the C
+//! library calls of third-party code (time, entropy, threads), so that their results also depend only on the seed. A
+//! thread-local holds the node and incarnation of the running code; the rest of this crate calls [`here`] to choose
+//! between the simulation and the operating system.
 //!
-//! **Everything that happens by chance is keyed.** There is no generator that all share: a delay, a fault, a wake-up's
-//! latency, a program's random number is a pseudo-random function of the seed, the purpose, whom it concerns, and how
-//! many of that kind came before. So one draw more, one task more, one message more in one place moves nothing anywhere
-//! else but by what it causes.
+//! **All randomness is keyed.** There is no shared generator. Each delay, fault, wake-up latency and random number of a
+//! program is a pseudo-random function of the seed, the purpose, the entity concerned and the number of earlier draws
+//! with that key. An additional draw, task or message therefore affects only the events that it causes.
 //!
-//! A scenario drives the world from the [`HARNESS`] node, which never crashes: it adds nodes, starts programs in them,
-//! and breaks things. Nothing here knows what the programs do.
+//! A scenario drives the simulation from the [`HARNESS`] node, which never crashes: it adds nodes, starts programs on
+//! them and injects faults. The simulator is independent of the programs that it runs.
 
 pub mod canaries;
 mod clock;
@@ -42,5 +41,5 @@ pub use run::{SimFailure, SimOptions, SimOutcome, run};
 pub(crate) use trace::emit;
 pub use trace::subscribe;
 
-/// The scenario's own node: it never crashes, its clock is right, and its life is number zero.
+/// The node that runs the scenario. It never crashes, its clock has no skew, and its incarnation is zero.
 pub const HARNESS: NodeId = NodeId(0);

@@ -1,7 +1,7 @@
-//! Channels, locks and the request to stop, the same in both worlds.
+//! Channels, locks and the shutdown signal, identical in real and simulated execution.
 //!
-//! tokio's own primitives are re-exported where they wake waiters in a fixed order. Its `watch` and `Barrier` do not
-//! (they pick from a process-wide random source): [`watch`] here is ours.
+//! The tokio primitives that wake waiters in a fixed order are re-exported. Its `watch` and `Barrier` pick from a
+//! process-wide random source, so this crate has its own [`watch`].
 
 mod lock;
 mod shutdown;

@@ -1,4 +1,4 @@
-//! Tasks: tokio's in the real world, the simulation's own executor's in a simulated one.
+//! Async tasks and blocking work, run by tokio in production and by the deterministic executor in a simulation.
 
 use crate::sync::Semaphore;
 use std::{
@@ -11,10 +11,11 @@ use std::{
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Each disk limits its own threads. This limit is only reached when some 16 disks hang at once.
+/// The size limit of the blocking thread pool. Each disk limits its own threads, so this is reached only if about 16
+/// disks hang at once.
 pub(crate) const BLOCKING_THREADS_MAX: usize = 4_096;
 
-/// The right to await a task's end. Dropping it lets the task go on, as in tokio.
+/// A handle to await a task's completion. As in tokio, dropping it detaches the task.
 pub struct JoinHandle<T>(Joining<T>);
 
 enum Joining<T> {
@@ -23,19 +24,19 @@ enum Joining<T> {
     Simulated(crate::simulation::SimJoinHandle<T>),
 }
 
-/// Why a task has no result.
+/// The error of a task that was cancelled or panicked.
 #[derive(Debug)]
 pub struct JoinError(Cause);
 
 #[derive(Debug)]
 enum Cause {
     Real(tokio::task::JoinError),
-    /// A panic in a simulated task fails the whole run, so only cancellation is seen by a joiner.
+    /// Always a cancellation, because a panic in a simulated task fails the whole run.
     #[cfg(madsim)]
     Simulated(()),
 }
 
-/// Runs a future as a task of the caller's node. Must be called from a task (or inside [`block_on_real`]).
+/// Spawns a task on the caller's node. Must be called from a task or inside [`block_on_real`].
 #[track_caller]
 pub fn spawn<F>(future: F) -> JoinHandle<F::Output>
 where
@@ -45,7 +46,7 @@ where
     spawn_boxed(std::any::type_name::<F>(), Box::pin(future))
 }
 
-/// As [`spawn`], for a task without which the node would be half alive: its panic is [`crate::fatal`].
+/// Like [`spawn`], for a task that the node cannot function without: a panic in it is [`crate::fatal`].
 #[track_caller]
 pub fn spawn_critical<F: Future<Output = ()> + Send + 'static>(future: F) -> JoinHandle<()> {
     let mut future = Box::pin(future);
@@ -56,7 +57,8 @@ pub fn spawn_critical<F: Future<Output = ()> + Send + 'static>(future: F) -> Joi
     spawn_boxed(std::any::type_name::<F>(), Box::pin(guarded))
 }
 
-/// What runs a task is compiled once for each result, and not for each of hundreds of futures.
+/// Takes a boxed future, so that the task code is compiled once per output type rather than for each of hundreds of
+/// futures.
 #[track_caller]
 #[allow(unused_variables, reason = "only a simulated task has a name")]
 fn spawn_boxed<T: Send + 'static>(
@@ -70,22 +72,22 @@ fn spawn_boxed<T: Send + 'static>(
     JoinHandle(Joining::Real(tokio::spawn(future)))
 }
 
-/// In a simulated world one piece of blocking work in so many comes late.
+/// In a simulation, one in this many blocking calls is delayed.
 #[cfg(madsim)]
 const DELAY_ONE_IN: u64 = 16;
-/// By less than so many microseconds.
+/// The exclusive upper bound of that delay, in microseconds.
 #[cfg(madsim)]
 const DELAY_MICROS_MAX: u64 = 20_000;
 
-/// Runs work that blocks its thread: on a pool of threads in the real world, in one piece in a simulated one, where it may come late:
-/// what it looks at may have changed by then, and whoever asked may be gone.
+/// Runs blocking work on a thread pool. In a simulation the work runs atomically, but possibly after a delay, during
+/// which its inputs may change or the caller may be cancelled.
 ///
 /// # Errors
-/// When the work panicked, or the runtime is shutting down.
+/// Fails if the work panics or the runtime is shutting down.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
     #[cfg(madsim)]
     if let Some(process) = crate::simulation::current_process() {
-        // Threads are busy now and then.
+        // Simulates an occasionally busy thread pool.
         let draw = crate::simulation::draw("blocking work waits", u64::from(process.node.0), 0);
         if draw.is_multiple_of(DELAY_ONE_IN) {
             crate::time::sleep(std::time::Duration::from_micros(draw / DELAY_ONE_IN % DELAY_MICROS_MAX)).await;
@@ -95,7 +97,7 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)
 }
 
-/// Lets every other task that is ready run before this one goes on.
+/// Yields to the other ready tasks.
 pub async fn yield_now() {
     #[cfg(madsim)]
     if crate::simulation::current_process().is_some() {
@@ -109,46 +111,49 @@ pub async fn yield_now() {
         })
         .await;
     }
-    // Unlike a task that wakes itself, this lets the worker look at its sockets first.
+    // Unlike a task that wakes itself, this lets the worker poll its sockets first.
     tokio::task::yield_now().await;
 }
 
-/// Called between the expensive steps of a task. Such tasks take turns, one for each processor, so that a cheap request waits for one
-/// step and not for one of each. A simulated node has no CPU time to share.
+/// Yields between the expensive steps of a task. Such tasks share one permit per processor, so that a cheap request
+/// waits for one step rather than for one step of each task. Does nothing in a simulation, which does not model CPU
+/// time.
 pub async fn yield_to_cheap_work() {
     static PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(parallelism()));
     #[cfg(madsim)]
     if crate::simulation::current_process().is_some() {
         return;
     }
-    // A separate task holds the turn: a caller that is not polled for a while must not keep it from the others.
+    // A separate task holds the permit, so that a caller that is not polled for a while cannot block the others.
     let holder = tokio::spawn(async {
         let _permit = PERMITS.acquire().await;
         tokio::task::yield_now().await;
     });
-    // It fails only when the runtime shuts down.
+    // Fails only when the runtime is shutting down.
     let _ = holder.await;
 }
 
-/// Called before a step that keeps its thread for milliseconds. Tokio's idle threads sleep without watching the sockets while the
-/// thread that watched them runs a task, so no other request would be noticed until the step ends. A simulated node has one thread.
+/// Wakes an idle worker before a step that occupies this thread for milliseconds. Tokio's idle workers do not poll the
+/// sockets while the worker that polled them runs a task, so no other request would be noticed until the step ends.
+/// Does nothing in a simulation, where a node has one thread.
 pub fn before_long_step() {
     #[cfg(madsim)]
     if crate::simulation::current_process().is_some() {
         return;
     }
-    // The second task moves the first from this thread's private slot to its queue, which wakes an idle thread.
+    // The second task moves the first from this worker's LIFO slot to its run queue, which wakes an idle worker.
     for _ in 0..2 {
         tokio::spawn(async {});
     }
 }
 
-/// How long [`paced`] work holds its turn. Work that takes longer is waiting for a device, and needs no processor.
+/// The maximum time for which a [`paced`] job holds its permit. A slower job is waiting for a device and needs no
+/// processor.
 const PACED_HOLD_MAX: std::time::Duration = std::time::Duration::from_millis(3);
 
-/// Runs one of very many similar jobs that use blocking threads. The jobs start in order, one for each processor at a time: hundreds
-/// of runnable threads would take the processors from the async threads. A job that is slow lets the next one start after a few
-/// milliseconds. A simulated node has no CPU time to share.
+/// Runs one of many similar jobs that use blocking threads. Jobs start in FIFO order, one per processor at a time,
+/// because hundreds of runnable threads would starve the async threads. A slow job releases its permit after a few
+/// milliseconds. Jobs are not paced in a simulation, which does not model CPU time.
 pub async fn paced<F: Future + Unpin>(mut job: F) -> F::Output {
     static PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(parallelism()));
     #[cfg(madsim)]
@@ -163,11 +168,11 @@ pub async fn paced<F: Future + Unpin>(mut job: F) -> F::Output {
     job.await
 }
 
-/// Runs a future to its end in the real world, on a new pool with a thread for each core. For `main`, and for tests of
+/// Runs a future to completion on a new tokio runtime with one worker thread per core. For `main`, and for tests of
 /// real sockets and files.
 ///
 /// # Panics
-/// When called from a simulated task, or when the operating system refuses threads.
+/// Panics if called from a simulated task, or if the runtime's threads cannot be created.
 pub fn block_on_real<F: Future>(future: F) -> F::Output {
     #[cfg(madsim)]
     assert!(crate::simulation::current_process().is_none(), "a simulated node has no real runtime");
@@ -179,20 +184,20 @@ fn block_on_boxed<T>(future: Pin<Box<dyn Future<Output = T> + '_>>) -> T {
         tokio::runtime::Builder::new_multi_thread().max_blocking_threads(BLOCKING_THREADS_MAX).enable_all().build();
     let runtime = runtime.expect("the operating system gives threads and an event queue");
     let output = runtime.block_on(future);
-    // Abandoned work on a disk that hangs must not keep the process alive.
+    // Abandoned I/O on a hung disk must not prevent the process from exiting.
     runtime.shutdown_timeout(std::time::Duration::from_secs(2));
     output
 }
 
-/// How many processors this process may use; one if that cannot be said.
+/// Returns the number of processors available to this process, or one if it is unknown.
 pub fn parallelism() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Waits until the process is asked to end: ctrl-c (SIGINT) or SIGTERM. Never ends in a simulated world.
+/// Waits for SIGINT (ctrl-c) or SIGTERM. Never completes in a simulation.
 ///
 /// # Errors
-/// When the signal handlers cannot be installed.
+/// Fails if the signal handlers cannot be installed.
 pub async fn termination_requested() -> io::Result<()> {
     #[cfg(madsim)]
     if crate::simulation::current_process().is_some() {
@@ -202,14 +207,14 @@ pub async fn termination_requested() -> io::Result<()> {
     Ok(())
 }
 
-/// SIGINT and SIGTERM of a real process. A signal that arrives after [`Self::install`] is never lost.
+/// The SIGINT and SIGTERM handlers of a real process. A signal that arrives after [`Self::install`] is never lost.
 pub struct TerminationSignals([Signal; 2]);
 
 impl TerminationSignals {
-    /// Installs the handlers; the signals no longer end the process.
+    /// Installs the handlers, after which the signals no longer terminate the process.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// Fails if the operating system rejects a handler.
     pub fn install() -> io::Result<Self> {
         Ok(Self([signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?]))
     }
@@ -225,12 +230,13 @@ impl TerminationSignals {
 }
 
 impl<T> JoinHandle<T> {
-    /// Drops the task's future at its next chance to run; a joiner then sees a cancelled [`JoinError`].
+    /// Cancels the task: its future is dropped when it is next scheduled, and awaiting the handle returns a cancelled
+    /// [`JoinError`].
     pub fn abort(&self) {
         either!(&self.0, Joining, task => task.abort(), task => task.abort())
     }
 
-    /// Whether the task has ended, by itself or by [`Self::abort`].
+    /// Returns whether the task has completed or was cancelled by [`Self::abort`].
     pub fn is_finished(&self) -> bool {
         either!(&self.0, Joining, task => task.is_finished(), task => task.is_finished())
     }
@@ -253,12 +259,12 @@ impl<T> fmt::Debug for JoinHandle<T> {
 }
 
 impl JoinError {
-    /// Whether the task panicked.
+    /// Returns whether the task panicked.
     pub fn is_panic(&self) -> bool {
         either!(&self.0, Cause, error => error.is_panic(), ()=> false)
     }
 
-    /// Whether the task was aborted.
+    /// Returns whether the task was aborted.
     pub fn is_cancelled(&self) -> bool {
         !self.is_panic()
     }

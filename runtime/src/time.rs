@@ -1,7 +1,7 @@
-//! Clocks and timers: the machine's in the real world, one virtual clock under every node's own in a simulated one.
+//! Clocks and timers: the host's in production, and per-node clocks derived from virtual time in a simulation.
 //!
-//! [`Instant`] is a type of our own, because a simulated node's clocks may run fast or slow; third-party code that asks
-//! the operating system sees the unskewed clock.
+//! This crate defines its own [`Instant`] because a simulated node's clocks may drift. Third-party code that reads the
+//! operating system's clock sees the unskewed virtual time.
 
 use pin_project_lite::pin_project;
 use std::{
@@ -14,36 +14,36 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-/// Nanoseconds on this node's monotonic clock, which began with the process (or the run). Means nothing elsewhere: it
-/// is never sent to another node and never stored.
+/// A point on this node's monotonic clock, in nanoseconds since the start of the process or run. It has no meaning
+/// elsewhere, so it is never sent to another node or stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(u64);
 
 static PROCESS_START: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
 
 impl Instant {
-    /// The instant this many nanoseconds after the clock began.
+    /// Returns the instant that is `nanos` nanoseconds after the clock's origin.
     pub const fn from_nanos(nanos: u64) -> Self {
         Self(nanos)
     }
 
-    /// Nanoseconds since the clock began.
+    /// Returns the nanoseconds since the clock's origin.
     pub const fn as_nanos(self) -> u64 {
         self.0
     }
 
-    /// Whole milliseconds since the clock began.
+    /// Returns the whole milliseconds since the clock's origin.
     pub const fn as_millis(self) -> u64 {
         self.0 / 1_000_000
     }
 
-    /// How long ago it was; zero for an instant to come.
+    /// Returns the time since this instant, or zero if it is in the future.
     pub fn elapsed(self) -> Duration {
         now() - self
     }
 }
 
-/// This node's monotonic clock: it never jumps and never goes back.
+/// Reads this node's monotonic clock, which never jumps or goes backwards.
 pub fn now() -> Instant {
     #[cfg(madsim)]
     if let Some(process) = crate::simulation::current_process() {
@@ -52,7 +52,7 @@ pub fn now() -> Instant {
     Instant(u64::try_from(PROCESS_START.elapsed().as_nanos()).unwrap_or(u64::MAX))
 }
 
-/// Milliseconds since 1970 on this node's wall clock, which may be wrong, drift, and jump.
+/// Reads this node's wall clock, in milliseconds since the Unix epoch. It may be skewed, drift and jump.
 pub fn wall_now() -> i64 {
     #[cfg(madsim)]
     if let Some(process) = crate::simulation::current_process() {
@@ -62,7 +62,7 @@ pub fn wall_now() -> i64 {
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Milliseconds since 1970 as `2026-11-21T11:23:05.123Z` (UTC), for logs and reports.
+/// Formats milliseconds since the Unix epoch as `2026-11-21T11:23:05.123Z` (UTC), for logs and reports.
 pub fn format_wall(millis: i64) -> String {
     let (days, within) = (millis.div_euclid(86_400_000), millis.rem_euclid(86_400_000));
     // Howard Hinnant's civil_from_days: eras of 400 years that begin on the first of March.
@@ -79,12 +79,12 @@ pub fn format_wall(millis: i64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z")
 }
 
-/// Waits for this long on the node's own clock.
+/// Waits for `duration` on the node's monotonic clock.
 pub fn sleep(duration: Duration) -> Sleep {
     sleep_until(now() + duration)
 }
 
-/// Waits until this instant on the node's own clock; ready at once if it has passed.
+/// Waits until `deadline` on the node's monotonic clock; completes immediately if it has passed.
 pub fn sleep_until(deadline: Instant) -> Sleep {
     #[cfg(madsim)]
     if let Some(process) = crate::simulation::current_process() {
@@ -94,22 +94,23 @@ pub fn sleep_until(deadline: Instant) -> Sleep {
 }
 
 fn real_deadline(deadline: Instant) -> tokio::time::Instant {
-    // Further ahead than a century the addition could overflow; tokio itself means thirty years by "far future".
+    // Caps the deadline at a century so that the addition cannot overflow; tokio's own "far future" is thirty years.
     const CENTURY: u64 = 100 * 365 * 86_400 * 1_000_000_000;
     (*PROCESS_START + Duration::from_nanos(deadline.0.min(CENTURY))).into()
 }
 
-/// Bounds a future by a duration from now on the node's own clock.
+/// Applies a timeout to a future, measured on the node's monotonic clock.
 pub fn timeout<F: Future>(duration: Duration, future: F) -> Timeout<F> {
     timeout_at(now() + duration, future)
 }
 
-/// Bounds a future by an instant on the node's own clock. The future is polled first: if both are ready, it wins.
+/// Applies a deadline on the node's monotonic clock to a future. The future is polled first, so it wins if both are
+/// ready.
 pub fn timeout_at<F: Future>(deadline: Instant, future: F) -> Timeout<F> {
     Timeout { future, sleep: sleep_until(deadline) }
 }
 
-/// A future that is ready at its deadline; made by [`sleep`] and [`sleep_until`].
+/// A future that completes at its deadline, returned by [`sleep`] and [`sleep_until`].
 #[must_use = "futures do nothing unless polled"]
 pub struct Sleep {
     deadline: Instant,
@@ -123,12 +124,12 @@ enum SleepKind {
 }
 
 impl Sleep {
-    /// When it is ready.
+    /// Returns the instant at which the sleep completes.
     pub fn deadline(&self) -> Instant {
         self.deadline
     }
 
-    /// Moves the deadline, also after it has passed; cheaper than a new one.
+    /// Changes the deadline, even if it has passed. This is cheaper than creating a new sleep.
     pub fn reset(&mut self, deadline: Instant) {
         self.deadline = deadline;
         either!(&mut self.kind, SleepKind,
@@ -158,7 +159,7 @@ impl fmt::Debug for Sleep {
 }
 
 pin_project! {
-    /// A future and its deadline; made by [`timeout`] and [`timeout_at`].
+    /// A future with a deadline, returned by [`timeout`] and [`timeout_at`].
     #[must_use = "futures do nothing unless polled"]
     pub struct Timeout<F> { #[pin] future: F, sleep: Sleep }
 }
@@ -175,7 +176,7 @@ impl<F: Future> Future for Timeout<F> {
     }
 }
 
-/// The deadline of a [`Timeout`] passed before its future was ready.
+/// The error returned when the deadline of a [`Timeout`] passes before its future completes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Elapsed;
 
@@ -197,7 +198,7 @@ fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Saturates at the end of time.
+/// Saturates at the maximum instant.
 impl Add<Duration> for Instant {
     type Output = Self;
     fn add(self, duration: Duration) -> Self {
@@ -205,7 +206,7 @@ impl Add<Duration> for Instant {
     }
 }
 
-/// Saturates at the clock's beginning.
+/// Saturates at the clock's origin.
 impl Sub<Duration> for Instant {
     type Output = Self;
     fn sub(self, duration: Duration) -> Self {
@@ -213,7 +214,7 @@ impl Sub<Duration> for Instant {
     }
 }
 
-/// Zero when `earlier` is later.
+/// Saturates at zero if `earlier` is the later instant.
 impl Sub for Instant {
     type Output = Duration;
     fn sub(self, earlier: Self) -> Duration {

@@ -1,4 +1,4 @@
-//! The real world: sockets, timers and tasks of this machine.
+//! Tests of the real runtime: the host's sockets, timers and tasks.
 
 use bytes::{Bytes, BytesMut};
 use runtime::{
@@ -21,7 +21,7 @@ use std::{
     time::Duration,
 };
 
-/// A directory of this test's own, removed at its end.
+/// A temporary directory for one test, removed on drop.
 struct Scratch(PathBuf);
 
 impl Scratch {
@@ -36,7 +36,7 @@ impl Drop for Scratch {
     }
 }
 
-/// Connects to a listener on this machine, and gives both ends.
+/// Opens a loopback connection and returns the client and server streams.
 async fn pair() -> (Stream, Stream) {
     let listener = Listener::bind("127.0.0.1:0").await.expect("a port is free");
     let address = listener.local_address().to_string();

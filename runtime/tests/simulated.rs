@@ -1,4 +1,4 @@
-//! What the simulated world promises, tried from outside.
+//! Tests of the simulator's guarantees through its public API.
 
 #[cfg(not(madsim))]
 compile_error!("these tests run in the simulator: build without RUSTFLAGS in the environment");
@@ -40,12 +40,12 @@ where
     outcome
 }
 
-/// A node at 10.0.0.`last`.
+/// Adds a node with the address 10.0.0.`last`.
 fn node(name: &str, last: u8) -> NodeId {
     simulation::add_node(name, [10, 0, 0, last].into())
 }
 
-/// Answers every connection with what it says.
+/// Serves an echo service on port 80.
 async fn echo() {
     let listener = Listener::bind("0.0.0.0:80").await.expect("the port is free");
     loop {
@@ -62,7 +62,7 @@ async fn echo() {
     }
 }
 
-/// An echo server at `server:80`, started some milliseconds ago.
+/// Starts an echo server at `server:80` and waits until it is listening.
 async fn echo_server() -> NodeId {
     let server = node("server", 1);
     simulation::start(server, echo());
@@ -83,14 +83,14 @@ async fn connect() -> io::Result<Stream> {
     Stream::connect("server:80").await
 }
 
-/// What one read within a time limit gives, as text.
+/// Reads once with a timeout and returns the bytes as text.
 async fn read_within(stream: &mut Stream, limit: Duration) -> Result<io::Result<String>, Elapsed> {
     let mut buffer = BytesMut::new();
     let read = time::timeout(limit, stream.read(&mut buffer)).await?;
     Ok(read.map(|_| String::from_utf8_lossy(&buffer).into_owned()))
 }
 
-/// Reads until this many bytes are there.
+/// Reads until at least `count` bytes have arrived.
 async fn read_exactly(stream: &mut Stream, count: usize) -> io::Result<BytesMut> {
     let mut buffer = BytesMut::new();
     while buffer.len() < count {
@@ -101,7 +101,7 @@ async fn read_exactly(stream: &mut Stream, count: usize) -> io::Result<BytesMut>
     Ok(buffer)
 }
 
-/// The kind of error of something that must fail.
+/// Returns the error kind of an operation that must fail.
 fn error_kind<T>(result: io::Result<T>) -> io::ErrorKind {
     result.map(|_| ()).expect_err("must fail").kind()
 }
@@ -111,7 +111,7 @@ fn block_both(a: NodeId, b: NodeId) {
     simulation::net::block(b, a);
 }
 
-/// How long something takes on the virtual clock.
+/// Returns a future's output and its duration in virtual time.
 async fn timed<T>(future: impl Future<Output = T>) -> (T, Duration) {
     let begin = simulation::now_ns();
     let output = future.await;

@@ -1,8 +1,9 @@
-//! File descriptors that are closed while their files are idle, as PostgreSQL's virtual file descriptors are (`fd.c`).
+//! File descriptor cache: idle files are closed and reopened on demand, like PostgreSQL's virtual file descriptors
+//! (`fd.c`).
 //!
-//! A closed file is reopened by its path, so every rename and removal goes through this module. Files with unsynced writes are
-//! closed last: Linux reports a writeback error to a later `fsync` only while the inode stays in its cache, so their next sync
-//! must ask the whole file system.
+//! A closed file is reopened by its path, so every rename and removal goes through this module. Files with unsynced
+//! writes are closed last: Linux reports a writeback error to a later `fsync` only while the inode stays cached, so the
+//! next sync of such a file must sync the whole file system.
 
 use super::{RemovedFile, is_reserved, limit, reserve, retry_while_busy};
 use std::{
@@ -16,20 +17,20 @@ use std::{
     },
 };
 
-/// Counts opened files. It gives them their ids, and is the clock by which they age.
+/// A logical clock that advances when a file is opened. It provides file ids and the LRU order.
 static CLOCK: AtomicU64 = AtomicU64::new(0);
-/// Every file that has a name, by path and id. No system call runs under this lock or the next.
+/// All files that still have a path, by path and id. No system call runs under this lock or that of `OPEN`.
 static NAMED: Mutex<BTreeMap<(PathBuf, u64), Weak<CachedDescriptor>>> = Mutex::new(BTreeMap::new());
-/// Every file that has a descriptor, by id.
+/// All files that currently have a descriptor, by id.
 static OPEN: Mutex<BTreeMap<u64, Weak<CachedDescriptor>>> = Mutex::new(BTreeMap::new());
 
-/// A file that behaves as if it stayed open.
+/// A file handle that stays usable while its descriptor is closed and reopened.
 pub(crate) struct CachedDescriptor {
     id: u64,
-    /// Another program may put another file at the path.
+    /// Detects on reopening that another program replaced the file.
     identity: FileIdentity,
     is_writable: bool,
-    /// `None` after its removal. Held during a reopening, a rename and a removal.
+    /// `None` once the file is removed. Locked during a reopen, a rename and a removal.
     path: Mutex<Option<PathBuf>>,
     descriptor: Mutex<Option<Arc<fs::File>>>,
     last_used: AtomicU64,
@@ -37,14 +38,14 @@ pub(crate) struct CachedDescriptor {
     closed_dirty_at: AtomicU64,
 }
 
-/// Device, inode and time of birth.
+/// Device, inode and creation time.
 type FileIdentity = (u64, u64, Option<std::time::SystemTime>);
 
 fn identity(metadata: &fs::Metadata) -> FileIdentity {
     (metadata.dev(), metadata.ino(), metadata.created().ok())
 }
 
-/// A new instant of the clock by which files age, later than all before it.
+/// Advances the logical clock and returns a value greater than all earlier ones.
 pub(crate) fn tick() -> u64 {
     CLOCK.fetch_add(1, SeqCst) + 1
 }
@@ -54,7 +55,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl CachedDescriptor {
-    /// Opens a file, and returns its length too.
+    /// Opens a file and returns it with its length in bytes.
     pub fn open(path: PathBuf, options: &mut fs::OpenOptions, is_writable: bool) -> io::Result<(Arc<Self>, u64)> {
         let file = retry_while_busy(|| options.read(true).write(is_writable).open(&path))?;
         let metadata = retry_while_busy(|| file.metadata())?;
@@ -73,28 +74,29 @@ impl CachedDescriptor {
         Ok((cached, metadata.len()))
     }
 
-    /// The descriptor, if the file has one now. It stays open while the caller holds it.
+    /// Returns the descriptor if the file is open. It is not closed while the caller holds it.
     fn get_if_open(&self) -> Option<Arc<fs::File>> {
         self.last_used.store(CLOCK.load(SeqCst), SeqCst);
         lock(&self.descriptor).clone()
     }
 
-    /// The descriptor, reopened if need be. `NotFound` if the file was removed or replaced while it was closed.
+    /// Returns the descriptor, reopening the file if necessary. Fails with `NotFound` if the file was removed or
+    /// replaced while it was closed.
     pub fn get(self: &Arc<Self>) -> io::Result<Arc<fs::File>> {
         self.get_if_open().map_or_else(|| self.reopen(lock(&self.path).as_deref()), Ok)
     }
 
-    /// Records whether the file has writes that no sync covers.
+    /// Records whether the file has unsynced writes.
     pub fn set_dirty(&self, is_dirty: bool) {
         self.is_dirty.store(is_dirty, SeqCst);
     }
 
-    /// The [`tick`] at which it was last closed with unsynced writes; zero if never.
+    /// Returns the [`tick`] at which the file was last closed with unsynced writes, or zero if it never was.
     pub fn closed_dirty_at(&self) -> u64 {
         self.closed_dirty_at.load(SeqCst)
     }
 
-    /// The caller holds the lock of `path`.
+    /// The caller must hold the lock of `path`.
     fn reopen(self: &Arc<Self>, path: Option<&Path>) -> io::Result<Arc<fs::File>> {
         if let Some(file) = self.get_if_open() {
             return Ok(file);
@@ -117,7 +119,8 @@ impl CachedDescriptor {
             open.insert(self.id, Arc::downgrade(self));
             open.len() as u64
         };
-        // Files keep a quarter of the reserve however many clients connect. Only removed files can pile up beyond their half.
+        // Files may keep a quarter of the reserve regardless of the number of clients. Only removed files can
+        // accumulate beyond half of the limit.
         let limit = limit();
         if count > limit / 2 || count > reserve(limit) / 4 && is_reserved(&*file) {
             close_oldest(count > limit / 2 + reserve(limit));
@@ -127,7 +130,7 @@ impl CachedDescriptor {
 
     /// Closes the descriptor unless it is in use. Returns whether it did.
     fn close(&self, even_if_removed: bool) -> bool {
-        // A removal holds this lock from before it reopens the file.
+        // A removal takes this lock before it reopens the file.
         if !even_if_removed {
             let Ok(path) = self.path.try_lock() else { return false };
             return path.is_some() && self.close(true);
@@ -158,19 +161,20 @@ impl Drop for CachedDescriptor {
     }
 }
 
-/// Frees descriptors, and returns whether there were any. Removed files are the last resort: their readers get an error.
+/// Closes idle files and returns whether any descriptor was freed. Removed files are closed only as a last resort,
+/// because their readers then get an error.
 pub(crate) fn close_idle() -> bool {
     close_oldest(false) || close_oldest(true)
 }
 
-/// Closes an eighth of the open files at once, which pays for the sorting.
+/// Closes up to an eighth of the open files at once, to amortize the sort.
 fn close_oldest(even_if_removed: bool) -> bool {
     let mut open: Vec<_> = lock(&OPEN).values().filter_map(Weak::upgrade).collect();
     open.sort_by_cached_key(|file| (file.is_dirty.load(SeqCst), file.last_used.load(SeqCst)));
     open.iter().filter(|file| file.close(even_if_removed)).take(open.len().div_ceil(8)).count() > 0
 }
 
-/// The files at or below these paths, in the order in which their locks are taken.
+/// Returns the files at or below these paths, in lock order.
 fn files_under(roots: &[&Path]) -> Vec<Arc<CachedDescriptor>> {
     let mut files = Vec::new();
     for root in roots {
@@ -183,7 +187,7 @@ fn files_under(roots: &[&Path]) -> Vec<Arc<CachedDescriptor>> {
     files
 }
 
-/// Renames a file or a directory. Handles of a file that it replaces stay readable.
+/// Renames a file or a directory. Handles of a replaced file stay readable.
 pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     let new_path = |path: &Path| match path.strip_prefix(from) {
         Ok(rest) => Some(to.components().chain(rest.components()).collect()),
@@ -192,7 +196,7 @@ pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     change_names(&[from, to], new_path, || fs::rename(from, to))
 }
 
-/// Runs the removal of a file or a directory. Handles of the removed files stay readable.
+/// Removes a file or a directory by calling `removal`. Handles of the removed files stay readable.
 pub(crate) fn remove(root: &Path, removal: impl Fn(&Path) -> io::Result<()>) -> io::Result<()> {
     change_names(&[root], |path| (!path.starts_with(root)).then(|| path.to_owned()), || removal(root))
 }
@@ -227,7 +231,7 @@ mod tests {
     use std::os::unix::fs::FileExt;
 
     impl CachedDescriptor {
-        /// Closes this descriptor alone: the cache also holds the files of other tests.
+        /// Closes only this descriptor, because the cache also holds the files of other tests.
         #[cfg(target_os = "linux")]
         pub(crate) fn evict(&self) -> bool {
             self.close(false)

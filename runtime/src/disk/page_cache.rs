@@ -1,7 +1,7 @@
-//! Reads that never wait for the device, for code that runs on an async thread or under a lock.
+//! Non-blocking reads from the page cache, for code that runs on an async thread or under a lock.
 //!
-//! Inside [`cached_only`] a read that the page cache cannot serve fails (`RWF_NOWAIT`). The caller releases its locks, awaits
-//! [`prefetch`], and tries again. On a file system that cannot say what is cached, all reads go ahead.
+//! Inside [`cached_only`], a read that misses the page cache fails (`RWF_NOWAIT`). The caller releases its locks,
+//! awaits [`prefetch`] and retries. On a file system without support for that flag, all reads proceed and may block.
 
 use super::{DiskWork, File, FileSlice, Handle};
 use std::{
@@ -9,13 +9,15 @@ use std::{
     io,
 };
 
-/// The unit of the page cache, on most machines.
+/// The page size on most platforms.
 const PAGE_BYTES: u64 = 4_096;
-/// The first load of [`prefetch`] reads at least this much, and each further one twice as much, so that a long walk ends soon.
+/// The minimum size of the first load of [`prefetch`]. It doubles with each further load, so that a long scan needs few
+/// loads.
 const LOAD_BYTES_MIN: u64 = 8 << 10;
-/// The most that one load reads ahead.
+/// The maximum readahead of one load.
 const LOAD_BYTES_MAX: u64 = 16 << 20;
-/// [`prefetch`] gives up after so many loads: under memory pressure pages may be evicted as fast as they are loaded.
+/// The maximum number of loads per [`prefetch`]: under memory pressure, pages may be evicted as fast as they are
+/// loaded.
 const LOADS_MAX: u32 = 32;
 
 thread_local! {
@@ -27,10 +29,10 @@ thread_local! {
 #[derive(Debug)]
 pub struct CacheMiss(FileSlice);
 
-/// Runs `reads`, which must have no effect but their result. It does not nest.
+/// Runs `reads` against the page cache only. `reads` must have no side effects, and calls must not be nested.
 ///
 /// # Errors
-/// The first range that was not cached; the result is then discarded.
+/// Returns the first range that was not cached; the result of `reads` is then discarded.
 pub fn cached_only<T>(reads: impl FnOnce() -> T) -> Result<T, CacheMiss> {
     struct Scope;
     impl Drop for Scope {
@@ -45,8 +47,9 @@ pub fn cached_only<T>(reads: impl FnOnce() -> T) -> Result<T, CacheMiss> {
     FIRST_MISS.take().map_or(Ok(result), Err)
 }
 
-/// Repeats `reads` inside [`cached_only`] and loads what they miss. Returns their result, or `None` when a load fails or the
-/// cache does not keep the pages: ordinary reads then find out why.
+/// Retries `reads` inside [`cached_only`], loading each missed range in between. Returns the result, or `None` if a
+/// load fails or the pages keep being evicted; the caller then falls back to blocking reads, which report any I/O
+/// error.
 pub async fn prefetch<T>(kind: DiskWork, mut reads: impl FnMut() -> T) -> Option<T> {
     for loads in 0..LOADS_MAX {
         let miss = match cached_only(&mut reads) {
@@ -59,7 +62,7 @@ pub async fn prefetch<T>(kind: DiskWork, mut reads: impl FnMut() -> T) -> Option
     None
 }
 
-/// [`File::read_at`].
+/// Implements [`File::read_at`], and records the first cache miss inside [`cached_only`].
 pub(super) fn read_at(file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
     if !IS_CACHED_ONLY.get() {
         return either!(&file.0, Handle, real => real.read_at(buffer, position), file => file.read_at(buffer, position));
@@ -77,17 +80,17 @@ pub(super) fn read_at(file: &File, buffer: &mut [u8], position: u64) -> io::Resu
 }
 
 impl FileSlice {
-    /// Whether its first page and its last are in the page cache, which usually means that all are.
+    /// Returns whether the first and last pages of the range are cached, which usually means that the whole range is.
     pub fn seems_cached(&self) -> bool {
         let probes = [self.position, self.position + self.length.saturating_sub(1)];
         let mut probes = probes.into_iter().take(self.length.div_ceil(PAGE_BYTES) as usize);
         probes.all(|probe| cached_only(|| self.file.read_at(&mut [0], probe)).is_ok())
     }
 
-    /// Reads it into the page cache, on a thread of its disk.
+    /// Reads the range into the page cache on one of the disk's threads.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Any I/O error.
     pub async fn load(self, kind: DiskWork) -> io::Result<()> {
         let range = self.position..self.position + self.length;
         match self.file.0 {

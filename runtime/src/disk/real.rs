@@ -1,4 +1,4 @@
-//! A directory of the machine: its files, and the threads that wait for its device.
+//! The real disk: a directory of the host's file system, its open files, and the threads for its blocking I/O.
 
 use super::{DiskWork, OpenMode, parent};
 use crate::descriptors::{self, CachedDescriptor, retry_while_busy};
@@ -15,7 +15,7 @@ use std::{
     },
 };
 
-/// The buffer through which a range is read into the page cache.
+/// The size of the buffer used to read a range into the page cache.
 const LOAD_BUFFER_BYTES: u64 = 256 << 10;
 
 pub(super) struct RealDisk {
@@ -26,24 +26,26 @@ pub(super) struct RealDisk {
     internal_read_threads: Arc<Semaphore>,
     scan_threads: Arc<Semaphore>,
     maintenance_threads: Arc<Semaphore>,
-    /// The files that are being replaced. A replacement outlives a caller that is cancelled, and the next one must wait for it.
+    /// A lock for each file that is being replaced atomically. A replacement continues if its caller is cancelled, and
+    /// the next one must wait for it.
     replacing: Mutex<BTreeMap<String, Weak<AsyncMutex<()>>>>,
-    /// The root, open since before the first write: `syncfs` reports the writeback errors since then (Linux 5.8).
+    /// The root directory, opened before the first write: `syncfs` reports writeback errors that occurred since the
+    /// open (Linux 5.8).
     root_descriptor: OnceLock<fs::File>,
-    /// Of the whole file system.
+    /// The history of `syncfs` calls, which cover the whole file system.
     syncs: Mutex<SyncHistory>,
 }
 
-/// The system reports a writeback error to one sync only. So syncs take turns, and all later ones repeat the error.
+/// Serializes syncs and makes a failure permanent, because the kernel reports a writeback error to only one sync.
 #[derive(Default)]
 struct SyncHistory {
     error: Option<(io::ErrorKind, String)>,
-    /// The tick at which the last successful sync began.
+    /// The tick at which the last successful sync started.
     synced_at: u64,
 }
 
 impl SyncHistory {
-    /// Syncs, unless a sync that began after the tick `needed_since` has succeeded.
+    /// Calls `sync`, unless a sync that started at or after the tick `needed_since` has already succeeded.
     fn sync(history: &Mutex<Self>, needed_since: u64, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let mut history = history.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((kind, error)) = &history.error {
@@ -63,7 +65,7 @@ impl RealDisk {
         let threads = |count| Arc::new(Semaphore::new(count));
         Self {
             root,
-            // A journal commits all syncs that wait at once.
+            // A journaling file system commits all waiting syncs together.
             sync_threads: threads(192),
             lookup_threads: threads(2),
             read_threads: threads(16),
@@ -76,7 +78,7 @@ impl RealDisk {
         }
     }
 
-    /// Where a relative path is on the machine.
+    /// Resolves a path against the disk's root.
     pub fn resolve(&self, path: &str) -> PathBuf {
         debug_assert!(
             !path.starts_with('/') && path.split('/').all(|name| name != ".." && name != "."),
@@ -156,8 +158,8 @@ impl RealDisk {
 pub(super) struct RealFile {
     pub disk: Arc<RealDisk>,
     pub descriptor: Arc<CachedDescriptor>,
-    /// Where the next append goes. After a failed append it is where that append began, so that a later one would
-    /// overwrite what was half written.
+    /// The position of the next append. A failed append does not advance it, so a later append would overwrite the
+    /// partial write.
     length: AtomicU64,
     /// Held while the length changes.
     writing: Mutex<()>,
@@ -169,7 +171,7 @@ impl RealFile {
         self.length.load(Ordering::Acquire)
     }
 
-    /// Writes at a position, or at the end; returns where.
+    /// Writes at `position`, or appends if it is `None`. Returns the position written.
     pub fn write(&self, data: &[u8], position: Option<u64>) -> io::Result<u64> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let (file, position) = (self.descriptor.get()?, position.unwrap_or_else(|| self.len()));
@@ -196,7 +198,7 @@ impl RealFile {
         SyncHistory::sync(&self.syncs, descriptors::tick(), || {
             self.descriptor.set_dirty(false);
             file.sync_data()?;
-            // The file itself may have forgotten an error while it was closed.
+            // The kernel may have discarded a writeback error while the file was closed.
             #[cfg(target_os = "linux")]
             if let (closed_at @ 1.., Some(root)) = (self.descriptor.closed_dirty_at(), self.disk.root_descriptor.get())
             {
@@ -211,7 +213,7 @@ impl RealFile {
         fill(buffer, position, |buffer, position| retry_while_busy(|| file.read_at(buffer, position)))
     }
 
-    /// As [`Self::read_at`]; `None` where that would wait for the device.
+    /// Like [`Self::read_at`], but returns `None` on a page cache miss.
     #[cfg(target_os = "linux")]
     pub fn read_cached(&self, buffer: &mut [u8], position: u64) -> Option<io::Result<usize>> {
         use rustix::io::{ReadWriteFlags, preadv2};
@@ -225,7 +227,7 @@ impl RealFile {
         match read {
             Ok(count) if count == buffer.len() => Some(Ok(count)),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
-            // The file system may not know the flag, and Linux 5.9 and 5.10 report a miss as the end of the file.
+            // The file system may not support the flag, and Linux 5.9 and 5.10 report a cache miss as end of file.
             _ => Some(self.read_at(buffer, position)),
         }
     }
@@ -279,7 +281,7 @@ mod tests {
         fs::create_dir_all(&root).unwrap();
         let disk = Arc::new(RealDisk::new(root.clone()));
         let file = disk.open("f", OpenMode::Create, true).unwrap();
-        // As after a `syncfs` that reported a writeback error.
+        // Simulates a `syncfs` that reported a writeback error.
         let fails = || Err(io::ErrorKind::StorageFull.into());
         assert!(SyncHistory::sync(&disk.syncs, descriptors::tick(), fails).is_err());
         file.write(b"synced", None).unwrap();

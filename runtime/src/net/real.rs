@@ -1,4 +1,4 @@
-//! Real sockets through tokio.
+//! Real TCP sockets, based on tokio.
 
 use super::BodySlice;
 use crate::disk::{DiskWork, FileSlice};
@@ -16,17 +16,18 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-/// How many pieces one system call takes.
+/// The maximum number of buffers in one vectored write.
 const IO_SLICES_MAX: usize = 64;
-/// How many bytes one `sendfile` call may move, so that one connection does not hold a worker for long.
+/// The maximum size of one `sendfile` call, so that one connection does not occupy a worker thread for long.
 const SENDFILE_BYTES: u64 = 1 << 20;
-/// The room offered to one read of a connection that has something to read.
+/// The buffer space reserved for one read of a readable connection.
 const READ_BYTES: usize = 64 << 10;
-/// The most that one read takes.
+/// The maximum size of one read.
 const READ_BYTES_MAX: usize = 1 << 20;
 
 thread_local! {
-    /// The empty read buffer of the connection that last went idle on this thread, for the next one that has data.
+    /// The empty read buffer of the last connection that went idle on this thread, reused by the next connection that
+    /// has data.
     static SPARE_BUFFER: Cell<BytesMut> = Cell::default();
 }
 
@@ -36,13 +37,13 @@ pub(super) struct RealListener {
     address: SocketAddr,
 }
 
-/// The socket is closed when both halves are gone; until then the end of one says nothing about the other.
+/// Both halves share the socket, which is closed when both are dropped. Until then, they are independent.
 pub(super) struct RealReadHalf(Arc<TcpStream>);
 pub(super) struct RealWriteHalf(Arc<TcpStream>);
 
 fn split(stream: TcpStream) -> io::Result<(RealReadHalf, RealWriteHalf)> {
     if crate::descriptors::is_reserved_for_files(&stream) {
-        // The next attempt may find a lower one.
+        // Frees descriptors, so that the next attempt may get a lower one.
         crate::descriptors::close_idle();
         return Err(rustix::io::Errno::MFILE.into());
     }
@@ -70,7 +71,7 @@ impl RealListener {
         loop {
             let (stream, from) = match self.socket.accept().await {
                 Ok(accepted) => accepted,
-                // The peer gave up while it waited to be accepted: nobody's fault, and nobody to serve.
+                // The peer aborted the connection while it was in the backlog, which is not a listener error.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
                 Err(error) => return Err(error),
             };
@@ -93,12 +94,13 @@ impl RealReadHalf {
         is_low_priority: impl Fn() -> bool,
     ) -> io::Result<usize> {
         let bytes_max = wanted.map_or(READ_BYTES_MAX, |wanted| wanted.get().min(READ_BYTES_MAX));
-        // A socket that is always readable would keep its worker until the whole request has arrived.
+        // Without a yield, a socket that is always readable would occupy its worker thread until the whole request has
+        // arrived.
         if buffer.len() >= READ_BYTES_MAX {
             tokio::task::yield_now().await;
         }
         loop {
-            // Room is made only when there is something to put in it: an idle connection holds no buffer.
+            // Allocates only once the socket is readable, so that an idle connection holds no buffer.
             self.0.readable().await?;
             if is_low_priority() {
                 crate::task::yield_to_cheap_work().await;
@@ -141,7 +143,7 @@ impl RealWriteHalf {
         for slice in body {
             match slice {
                 BodySlice::Bytes(bytes) => memory.push_back(bytes),
-                // Nothing would follow what is held back for it.
+                // Skipped, because no data would follow the packet that `MSG_MORE` holds back.
                 BodySlice::File(slice) if slice.length == 0 => {}
                 BodySlice::File(slice) => {
                     self.send_memory(&mut memory, true).await?;
@@ -152,7 +154,8 @@ impl RealWriteHalf {
         self.send_memory(&mut memory, false).await
     }
 
-    /// Sends everything in the queue. `more` holds back a last short packet, to be filled by the file that follows.
+    /// Sends all queued buffers. `more` sets `MSG_MORE`, which holds back a final short packet until the following file
+    /// data fills it.
     async fn send_memory(&self, pieces: &mut VecDeque<&[u8]>, more: bool) -> io::Result<()> {
         let flags = if more { SendFlags::NOSIGNAL | more_flag() } else { SendFlags::NOSIGNAL };
         loop {
@@ -190,7 +193,7 @@ impl RealWriteHalf {
             let count = (end - position).min(SENDFILE_BYTES) as usize;
             self.0.writable().await?;
             let piece = FileSlice { file: slice.file.clone(), position, length: count as u64 };
-            // `sendfile` would wait for the device.
+            // On a page cache miss, `sendfile` would block the async thread.
             if !piece.seems_cached() {
                 piece.load(DiskWork::Read).await?;
             }
@@ -214,7 +217,7 @@ impl RealWriteHalf {
         self.copy_file(slice).await
     }
 
-    /// Sends a slice through this process's memory, where the system cannot do without.
+    /// Sends a file range through a user-space buffer, where `sendfile` is not available.
     async fn copy_file(&self, slice: &FileSlice) -> io::Result<()> {
         let (mut position, end) = (slice.position, slice.position + slice.length);
         let mut buffer = vec![0; (end - position).min(READ_BYTES as u64) as usize];
@@ -227,7 +230,8 @@ impl RealWriteHalf {
         Ok(())
     }
 
-    /// Calls `attempt` each time the socket can take something, until it does.
+    /// Calls `attempt` each time the socket becomes writable, until it no longer fails with `WouldBlock` or
+    /// `Interrupted`.
     async fn when_writable(&self, mut attempt: impl FnMut(&TcpStream) -> io::Result<usize>) -> io::Result<usize> {
         let socket: &TcpStream = &self.0;
         loop {
@@ -250,9 +254,9 @@ impl RealWriteHalf {
 
 impl Drop for RealWriteHalf {
     fn drop(&mut self) {
-        // With the reading half gone the socket is closed as a whole: by a reset if bytes were left unread.
+        // If the read half is already dropped, the socket is closed instead, with a reset if there are unread bytes.
         if Arc::strong_count(&self.0) > 1 {
-            // It fails only on a connection that is gone already.
+            // Fails only if the connection is already closed.
             let _ = self.shutdown();
         }
     }

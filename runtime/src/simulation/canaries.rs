@@ -1,7 +1,8 @@
-//! Leaks of the machine into the world, let in one at a time and on purpose: what the check for determinism must notice.
+//! Determinism canaries: sources of nondeterminism that are injected one at a time to verify that the determinism check
+//! detects them.
 //!
-//! Some of what would differ from run to run is answered by the world itself (madsim stands under the C library's time,
-//! entropy and threads, and each run has a process of its own): those are *contained*, and the hashes must stay equal.
+//! The simulator neutralizes some of these sources: madsim intercepts the C library's time, entropy and threads, and
+//! each run has its own process. Such canaries are *contained*, and the trace hashes must stay equal.
 
 use crate::{
     observe::{self, Digest, Event},
@@ -21,22 +22,22 @@ use std::{
 
 type Leak = Pin<Box<dyn Future<Output = u64> + Send>>;
 
-/// A leak.
+/// A source of nondeterminism that can be injected into a run.
 pub struct Canary {
-    /// As the command line names it.
+    /// The name used on the command line.
     pub name: &'static str,
-    /// What leaks.
+    /// A description of the source.
     pub about: &'static str,
-    /// The world answers it: two runs must be equal in spite of it.
+    /// Whether the simulator neutralizes the source, so that two runs must still have the same trace.
     pub contained: bool,
     leak: fn() -> Leak,
 }
 
-/// How often a leak is let in, and how far apart.
+/// The number of times a canary is sampled, at intervals of `INTERVAL_NS`.
 const SAMPLES: u64 = 20;
 const INTERVAL_NS: u64 = 50_000_000;
 
-/// Every leak.
+/// All canaries.
 pub const ALL: &[Canary] = &[
     Canary {
         name: "raw-clock",
@@ -169,7 +170,7 @@ async fn watch_wake_order() -> u64 {
     order.lock().map_or(0, |order| order.value() as u64)
 }
 
-/// What leaked.
+/// The event that adds a canary's sampled value to the trace.
 #[derive(Clone, Copy, Debug)]
 struct Leaked {
     canary: &'static str,
@@ -187,12 +188,12 @@ impl Event for Leaked {
     }
 }
 
-/// The leak with this name.
+/// Returns the canary with this name.
 pub fn find(name: &str) -> Option<&'static Canary> {
     ALL.iter().find(|canary| canary.name == name)
 }
 
-/// Lets a leak into this run from now on.
+/// Spawns a task that periodically samples the canary and adds the value to the trace.
 pub fn inject(canary: &'static Canary) {
     drop(task::spawn(async move {
         for _ in 0..SAMPLES {

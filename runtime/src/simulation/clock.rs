@@ -1,4 +1,4 @@
-//! Time: one virtual clock, every node's own clocks over it, and timers.
+//! Virtual time: the global clock, the per-node clocks with skew and drift, and timers.
 
 use super::{
     ProcessId,
@@ -13,12 +13,12 @@ use std::{
 
 const MILLION: i128 = 1_000_000;
 
-/// A machine's clocks, as functions of the virtual time.
+/// A node's monotonic and wall clocks, as functions of the virtual time.
 #[derive(Clone, Copy, Default)]
 pub(super) struct NodeClocks {
     wall_offset_ms: i64,
     rate_ppm: i64,
-    /// The virtual time at which the rate was set, and what the monotonic clock showed then.
+    /// The virtual time at which the rate was set. `reading` is the value of the monotonic clock at that time.
     since: u64,
     reading: u64,
 }
@@ -32,7 +32,7 @@ impl NodeClocks {
         self.reading + u64::try_from(passed).expect("a rate is above minus one million")
     }
 
-    /// The first virtual time at which the monotonic clock shows `local` or more.
+    /// Returns the first virtual time at which the monotonic clock reads at least `local`.
     fn virtual_time_of(&self, local: u64) -> u64 {
         let ahead = local.saturating_sub(self.reading);
         if self.rate_ppm == 0 {
@@ -44,10 +44,10 @@ impl NodeClocks {
     }
 }
 
-/// Virtual nanoseconds since the start of the run: the one clock under all the nodes' own.
+/// Returns the global virtual time in nanoseconds since the start of the run, unaffected by clock skew.
 ///
 /// # Panics
-/// Outside a simulation.
+/// Panics outside a simulation.
 pub fn now_ns() -> u64 {
     sim(|sim| sim.now.get())
 }
@@ -68,11 +68,11 @@ pub(crate) fn local_wall(process: ProcessId) -> i64 {
     })
 }
 
-/// Sets a node's clocks: the wall clock's offset, which may jump, and the rate of both in parts per million, which
-/// changes without a jump of the monotonic clock. Timers already armed are never early by the new rate, and may be late.
+/// Sets a node's wall clock offset, and the drift of both its clocks in parts per million. The wall clock may jump; the
+/// monotonic clock does not. Timers that are already armed may fire late at the new rate, but never early.
 ///
 /// # Panics
-/// When the clocks would stand still or go back, and outside a simulation.
+/// Panics if the clocks would stop or run backwards, or outside a simulation.
 pub fn set_clock(node: NodeId, wall_offset_ms: i64, rate_ppm: i64) {
     assert!(rate_ppm > -1_000_000, "a clock of rate {rate_ppm} ppm does not go forward");
     sim(|sim| {
@@ -82,7 +82,7 @@ pub fn set_clock(node: NodeId, wall_offset_ms: i64, rate_ppm: i64) {
     });
 }
 
-/// A timer on the virtual clock. It is armed once for a waker however often it is polled, and dropping it disarms it.
+/// A timer on the virtual clock. Repeated polls with the same waker arm it only once, and dropping it disarms it.
 #[derive(Debug)]
 pub struct Timer {
     at: u64,
@@ -97,7 +97,7 @@ struct Armed {
 }
 
 impl Timer {
-    /// A timer for a virtual time, in nanoseconds since the run began.
+    /// Creates a timer for a virtual time, in nanoseconds since the start of the run.
     pub fn at(at: u64) -> Self {
         Self { at, armed: None }
     }
@@ -106,8 +106,9 @@ impl Timer {
         Self::at(sim(|sim| clocks(sim, process).virtual_time_of(local)))
     }
 
-    /// Ready once the node's own clock shows `local`. One that was slowed down since the timer was armed is not there yet
-    /// when it rings, and whoever looks at the clock then and waits on would wait for ever without time passing.
+    /// Returns ready once the node's clock reaches `local`. If the clock was slowed after the timer was armed, the
+    /// timer is rearmed: otherwise a caller that checks the clock and waits again would spin without virtual time
+    /// advancing.
     pub(crate) fn poll_local(&mut self, local: u64, context: &mut Context<'_>) -> Poll<()> {
         while self.poll(context).is_ready() {
             if super::current_process().is_none_or(|process| local_now(process) >= local) {
@@ -123,15 +124,15 @@ impl Timer {
         self.at = sim(|sim| clocks(sim, process).virtual_time_of(local));
     }
 
-    /// Ready once the time has come; otherwise the waker is woken then.
+    /// Returns ready if the deadline has passed; otherwise registers the waker for the deadline.
     pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let now = now_ns();
         if now >= self.at {
             self.disarm();
             return Poll::Ready(());
         }
-        // One that is armed for an earlier time will wake us, and is armed anew then: a deadline that is moved away
-        // again and again costs nothing.
+        // A timer that is armed for an earlier time is kept, and rearmed when it fires. This makes repeatedly extending
+        // a deadline free.
         let armed = self.armed.as_ref();
         let is_armed = armed.is_some_and(|a| a.at > now && a.at <= self.at && a.waker.will_wake(context.waker()));
         if !is_armed {
@@ -145,7 +146,7 @@ impl Timer {
 
     fn disarm(&mut self) {
         if let Some(armed) = self.armed.take() {
-            // The removed waker is dropped after the executor's borrow: it may be anybody's.
+            // Drops the removed waker after releasing the executor, because its destructor may run arbitrary code.
             drop(try_sim(|sim| sim.executor.borrow_mut().disarm(armed.at, armed.id)));
         }
     }
@@ -157,7 +158,7 @@ impl Drop for Timer {
     }
 }
 
-/// Sleeps on the virtual clock: for scenarios and for the simulated devices. Programs use [`crate::time`].
+/// Sleeps until a global virtual time. For scenarios and simulated devices; programs use [`crate::time`].
 pub async fn sleep_until_ns(at: u64) {
     let mut timer = Timer::at(at);
     poll_fn(|context| timer.poll(context)).await;

@@ -1,4 +1,5 @@
-//! The world of one thread: what it is made of, and how code finds it.
+//! The state of a simulation, and the thread-locals through which running code finds the simulation and its own
+//! process.
 
 use super::{
     executor::Executor,
@@ -16,35 +17,35 @@ use std::{
     sync::{Arc, atomic::AtomicU64},
 };
 
-/// Whose code is running, and in which of its lives.
+/// Identifies a simulated process: one incarnation of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProcessId {
-    /// The node.
+    /// The node on which the process runs.
     pub node: NodeId,
-    /// Its life, counted from one; the harness lives in life zero.
+    /// The node's incarnation, counted from one; the harness has incarnation zero.
     pub incarnation: u32,
 }
 
-/// What a listener of the world is.
+/// A callback that receives the events of a simulation.
 pub(super) type Subscriber = Box<dyn FnMut(&EventEnvelope, &dyn Event)>;
 
-/// Progress of the run, watched from another thread.
+/// The progress of a run, read by the watchdog thread.
 #[derive(Default)]
 pub(super) struct RunProgress {
-    /// Events of the executor until now.
+    /// The number of executor steps so far.
     pub(super) steps: AtomicU64,
-    /// The node whose code runs.
+    /// The id of the node whose code is running.
     pub(super) node: AtomicU64,
 }
 
-/// The key of the task that is being polled, and how many numbers it has drawn.
+/// The key of the task that is being polled, and the number of its random draws so far.
 #[derive(Clone, Copy, Default)]
 pub(super) struct CurrentTask {
     pub(super) task: u64,
     pub(super) draws: u64,
 }
 
-/// How often something was reached, by name.
+/// The counts of coverage hits, mutant divergences and injected faults, by name.
 #[derive(Default)]
 pub(super) struct RunCounters {
     pub(super) reached: BTreeMap<&'static str, u64>,
@@ -54,22 +55,22 @@ pub(super) struct RunCounters {
 
 pub(super) struct Simulation {
     pub(super) seed: u64,
-    /// Tells the wakers of this run from those of another.
+    /// Distinguishes the wakers of this run from those of other runs.
     pub(super) run_id: u64,
-    /// Virtual nanoseconds since the run began.
+    /// The virtual time in nanoseconds since the start of the run.
     pub(super) now: Cell<u64>,
-    /// What `now` may not pass.
+    /// The virtual time after which the run fails.
     pub(super) time_limit: u64,
-    /// What the C library's clock was last set to, in the same nanoseconds.
+    /// The virtual time to which the C library's clock was last advanced.
     pub(super) system_now: Cell<u64>,
     pub(super) system_clock: madsim::time::TimeHandle,
-    /// The wall clock of a node without offset, in milliseconds, when the run began.
+    /// The wall clock time at the start of the run, in milliseconds, before any node's offset.
     pub(super) wall_base: i64,
     pub(super) current: Cell<CurrentTask>,
     pub(super) nodes: RefCell<Vec<SimNode>>,
     pub(super) executor: RefCell<Executor>,
     pub(super) net: RefCell<Network>,
-    /// Room for what an action on the network entails.
+    /// Reusable buffers for the deferred effects of a network operation.
     pub(super) effects: Cell<NetworkEffects>,
     pub(super) ordinals: RefCell<BTreeMap<(u64, u64, u64), u64>>,
     pub(super) trace: RefCell<Trace>,
@@ -79,9 +80,9 @@ pub(super) struct Simulation {
     pub(super) buggify: Cell<bool>,
     /// See [`super::SimOptions::stable_key`].
     pub(super) stable_key: fn(&str) -> &str,
-    /// How long messages of a kind wait on a node.
+    /// The injected message delays, by node, direction and kind of message.
     pub(super) holds: RefCell<BTreeMap<(super::NodeId, crate::hold::HoldPoint, i16), std::time::Duration>>,
-    /// The run is over: what is still dropped must leave no trace.
+    /// Whether the run has ended. Events from destructors that run afterwards are not recorded.
     pub(super) ended: Cell<bool>,
     pub(super) progress: Arc<RunProgress>,
 }
@@ -101,7 +102,7 @@ impl Simulation {
             time_limit: options.time_limit.map_or(u64::MAX, super::clock::nanos),
             system_now: Cell::new(0),
             system_clock: madsim::time::TimeHandle::current(),
-            // Outside of any node, and inside madsim's context: the seed's own date.
+            // This runs inside madsim's context but outside any node, so the date derives from the seed.
             wall_base: crate::time::wall_now(),
             current: Cell::default(),
             nodes: RefCell::default(),
@@ -122,38 +123,38 @@ impl Simulation {
     }
 }
 
-/// Sets this thread's world, or takes it away.
+/// Sets or clears this thread's simulation.
 pub(super) fn set_sim(sim: Option<Rc<Simulation>>) {
     SIMULATION.set(sim);
 }
 
-/// The world of this thread.
+/// Calls `f` with this thread's simulation.
 ///
 /// # Panics
-/// Outside a simulation.
+/// Panics outside a simulation.
 #[inline]
 pub(super) fn sim<T>(f: impl FnOnce(&Simulation) -> T) -> T {
     SIMULATION.with_borrow(|sim| f(sim.as_ref().expect("called inside a simulation")))
 }
 
-/// The world of this thread, if there is one: for destructors and wakers, which may outlive it.
+/// Calls `f` with this thread's simulation, if there is one. For destructors and wakers, which may outlive it.
 #[inline]
 pub(super) fn try_sim<T>(f: impl FnOnce(&Simulation) -> T) -> Option<T> {
     SIMULATION.try_with(|sim| sim.try_borrow().ok().and_then(|sim| sim.as_ref().map(|sim| f(sim)))).ok().flatten()
 }
 
-/// Whose code is running. `None` is the real world.
+/// Returns the simulated process whose code is running, or `None` outside a simulation.
 #[inline]
 pub fn current_process() -> Option<ProcessId> {
     CURRENT_PROCESS.get()
 }
 
-/// Sets who is running until the returned value is dropped.
+/// Sets the current process until the returned guard is dropped.
 pub(super) fn enter(process: ProcessId) -> ProcessGuard {
     ProcessGuard(CURRENT_PROCESS.replace(Some(process)))
 }
 
-/// Restores the former answer to [`here`] when it goes out of scope.
+/// Restores the previous value of [`current_process`] on drop.
 pub(super) struct ProcessGuard(Option<ProcessId>);
 
 impl Drop for ProcessGuard {
@@ -162,10 +163,10 @@ impl Drop for ProcessGuard {
     }
 }
 
-/// Who is running, if that life still lasts: the first line of every operation of a simulated node.
+/// Returns the current process if it is still running. Every operation of a simulated node calls this first.
 ///
 /// # Errors
-/// When the node has crashed (what its destructors try must not happen), and outside a simulation.
+/// Fails if the node has crashed, so that its destructors have no effect, or outside a simulation.
 pub fn check_alive() -> io::Result<ProcessId> {
     match current_process() {
         Some(process) if super::is_alive(process) => Ok(process),
@@ -173,7 +174,7 @@ pub fn check_alive() -> io::Result<ProcessId> {
     }
 }
 
-/// The run's seed.
+/// Returns the seed of the current run.
 pub fn seed() -> u64 {
     sim(|sim| sim.seed)
 }

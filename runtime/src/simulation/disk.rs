@@ -1,10 +1,10 @@
-//! A simulated disk: it outlives its node's crashes, and knows what is written from what is synced.
+//! A simulated disk that survives its node's crashes and distinguishes written from synced data.
 //!
-//! A process crash keeps everything that was written (the page cache lives in the kernel); [`Disk::power_loss`] keeps
-//! what was synced and a drawn part of the rest. Directories lose their un-synced changes likewise: of the creations,
-//! renames and removals since a directory's last sync a drawn prefix survives, each whole. A name that is not durable
-//! takes the file with it, synced or not. [`Faults`] can be set while the node runs; each operation draws its own luck,
-//! keyed by file and kind of operation, so that a new operation on one file moves no fault of another.
+//! A process crash keeps all written data, because the page cache belongs to the kernel. [`SimDisk::power_loss`] keeps
+//! the synced data and a random part of the rest. Directories behave similarly: a random prefix of the creations,
+//! renames and removals since the last sync survives, each atomically. A file whose directory entry is lost is lost
+//! too, even if its contents were synced. [`DiskFaults`] can be set while the node runs. Draws are keyed by file and
+//! kind of operation, so that an additional operation on one file does not change the faults of another.
 
 mod contents;
 mod copying;
@@ -28,12 +28,12 @@ use std::{
 
 const EIO: i32 = 5;
 const ENOSPC: i32 = 28;
-/// How large a simulated disk says that it is.
+/// The capacity that a simulated disk reports.
 const SPACE_BYTES: u64 = 1 << 40;
-/// How often a stalled sync looks whether it may end.
+/// The interval at which a stalled sync checks whether the stall has ended.
 const STALL_TICK_NS: u64 = 5_000_000;
 
-/// A simulated disk. Cheap to clone; clones are the same disk. The scenario keeps one to break it with.
+/// A simulated disk. Cheap to clone; clones refer to the same disk. The scenario keeps one to inject faults.
 #[derive(Clone)]
 pub struct SimDisk {
     key: u64,
@@ -43,14 +43,14 @@ pub struct SimDisk {
 struct DiskState {
     root: Inode,
     faults: DiskFaults,
-    /// Who holds each locked path, and the claim's number.
+    /// The holder and lock id of each locked path.
     locks: BTreeMap<String, (ProcessId, u64)>,
     last_lock_id: u64,
-    /// Operations that failed for [`Faults`].
+    /// The number of operations that failed because of [`DiskFaults`].
     injected_errors: u64,
 }
 
-/// What a name stands for.
+/// The file or directory that a directory entry refers to.
 #[derive(Clone)]
 enum Inode {
     File(Arc<Mutex<FileContents>>),
@@ -59,32 +59,32 @@ enum Inode {
 
 #[derive(Default)]
 struct Directory {
-    /// As the running system sees them.
+    /// The entries visible to the running system.
     names: BTreeMap<String, Inode>,
-    /// As they are on the platter.
+    /// The entries that are durable on the device.
     durable: BTreeMap<String, Inode>,
     /// Changes since the last sync, in order.
     pending: VecDeque<DirectoryChange>,
-    /// How many changes have become durable; tells a sync which of the pending ones it began with.
+    /// The number of changes that have left `pending`. A sync uses it to identify the changes that preceded it.
     persisted: u64,
 }
 
-/// One atomic change of a directory: a rename has both halves.
+/// One atomic change of a directory. A rename both removes and adds an entry.
 struct DirectoryChange {
     removed: Option<String>,
     added: Option<(String, Inode)>,
 }
 
-/// An open file of one process.
+/// A process's handle to an open simulated file.
 #[derive(Clone)]
 pub struct SimFile {
     disk: SimDisk,
     contents: Arc<Mutex<FileContents>>,
-    /// Where this handle appends next.
+    /// The position of this handle's next append.
     length: Arc<Mutex<u64>>,
 }
 
-/// A claim on a path by one life of one node; a crash of any kind ends it.
+/// A file lock held by one incarnation of a node. Any kind of crash releases it.
 pub struct SimLock {
     disk: SimDisk,
     path: String,
@@ -100,7 +100,7 @@ fn os_error(code: i32) -> io::Error {
 }
 
 impl SimDisk {
-    /// An empty disk; the key tells its draws from those of other disks.
+    /// Creates an empty disk. `key` makes its random draws independent of those of other disks.
     pub fn new(key: u64) -> Self {
         let state = DiskState {
             root: Inode::Directory(Arc::default()),
@@ -112,27 +112,27 @@ impl SimDisk {
         Self { key, state: Arc::new(Mutex::new(state)) }
     }
 
-    /// A name for messages.
+    /// Returns a fictitious root path, for messages.
     pub fn root(&self) -> String {
         format!("/simulated/{}", self.key)
     }
 
-    /// What goes wrong from now on.
+    /// Replaces the faults that the disk injects.
     pub fn set_faults(&self, faults: DiskFaults) {
         lock(&self.state).faults = faults;
     }
 
-    /// What goes wrong at present.
+    /// Returns the faults that the disk currently injects.
     pub fn faults(&self) -> DiskFaults {
         lock(&self.state).faults
     }
 
-    /// How many operations have failed so far for what was set to go wrong.
+    /// Returns the number of operations that have failed because of injected faults.
     pub fn injected_errors(&self) -> u64 {
         lock(&self.state).injected_errors
     }
 
-    /// All or nothing: there is no count of what is written.
+    /// Reports the disk as either empty or full; written bytes are not counted.
     pub(crate) fn space(&self) -> io::Result<DiskSpace> {
         let (_, faults) = self.check()?;
         Ok(DiskSpace { total_bytes: SPACE_BYTES, usable_bytes: if faults.no_space { 0 } else { SPACE_BYTES } })
@@ -143,7 +143,7 @@ impl SimDisk {
         Err(os_error(code))
     }
 
-    /// The power goes and comes back: the disk holds what was synced and a drawn part of the rest. Crash the node first.
+    /// Simulates a power loss: the disk keeps the synced data and a random part of the rest. Crash the node first.
     pub fn power_loss(&self) {
         count_fault("disk power loss");
         let root = lock(&self.state).root.clone();
@@ -177,14 +177,14 @@ impl SimDisk {
         }
     }
 
-    /// Everything on the disk is gone, as when a machine comes back with a new one.
+    /// Erases the disk, which simulates a disk replacement.
     pub fn wipe(&self) {
         let mut state = lock(&self.state);
         state.root = Inode::Directory(Arc::default());
         state.locks.clear();
     }
 
-    /// Damages a file at rest. Answers whether there was such a file to damage.
+    /// Corrupts a file at rest. Returns whether the file existed.
     pub fn corrupt(&self, path: &str, corrupt: FileCorruption) -> bool {
         let Ok(Inode::File(contents)) = self.find(path) else { return false };
         match corrupt {
@@ -201,7 +201,7 @@ impl SimDisk {
         true
     }
 
-    /// Every file that the running system sees, sorted by path.
+    /// Returns the paths of all files visible to the running system, sorted.
     pub fn files(&self) -> Vec<String> {
         fn walk(directory: &Mutex<Directory>, prefix: &str, into: &mut Vec<String>) {
             for (name, inode) in &lock(directory).names {
@@ -219,7 +219,8 @@ impl SimDisk {
         found
     }
 
-    /// A file as the running system would read it, whoever asks.
+    /// Returns the contents of a file, unsynced writes included. Ignores injected faults and the state of the caller's
+    /// node.
     pub fn written(&self, path: &str) -> Option<Vec<u8>> {
         match self.find(path).ok()? {
             Inode::File(contents) => Some(lock(&contents).written().to_vec()),
@@ -227,7 +228,8 @@ impl SimDisk {
         }
     }
 
-    /// A file as a power loss would leave it at worst: the synced bytes, if all the names on the way to it are durable.
+    /// Returns the synced contents of a file, or `None` if any directory entry on its path is not durable. This is the
+    /// worst case after a power loss.
     pub fn durable(&self, path: &str) -> Option<Vec<u8>> {
         let mut inode = lock(&self.state).root.clone();
         for name in path.split('/').filter(|name| !name.is_empty()) {
@@ -240,7 +242,7 @@ impl SimDisk {
         }
     }
 
-    /// Whether the fault happens this time.
+    /// Draws whether to inject a fault into this operation, and counts it if so.
     fn should_inject(&self, kind: DiskDraw, file: u64, per_thousand: u64) -> bool {
         let is_injected = per_thousand > 0 && chance(self.draw(kind, file), per_thousand);
         if is_injected {
@@ -253,7 +255,7 @@ impl SimDisk {
         draw("disk", self.key ^ ((kind as u64) << 56), file)
     }
 
-    /// The asker lives and the disk answers.
+    /// Fails if the calling process has crashed or the disk is offline.
     fn check(&self) -> io::Result<(ProcessId, DiskFaults)> {
         let process = check_alive()?;
         let faults = self.faults();
@@ -276,7 +278,7 @@ impl SimDisk {
         }
     }
 
-    /// The directory that holds a path, and the path's last name.
+    /// Returns the parent directory of a path and the path's last component.
     fn directory_of<'a>(&self, path: &'a str) -> io::Result<(Arc<Mutex<Directory>>, &'a str)> {
         let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
         Ok((self.find_directory(directory)?, name))
@@ -404,7 +406,7 @@ impl SimDisk {
         Ok(SimLock { disk: self.clone(), path: path.to_owned(), lock_id: state.last_lock_id })
     }
 
-    /// Waits until a sync that starts now is done.
+    /// Waits for the duration of a sync that starts now, including any stall.
     async fn wait_for_sync(&self, process: ProcessId, file: u64) {
         sleep_until_ns(self.sync_ends_at(process, file)).await;
         if self.faults().stalled_sync {
@@ -415,7 +417,8 @@ impl SimDisk {
         }
     }
 
-    /// When a sync that starts now is done. A node that is stuck in a slow write starts it later.
+    /// Returns the completion time of a sync that starts now. If the node is blocked in a slow write, the sync starts
+    /// after it.
     fn sync_ends_at(&self, process: ProcessId, file: u64) -> u64 {
         let faults = self.faults();
         let slow = if self.should_inject(DiskDraw::SlowSync, file, faults.slow_sync) {
@@ -428,7 +431,7 @@ impl SimDisk {
     }
 }
 
-/// Names a path in draws.
+/// Derives the key of a path for random draws.
 fn path_key(parent_key: u64, path: &str) -> u64 {
     path.split('/').filter(|name| !name.is_empty()).fold(parent_key, |key, name| {
         name.as_bytes().chunks(8).fold(prf(key, &[name.len() as u64]), |key, chunk| {
@@ -446,12 +449,12 @@ impl Directory {
         self.pending.push_back(change);
     }
 
-    /// How many changes were ever made.
+    /// Returns the total number of changes, pending ones included.
     fn changes(&self) -> u64 {
         self.persisted + self.pending.len() as u64
     }
 
-    /// The first `count` pending changes are on the platter.
+    /// Makes the first `count` pending changes durable.
     fn persist(&mut self, count: u64) {
         for _ in 0..count {
             let Some(change) = self.pending.pop_front() else { return };
@@ -460,7 +463,7 @@ impl Directory {
         }
     }
 
-    /// Removes every name, and in turn everything below.
+    /// Removes all entries recursively.
     fn clear(&mut self) {
         for (name, inode) in self.names.clone() {
             if let Inode::Directory(inner) = inode {

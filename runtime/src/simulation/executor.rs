@@ -1,10 +1,9 @@
-//! The executor: one thread, one queue ordered by virtual time.
+//! The deterministic executor: one thread and one event queue, ordered by virtual time.
 //!
-//! Waking a task does not run it; it enters the queue at the present plus a latency, as on a machine whose cores are
-//! busy, and the latency is keyed by the task and the ordinal of its wake-up. A task's key comes from its parent's key,
-//! its type's name and how many of that type the parent started. So the interleaving is a function of what the tasks do
-//! to each other: a task more, or a draw more, somewhere moves nothing that it does not touch. Polling itself takes no
-//! virtual time.
+//! A woken task is queued for the current time plus a scheduling latency, as on a host with busy cores. The latency is
+//! keyed by the task and the ordinal of its wake-up. A task's key derives from its parent's key, its type name and the
+//! number of tasks of that type that the parent has spawned. The interleaving therefore depends only on how tasks
+//! interact: an additional task or draw does not affect unrelated tasks. Polling takes no virtual time.
 
 use super::{
     ProcessId,
@@ -24,43 +23,43 @@ use std::{
     task::{Context, Poll, Wake, Waker},
 };
 
-/// A place in the table of tasks; the generation tells a task from the one that had the place before.
+/// A slot in the task table. The generation distinguishes a task from earlier tasks in the same slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct TaskId {
     index: u32,
     generation: u32,
 }
 
-/// What happens at a virtual time.
+/// The work that the executor performs at a scheduled virtual time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ScheduledAction {
-    /// A task is polled.
+    /// Polls a task.
     Poll(TaskId),
-    /// Something arrives at an end of a connection.
+    /// Delivers the segments that are due at an endpoint of a connection.
     Deliver { connection: u64, end: u8 },
-    /// A connection is ready to be accepted.
+    /// Completes a handshake, so that the connection can be accepted.
     Establish { connection: u64 },
-    /// The kernel gives up sending again from an end of a connection.
+    /// Checks the retransmission timeout at an endpoint of a connection.
     RetransmitTimeout { connection: u64, end: u8 },
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct QueuedEvent {
     at: u64,
-    /// Orders what happens at one nanosecond by who it concerns, not by who was first to say so.
+    /// Breaks ties at the same nanosecond by task or connection, so that the order does not depend on insertion order.
     key: u64,
     sequence: u64,
     action: ScheduledAction,
 }
 
-/// Why a task exists.
+/// The role of a task, which determines what ends when the task completes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TaskRole {
     /// Spawned by another task.
     Child,
-    /// A node's program: the node's process ends with it.
+    /// A node's main task; the node's process exits when it completes.
     Program,
-    /// The scenario: the run ends with it.
+    /// The scenario; the run ends when it completes.
     Scenario,
 }
 
@@ -75,7 +74,7 @@ struct Task {
     draws: u64,
     scheduled: bool,
     cancelled: bool,
-    /// Absent while the task is being polled.
+    /// `None` while the task is being polled.
     body: Option<(TaskFuture, Waker)>,
 }
 
@@ -92,7 +91,7 @@ pub(super) struct Executor {
     queue: BinaryHeap<Reverse<QueuedEvent>>,
     timers: BTreeMap<(u64, u64), Waker>,
     sequence: u64,
-    /// Futures of dead lives: kept so that no destructor of theirs runs while the run lasts.
+    /// The futures of crashed processes, kept so that their destructors do not run during the run.
     abandoned: Vec<(ProcessId, TaskFuture)>,
     pub(super) scenario_done: bool,
 }
@@ -136,12 +135,12 @@ impl Executor {
         self.timers.remove(&(at, id))
     }
 
-    /// Names of the tasks that wait, with their nodes.
+    /// Returns the process and name of each unfinished task.
     pub(super) fn waiting(&self) -> Vec<(ProcessId, &'static str)> {
         self.slots.iter().filter_map(|slot| slot.task.as_ref().map(|task| (task.process, task.name))).collect()
     }
 
-    /// Takes out every future, dead or alive, for the end of the run.
+    /// Removes and returns all futures, including those of crashed processes, at the end of the run.
     pub(super) fn take_all(&mut self) -> Vec<(ProcessId, TaskFuture)> {
         let tasks = self.slots.iter_mut().filter_map(|slot| {
             slot.generation += 1;
@@ -153,7 +152,7 @@ impl Executor {
         all
     }
 
-    /// Takes the tasks of one life out of the table.
+    /// Removes and returns the tasks of one process.
     pub(super) fn take_tasks_of(&mut self, process: ProcessId) -> Vec<(ProcessId, TaskFuture)> {
         let ids = self
             .slots
@@ -166,7 +165,7 @@ impl Executor {
         tasks.filter_map(|task| task.body.map(|(future, _)| (task.process, future))).collect()
     }
 
-    /// Keeps the futures of a life that was crashed.
+    /// Removes the tasks of a crashed process without dropping their futures.
     pub(super) fn abandon_tasks_of(&mut self, process: ProcessId) {
         let mut tasks = self.take_tasks_of(process);
         self.abandoned.append(&mut tasks);
@@ -194,14 +193,14 @@ impl Wake for TaskWaker {
     }
 }
 
-/// How long a task that is ready waits for a core: usually some microseconds, now and then much longer.
+/// Returns the scheduling latency of a woken task in nanoseconds: usually a few microseconds, occasionally much more.
 fn latency(draw: u64) -> u64 {
     let usual = 500 + (draw & 0x1fff);
     if (draw >> 32).is_multiple_of(64) { usual + (draw >> 40) % 200_000 } else { usual }
 }
 
 impl Simulation {
-    /// Puts a task into the queue, unless it is there.
+    /// Queues a task, unless it is already queued.
     pub(super) fn schedule(&self, id: TaskId) {
         const WAKE: u64 = name_hash("executor.wake");
         let mut executor = self.executor.borrow_mut();
@@ -216,7 +215,7 @@ impl Simulation {
         executor.push(self.now.get() + latency, key, ScheduledAction::Poll(id));
     }
 
-    /// Puts a task back whose node was stalled or paused when its turn came.
+    /// Requeues a task that was due while its node was stalled or paused.
     pub(super) fn reschedule(&self, id: TaskId, at: u64) {
         let mut executor = self.executor.borrow_mut();
         let Some(task) = executor.task(id) else { return };
@@ -225,7 +224,7 @@ impl Simulation {
         executor.push(at + latency(prf(key, &[at])), key, ScheduledAction::Poll(id));
     }
 
-    /// Starts a task. `key` is unique among all tasks of the run.
+    /// Starts a task. `key` must be unique among all tasks of the run.
     pub(super) fn start_task(
         &self,
         process: ProcessId,
@@ -246,7 +245,7 @@ impl Simulation {
 
     // ------------------------------------------------------------ running
 
-    /// Does the next thing that happens. False when nothing ever will.
+    /// Processes the next timer or queued event. Returns `false` if there is none.
     pub(super) fn step(&self) -> bool {
         let mut executor = self.executor.borrow_mut();
         let timer = executor.timers.first_key_value().map(|((at, _), _)| *at);
@@ -296,7 +295,7 @@ impl Simulation {
         self.advance_system_clock();
 
         let entered = enter(process);
-        // Should it panic it is leaked: a destructor that panics, too, would end the process without a report.
+        // Leaks the future if it panics: a second panic in a destructor would abort the process without a report.
         let mut future = ManuallyDrop::new(future);
         let done = cancelled || future.as_mut().poll(&mut Context::from_waker(&waker)).is_ready();
         let future = ManuallyDrop::into_inner(future);
@@ -308,7 +307,7 @@ impl Simulation {
                     task.draws = self.current.get().draws;
                     task.body = Some((future, waker));
                 }
-                // Its node crashed inside this poll.
+                // The task's node crashed during this poll.
                 None => executor.abandoned.push((process, future)),
             }
             return;
@@ -328,7 +327,7 @@ impl Simulation {
         }
     }
 
-    /// A task of a dead life, spawned when it was dead already.
+    /// Removes, without dropping it, a task that was spawned after its process had crashed.
     fn abandon(&self, id: TaskId) {
         let mut executor = self.executor.borrow_mut();
         if let Some(Task { process, body: Some((future, _)), .. }) = executor.remove(id) {
@@ -336,7 +335,7 @@ impl Simulation {
         }
     }
 
-    /// Third-party code asks the C library for the time: it gets ours.
+    /// Advances the C library's clock to the virtual time, for third-party code.
     fn advance_system_clock(&self) {
         let now = self.now.get();
         let behind = now - self.system_now.replace(now);
@@ -361,13 +360,13 @@ fn lock<T>(shared: &Shared<T>) -> MutexGuard<'_, JoinState<T>> {
     shared.lock().expect("nothing under this lock panics")
 }
 
-/// The right to await a simulated task; [`crate::task::JoinHandle`] wraps it.
+/// A handle to await a simulated task; [`crate::task::JoinHandle`] wraps it.
 pub(crate) struct SimJoinHandle<T> {
     id: TaskId,
     shared: Shared<T>,
 }
 
-/// Tells the joiner what became of the task, also when it was dropped unfinished.
+/// Passes a task's result to its join handle, or reports cancellation if the task is dropped unfinished.
 struct Completion<T>(Shared<T>);
 
 impl<T> Completion<T> {
@@ -387,7 +386,7 @@ impl<T> Drop for Completion<T> {
     }
 }
 
-/// A future whose type is forgotten, so that what runs it is compiled once for each result and not for each future.
+/// A type-erased future, so that the executor's code is compiled once per output type rather than once per future.
 pub(crate) type ErasedFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 struct Joined<T> {
@@ -404,7 +403,7 @@ impl<T> Future for Joined<T> {
     }
 }
 
-/// Starts a task. `name` is its type's: it tells it from other children of its parent.
+/// Spawns a task. `name` is the future's type name, which distinguishes the task from its parent's other children.
 pub(crate) fn spawn<T: Send + 'static>(
     process: ProcessId,
     name: &'static str,
@@ -441,7 +440,7 @@ impl<T> SimJoinHandle<T> {
         !matches!(*lock(&self.shared), JoinState::Running(_))
     }
 
-    /// Ready with nothing when the task was cancelled.
+    /// Polls for the task's output, which is `None` if the task was cancelled.
     pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<T>> {
         let mut join = lock(&self.shared);
         match &mut *join {

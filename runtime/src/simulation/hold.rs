@@ -1,14 +1,14 @@
-//! Which kinds of messages are held back on which nodes, and for how long.
+//! Injected message delays, by node, direction and kind of message.
 
 use super::{NodeId, context::sim};
 use crate::hold::HoldPoint;
 use std::time::Duration;
 
-/// Holds messages of a kind back on a node, each for this long; without a time, no longer. What is held already waits its
-/// time out.
+/// Delays each message of one kind on a node by `delay`; `None` removes the delay. Messages that are already delayed
+/// are not released early.
 ///
 /// # Panics
-/// Outside a simulation.
+/// Panics outside a simulation.
 pub fn hold(node: NodeId, at: HoldPoint, kind: i16, delay: Option<Duration>) {
     sim(|sim| {
         let mut holds = sim.holds.borrow_mut();

@@ -1,9 +1,9 @@
-//! The simulated network: TCP connections over links that delay, lose, hold back, and cut.
+//! The simulated network: TCP connections over links with latency, packet loss, clogging and partitions.
 //!
-//! Bytes travel in packets that carry their arrival time; an event of the executor delivers each. A lost packet is a
-//! delay (the kernel sends it again), a cut link holds packets until it heals, and a machine that lost its power says
-//! nothing at all until it is back and answers old connections with a reset. Every delay, loss and split is keyed by the
-//! connection and the packet's number in it, so that a message more on one connection moves none on another.
+//! Each packet has an arrival time, at which an executor event delivers it. Packet loss appears as a retransmission
+//! delay, and a blocked link holds packets until it heals. A node that lost power sends nothing until it boots, and
+//! then resets its old connections. Every delay, loss and split is keyed by the connection and the packet's number in
+//! it, so that an additional message on one connection does not affect another.
 
 mod connection;
 mod link;
@@ -32,10 +32,10 @@ pub use super::trace::{NetworkEvent, NetworkEventKind};
 
 const MILLI: u64 = 1_000_000;
 const SECOND: u64 = 1_000_000_000;
-/// How long a kernel sends again what nobody acknowledges, before it breaks the connection off: what Linux does with
+/// The time after which a kernel stops retransmitting unacknowledged data and aborts the connection, as in Linux with
 /// `tcp_retries2` = 15.
 pub const RETRANSMIT_TIMEOUT_NS: u64 = 924_600 * MILLI;
-/// How much later than sent the bytes of a dropped connection may still arrive.
+/// The maximum delay after which the bytes of a closed connection may still arrive.
 pub const LATE_BYTES_NS: u64 = 10 * SECOND;
 
 #[derive(Default)]
@@ -43,15 +43,15 @@ pub(super) struct Network {
     links: Links,
     listeners: BTreeMap<SocketAddr, ListenerState>,
     connections: Vec<Option<Box<Connection>>>,
-    /// The connections that have an end at each node.
+    /// The ids of the connections that have an endpoint on each node.
     by_node: Vec<BTreeSet<u64>>,
-    /// The last ephemeral port of each node.
+    /// The last ephemeral port assigned on each node, as an offset into the ephemeral range.
     ports: Vec<u16>,
 }
 
 struct ListenerState {
     process: ProcessId,
-    /// Connections made and not yet accepted.
+    /// The backlog: established connections that are not yet accepted.
     backlog: VecDeque<u64>,
     waker: Option<Waker>,
 }
@@ -67,7 +67,7 @@ impl Network {
         self.connections.get_mut(id as usize)?.as_deref_mut()
     }
 
-    /// A connection, and what is needed to act on it.
+    /// Returns a connection with the context for operating on it.
     fn with_context<'a>(
         &'a mut self,
         sim: &'a Simulation,
@@ -78,7 +78,7 @@ impl Network {
         Some((connection, NetContext { sim, links: &mut self.links, id, effects }))
     }
 
-    /// The connections that send from one node to another, and the sending end of each.
+    /// Returns the connections between two nodes, each with the index of its endpoint on `from`.
     fn sending(&self, from: NodeId, to: NodeId) -> Vec<(u64, usize)> {
         let ids = self.by_node[from.0 as usize].iter().copied();
         let ends = ids.flat_map(|id| [(id, 0), (id, 1)]);
@@ -89,7 +89,7 @@ impl Network {
         .collect()
     }
 
-    /// The ends of connections that a node has.
+    /// Returns the connection endpoints on a node.
     fn endpoints_of(&self, node: NodeId) -> Vec<(u64, usize)> {
         let ids = self.by_node[node.0 as usize].iter().copied();
         let ends = ids.flat_map(|id| [(id, 0), (id, 1)]);
@@ -99,7 +99,7 @@ impl Network {
         .collect()
     }
 
-    /// Forgets a connection that no process holds any more.
+    /// Removes a connection once no process owns either endpoint.
     fn remove_if_unowned(&mut self, id: u64) {
         if self.connection(id).is_some_and(|connection| !connection.is_owned()) {
             let connection = self.connections[id as usize].take().expect("found above");
@@ -110,18 +110,18 @@ impl Network {
     }
 }
 
-/// Acts on the network, and afterwards wakes and tells whom the action names.
+/// Runs an operation on the network, then records its events and wakes the affected tasks.
 fn with_net<T>(sim: &Simulation, action: impl FnOnce(&mut Network, &mut NetworkEffects) -> T) -> T {
     let mut effects = sim.effects.take();
     let result = action(&mut sim.net.borrow_mut(), &mut effects);
     effects.events.drain(..).for_each(|(node, event)| sim.record_network(node, &event));
     effects.wake.drain(..).for_each(Waker::wake);
-    // Its room is used again by the next action.
+    // The next operation reuses the allocations.
     sim.effects.set(effects);
     result
 }
 
-/// Acts on a connection, unless it is forgotten already.
+/// Runs an operation on a connection, unless the connection was already removed.
 fn with_connection(sim: &Simulation, id: u64, action: impl FnOnce(&mut Connection, &mut NetContext<'_>)) {
     with_net(sim, |net, effects| {
         if let Some((connection, mut ctx)) = net.with_context(sim, id, effects) {
@@ -131,7 +131,7 @@ fn with_connection(sim: &Simulation, id: u64, action: impl FnOnce(&mut Connectio
     });
 }
 
-/// Acts on the listed ends of connections, one after another.
+/// Runs an operation on each listed endpoint in order.
 fn for_each_endpoint(
     sim: &Simulation,
     list: impl FnOnce(&Network) -> Vec<(u64, usize)>,
@@ -143,9 +143,9 @@ fn for_each_endpoint(
     }
 }
 
-// ---------------------------------------------------------------- what a scenario may do
+// ---------------------------------------------------------------- fault injection for scenarios
 
-/// Sets how a link behaves in one direction. What is under way keeps its arrival time.
+/// Configures one direction of a link. Packets in flight keep their arrival times.
 pub fn set_link(from: NodeId, to: NodeId, config: LinkConfig) {
     sim(|sim| {
         sim.net.borrow_mut().links.get(from, to).config = config;
@@ -153,19 +153,19 @@ pub fn set_link(from: NodeId, to: NodeId, config: LinkConfig) {
     });
 }
 
-/// How a link behaves in one direction.
+/// Returns the configuration of one direction of a link.
 pub fn link(from: NodeId, to: NodeId) -> LinkConfig {
     sim(|sim| sim.net.borrow_mut().links.get(from, to).config)
 }
 
-/// Cuts one direction: nothing that leaves now arrives, and of what is under way a drawn part of the connections loses
-/// all. Connections survive, and go on after the heal.
+/// Blocks one direction of a link. No new packet arrives, and a random half of the connections also lose their packets
+/// in flight. Connections survive, and retransmit after the link heals.
 pub fn block(from: NodeId, to: NodeId) {
     stop_link(from, to, link::LinkState::Blocked);
     count_fault("cut");
 }
 
-/// Stops one direction without losing anything: after the heal all of it arrives in one burst.
+/// Clogs one direction of a link: packets are queued, and arrive in one burst after the link heals.
 pub fn clog(from: NodeId, to: NodeId) {
     stop_link(from, to, link::LinkState::Clogged);
     count_fault("clog");
@@ -186,13 +186,13 @@ fn stop_link(from: NodeId, to: NodeId, state: link::LinkState) {
     });
 }
 
-/// Whether one direction of a link is cut or clogged.
+/// Returns whether one direction of a link is blocked or clogged.
 pub fn is_blocked(from: NodeId, to: NodeId) -> bool {
     sim(|sim| sim.net.borrow_mut().links.get(from, to).state != link::LinkState::Open)
 }
 
-/// Opens one direction again. Senders notice at their next retransmission, up to three seconds later; what was clogged
-/// arrives at once.
+/// Reopens one direction of a link. If it was blocked, traffic resumes at the next retransmission, up to three seconds
+/// later; if it was clogged, the queued packets are sent immediately.
 pub fn heal(from: NodeId, to: NodeId) {
     sim(|sim| {
         let before = std::mem::replace(&mut sim.net.borrow_mut().links.get(from, to).state, link::LinkState::Open);
@@ -204,13 +204,13 @@ pub fn heal(from: NodeId, to: NodeId) {
     });
 }
 
-/// Opens every link. Settings stay.
+/// Reopens all links without changing their configuration.
 pub fn heal_all() {
     let blocked = sim(|sim| sim.net.borrow().links.not_open());
     blocked.into_iter().for_each(|(from, to)| heal(from, to));
 }
 
-/// Sends what was held back, and delivers the acknowledgements that were.
+/// Sends the held packets after a random wait below `wait_max` nanoseconds, and delivers the held acknowledgements.
 fn release(sim: &Simulation, from: NodeId, to: NodeId, wait_max: u64) {
     if sim.net.borrow_mut().links.get(from, to).state != link::LinkState::Open {
         return;
@@ -225,7 +225,7 @@ fn release(sim: &Simulation, from: NodeId, to: NodeId, wait_max: u64) {
     );
 }
 
-/// Breaks off every connection between two nodes, as a middlebox that forgot them does: both ends see a reset.
+/// Resets all connections between two nodes at both endpoints, like a middlebox that lost its connection state.
 pub fn reset_connections(a: NodeId, b: NodeId) {
     count_fault("reset-connections");
     sim(|sim| {
@@ -240,15 +240,15 @@ pub fn reset_connections(a: NodeId, b: NodeId) {
     });
 }
 
-/// How many connections have an end at a node.
+/// Returns the number of connections that have an endpoint on a node.
 pub fn connection_count(node: NodeId) -> usize {
     sim(|sim| sim.net.borrow().by_node[node.0 as usize].len())
 }
 
-// ---------------------------------------------------------------- what the world does to it
+// ---------------------------------------------------------------- node and executor events
 
 impl Simulation {
-    /// A node's process or machine is gone.
+    /// Removes the listeners and connection endpoints of a node after a process crash or a power loss.
     pub(super) fn crash_network(&self, node: NodeId, kind: CrashKind) {
         self.net.borrow_mut().listeners.retain(|_, listener| listener.process.node != node);
         for_each_endpoint(
@@ -261,17 +261,18 @@ impl Simulation {
         );
     }
 
-    /// A machine that is back resets the connections that it forgot, when their peers send again.
+    /// Resets the connections that a booting node lost with its power, if their peers are retransmitting.
     pub(super) fn boot_network(&self, node: NodeId) {
         for_each_endpoint(self, |net| net.endpoints_of(node), |connection, ctx, end| connection.boot(ctx, end));
     }
 
-    /// Something may have arrived at an end.
+    /// Delivers the segments that are due at an endpoint, if any.
     pub(super) fn deliver(&self, id: u64, end: usize) {
         with_connection(self, id, |connection, ctx| connection.deliver(ctx, end));
     }
 
-    /// The last step of a handshake arrives: the connection waits to be accepted.
+    /// Handles the final ACK of a handshake: adds the connection to the listener's backlog, or resets it if the
+    /// listener is closed.
     pub(super) fn establish(&self, id: u64) {
         with_net(self, |net, effects| {
             let Some(connection) = net.connection(id) else { return };
@@ -293,16 +294,16 @@ impl Simulation {
         });
     }
 
-    /// The kernel at `end` has sent in vain for as long as it does.
+    /// Handles the retransmission timeout of the endpoint `end`.
     pub(super) fn time_out(&self, id: u64, end: usize) {
         with_connection(self, id, |connection, ctx| connection.time_out(ctx, end));
     }
 }
 
-/// Lets go of one direction of an end; the second one closes it.
+/// Drops one half of an endpoint. Dropping the second half closes the endpoint.
 fn drop_half(process: ProcessId, id: u64, end: usize, half: connection::SocketHalf) {
     if !super::is_alive(process) {
-        return; // the kernel closed it already, or never will
+        return; // the crash already closed or lost the endpoint
     }
     try_sim(|sim| with_connection(sim, id, |connection, ctx| connection.drop_half(ctx, end, half)));
 }

@@ -1,4 +1,4 @@
-//! The machines of the world: started, crashed, paused, stalled.
+//! The lifecycle of simulated nodes: start, crash, pause and stall.
 
 use super::{
     HARNESS, ProcessId,
@@ -14,35 +14,36 @@ pub(super) struct SimNode {
     pub(super) name: String,
     pub(super) ip: IpAddr,
     pub(super) incarnation: u32,
-    /// Its process runs (perhaps paused).
+    /// Whether the node's process is running, paused or not.
     pub(super) running: bool,
-    /// Its kernel runs: it answers connects and closes sockets.
+    /// Whether the node's kernel is up, so that it responds to connection attempts and closes sockets.
     pub(super) powered: bool,
     pub(super) clocks: NodeClocks,
     paused: bool,
-    /// Tasks whose turn came while the node was paused.
+    /// The tasks that became due while the node was paused.
     waiting: Vec<TaskId>,
-    /// No task is polled before this time: the thread is stuck in a system call.
+    /// The virtual time before which no task is polled, because the thread is blocked in a system call.
     stalled_until: u64,
     slowness: u64,
     client: bool,
 }
 
-/// How a node's life ends.
+/// The way in which a node crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CrashKind {
-    /// The process dies and the kernel lives: it closes the sockets, and the page cache survives.
+    /// The process is killed. The kernel closes its sockets, and the page cache survives.
     Process,
-    /// The machine dies: no packet says so, and un-synced data may be lost (tell the disk, too).
+    /// The node loses power and sends no FIN or reset. To lose unsynced data, also simulate the power loss on its
+    /// disks.
     Power,
 }
 
-/// Whether a task of a node may be polled.
+/// When a task may be polled, given the state of its node.
 pub(super) enum TaskReadiness {
     Now,
     At(u64),
     WhenResumed,
-    /// Its life is over.
+    /// The task's process has ended.
     Never,
 }
 
@@ -52,10 +53,10 @@ fn node(sim: &Simulation, id: NodeId) -> RefMut<'_, SimNode> {
     })
 }
 
-/// Adds a machine. It does nothing until [`start`]; its name is also its host name.
+/// Adds a node, which runs nothing until [`start`] is called. Its name is also its host name.
 ///
 /// # Panics
-/// When another machine has the address or the name, and outside a simulation.
+/// Panics if another node has the same address or name, or outside a simulation.
 pub fn add_node(name: &str, ip: IpAddr) -> NodeId {
     sim(|sim| {
         let mut nodes = sim.nodes.borrow_mut();
@@ -80,11 +81,11 @@ pub fn add_node(name: &str, ip: IpAddr) -> NodeId {
     })
 }
 
-/// Starts a node's program in a new life, on a machine that it boots if need be. When the program returns, the process
-/// ends: what is left of its tasks is dropped, and the kernel closes its sockets.
+/// Starts a program as a new incarnation of a node, booting the node if necessary. When the program returns, the
+/// process exits: its remaining tasks are dropped and the kernel closes its sockets.
 ///
 /// # Panics
-/// When the node is running, and outside a simulation.
+/// Panics if the node is already running, or outside a simulation.
 pub fn start<F>(node_id: NodeId, program: F)
 where
     F: Future<Output = ()> + Send + 'static,
@@ -117,18 +118,18 @@ pub(super) fn start_root_task(
     sim.start_task(process, role, key, name, future)
 }
 
-/// The harness lives from the beginning, in life zero.
+/// Adds the harness node, which runs from the start as incarnation zero.
 pub(super) fn add_harness(sim: &Simulation) {
     add_node("harness", IpAddr::from([10, 255, 255, 254]));
     node(sim, HARNESS).running = true;
 }
 
-/// Ends a node's life at this instant. It is marked dead first, so that nothing of it can act any more; then the kernel
-/// closes its sockets, or vanishes with them; its tasks are never polled again and never dropped while the run lasts: a
-/// crash runs no destructor. A node that is not running can still lose its power.
+/// Crashes a node immediately. The node is first marked as stopped, so that its code can have no further effect. Its
+/// sockets are then closed, or silently lost on a power loss. Its tasks are neither polled nor dropped for the rest of
+/// the run, because a crash runs no destructors. A node that is not running can still lose power.
 ///
 /// # Panics
-/// For the harness, and outside a simulation.
+/// Panics if the node is the harness, or outside a simulation.
 pub fn crash(node_id: NodeId, kind: CrashKind) {
     assert_ne!(node_id, HARNESS, "the harness does not crash");
     count_fault(match kind {
@@ -150,7 +151,7 @@ fn end_incarnation(sim: &Simulation, node_id: NodeId, kind: CrashKind) -> Proces
     ProcessId { node: node_id, incarnation: node.incarnation }
 }
 
-/// The program returned: its process ends, with destructors.
+/// Ends a process whose program has returned, running the destructors of its remaining tasks.
 pub(super) fn exit(sim: &Simulation, process: ProcessId) {
     let remaining = sim.executor.borrow_mut().take_tasks_of(process);
     let entered = enter(process);
@@ -162,11 +163,11 @@ pub(super) fn exit(sim: &Simulation, process: ProcessId) {
     }
 }
 
-/// Stops a node's process, as SIGSTOP does: none of its tasks is polled, but its kernel goes on accepting connections
-/// into backlogs and bytes into windows. Does nothing to one that is paused or not running.
+/// Pauses a node's process, like SIGSTOP: its tasks are not polled, but its kernel still accepts connections and data
+/// until the backlogs and windows are full. Does nothing if the node is already paused or not running.
 ///
 /// # Panics
-/// For the harness, and outside a simulation.
+/// Panics if the node is the harness, or outside a simulation.
 pub fn pause(node_id: NodeId) {
     assert_ne!(node_id, HARNESS, "the harness does not pause");
     count_fault("pause");
@@ -176,10 +177,10 @@ pub fn pause(node_id: NodeId) {
     });
 }
 
-/// Lets a paused node go on. Its clocks went on all the while.
+/// Resumes a paused node. Its clocks have kept advancing during the pause.
 ///
 /// # Panics
-/// Outside a simulation.
+/// Panics outside a simulation.
 pub fn resume(node_id: NodeId) {
     sim(|sim| {
         let waiting = {
@@ -191,11 +192,11 @@ pub fn resume(node_id: NodeId) {
     });
 }
 
-/// Freezes all of a node's tasks for a while, as a system call that blocks the thread does; what its present poll still
-/// sends leaves only afterwards.
+/// Stalls all tasks of a node for `duration`, like a blocking system call. Data sent in the rest of the current poll
+/// leaves only after the stall.
 ///
 /// # Panics
-/// Outside a simulation.
+/// Panics outside a simulation.
 pub fn stall(node_id: NodeId, duration: Duration) {
     count_fault("stall");
     sim(|sim| {
@@ -205,21 +206,22 @@ pub fn stall(node_id: NodeId, duration: Duration) {
     });
 }
 
-/// Makes every wake-up of a node's tasks take this many times as long as usual (1 is usual): a busy machine.
+/// Multiplies the scheduling latency of a node's tasks by `factor`, to simulate CPU contention. The default is 1.
 ///
 /// # Panics
-/// When `factor` is zero, and outside a simulation.
+/// Panics if `factor` is zero, or outside a simulation.
 pub fn set_slowness(node_id: NodeId, factor: u64) {
     assert!(factor > 0, "a machine cannot be infinitely fast");
     sim(|sim| node(sim, node_id).slowness = factor);
 }
 
-/// When what a node writes now can leave it at the earliest, in virtual nanoseconds.
+/// Returns the earliest virtual time, in nanoseconds, at which data written now can leave the node: now, or the end of
+/// its stall.
 pub fn earliest_send_time(node_id: NodeId) -> u64 {
     sim(|sim| sim.now.get().max(node(sim, node_id).stalled_until))
 }
 
-/// Whether this life of this node still lasts.
+/// Returns whether this incarnation of the node is still running.
 pub fn is_alive(process: ProcessId) -> bool {
     let alive = try_sim(|sim| {
         let nodes = sim.nodes.borrow();
@@ -229,37 +231,37 @@ pub fn is_alive(process: ProcessId) -> bool {
     alive.unwrap_or(false)
 }
 
-/// Whether a node's process runs, paused or not.
+/// Returns whether a node's process is running, paused or not.
 pub fn is_running(node_id: NodeId) -> bool {
     sim(|sim| node(sim, node_id).running)
 }
 
-/// Whether a node's process is paused.
+/// Returns whether a node's process is paused.
 pub fn is_paused(node_id: NodeId) -> bool {
     sim(|sim| node(sim, node_id).paused)
 }
 
-/// How many lives a node has begun.
+/// Returns a node's latest incarnation, which is the number of times it has been started.
 pub fn incarnation_of(node_id: NodeId) -> u32 {
     sim(|sim| node(sim, node_id).incarnation)
 }
 
-/// Every node but the harness, in the order of adding.
+/// Returns all nodes except the harness, in the order in which they were added.
 pub fn nodes() -> Vec<NodeId> {
     sim(|sim| (1..sim.nodes.borrow().len()).map(|id| NodeId(id as u32)).collect())
 }
 
-/// Says that a node is a client of the cluster, not a part of it: for faults that choose.
+/// Marks a node as a client rather than a cluster member, for faults that select their targets by role.
 pub fn mark_client(node_id: NodeId) {
     sim(|sim| node(sim, node_id).client = true);
 }
 
-/// Whether [`mark_client`] was called for a node.
+/// Returns whether [`mark_client`] was called for a node.
 pub fn is_client(node_id: NodeId) -> bool {
     sim(|sim| node(sim, node_id).client)
 }
 
-/// A node's name.
+/// Returns a node's name, which is also its host name.
 pub fn name_of(node_id: NodeId) -> String {
     sim(|sim| node(sim, node_id).name.clone())
 }

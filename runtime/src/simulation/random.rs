@@ -1,4 +1,4 @@
-//! Keyed randomness: every draw is a function of the seed, a purpose, whom it concerns, and an ordinal.
+//! Keyed randomness: every draw is a function of the seed, a purpose, the entities concerned and an ordinal.
 
 use super::{
     ProcessId,
@@ -8,7 +8,7 @@ use crate::observe::{fold, name_hash};
 use std::cell::Cell;
 
 thread_local! {
-    /// The mutant that is switched on in this thread's run, as the hash of its name; zero is none.
+    /// The name hash of the mutant that is enabled on this thread, or zero for none.
     static MUTANT: Cell<u64> = const { Cell::new(0) };
 }
 
@@ -22,11 +22,11 @@ pub fn prf(seed: u64, words: &[u64]) -> u64 {
     fold(mixed ^ words.len() as u64, 0x1d8e_4e27_c47d_124f)
 }
 
-/// The next draw for this purpose and this pair: a link, a disk and a file, a client and nothing. The same run gives the
-/// same numbers whatever else draws; two purposes with the same ids are unrelated.
+/// Returns the next random number for a purpose and a pair of ids, such as the ends of a link, or a disk and a file.
+/// The sequence is independent of all draws with another purpose or other ids.
 ///
 /// # Panics
-/// Outside a simulation.
+/// Panics outside a simulation.
 pub fn draw(purpose: &'static str, a: u64, b: u64) -> u64 {
     let purpose = name_hash(purpose);
     sim(|sim| {
@@ -37,18 +37,18 @@ pub fn draw(purpose: &'static str, a: u64, b: u64) -> u64 {
     })
 }
 
-/// A draw as a number from `low` to `high`, both included.
+/// Maps a draw to a number from `low` to `high`, inclusive.
 pub fn between(draw: u64, low: u64, high: u64) -> u64 {
     debug_assert!(low <= high, "{low} <= {high}");
     low + ((u128::from(draw) * (u128::from(high - low) + 1)) >> 64) as u64
 }
 
-/// A draw as a decision that is true this many times in a thousand.
+/// Maps a draw to a decision that is true with probability `per_thousand` / 1000.
 pub fn chance(draw: u64, per_thousand: u64) -> bool {
     between(draw, 0, 999) < per_thousand
 }
 
-/// A random number for a program: the next one of its task.
+/// Returns the next number in the current task's random sequence.
 pub(crate) fn program_draw(process: ProcessId) -> u64 {
     const PROGRAM: u64 = name_hash("program");
     sim(|sim| {
@@ -60,10 +60,10 @@ pub(crate) fn program_draw(process: ProcessId) -> u64 {
     })
 }
 
-/// Whether a rare choice with this name is taken now.
+/// Returns whether the `buggify!` site with this name fires now.
 ///
 /// # Panics
-/// Never; outside a simulation, and in a run that does not enable it, the answer is no.
+/// Never. Returns `false` outside a simulation and in a run that does not enable buggify.
 pub fn buggify(name: &'static str) -> bool {
     const SITE: u64 = name_hash("buggify.site");
     let enabled = try_sim(|sim| sim.buggify.get().then_some((sim.seed, sim.stable_key))).flatten();
@@ -78,20 +78,20 @@ pub fn buggify(name: &'static str) -> bool {
     taken
 }
 
-/// No `buggify!` site fires from now on: what is to be judged is how the cluster does when nothing is in its way.
+/// Disables all `buggify!` sites for the rest of the run, so that the cluster can be checked without interference.
 ///
 /// # Panics
-/// Outside a simulation.
+/// Panics outside a simulation.
 pub fn end_buggify() {
     sim(|sim| sim.buggify.set(false));
 }
 
-/// Switches a mutant on for this thread's run, or all off.
+/// Enables a mutant on this thread; `None` disables it.
 pub(super) fn set_mutant(id: Option<&str>) {
     MUTANT.set(id.map_or(0, name_hash));
 }
 
-/// Runs a function with a mutant switched on in this thread: for tests of plain code outside a simulation.
+/// Runs a function with a mutant enabled on this thread, for unit tests outside a simulation.
 pub fn with_mutant<T>(id: &str, run: impl FnOnce() -> T) -> T {
     struct Restore(u64);
     impl Drop for Restore {
@@ -116,7 +116,7 @@ pub(crate) fn count_diverged(id: &'static str) {
     try_sim(|sim| *sim.counts.borrow_mut().diverged.entry(id).or_default() += 1);
 }
 
-/// Counts a fault that was done to the world, for the outcome of the run.
+/// Counts an injected fault in the outcome of the run.
 pub fn count_fault(name: &'static str) {
     try_sim(|sim| *sim.counts.borrow_mut().faults.entry(name).or_default() += 1);
 }

@@ -1,4 +1,4 @@
-//! One run of a scenario: a fresh thread, a world, a watchdog, and what came out.
+//! Runs a scenario on a dedicated thread, under a watchdog, and collects its outcome.
 
 use super::{
     HARNESS, ProcessId,
@@ -25,20 +25,20 @@ use std::{
     time::Duration,
 };
 
-/// How a run is done. None of it but `buggify` and `mutant` changes what happens in it.
+/// The options of a simulation run. Only `buggify` and `mutant` affect the events in it.
 #[derive(Clone, Debug)]
 pub struct SimOptions {
-    /// Keeps the text of the events with these numbers, from zero: to find where two runs first differ.
+    /// The zero-based range of events whose text is kept, used to find where two runs first diverge.
     pub keep_lines: Option<Range<u64>>,
-    /// Lets `buggify!` sites fire.
+    /// Whether `buggify!` sites may fire.
     pub buggify: bool,
-    /// The id of the mutant that is switched on.
+    /// The id of the mutant to enable.
     pub mutant: Option<String>,
-    /// Tells the world's subscribers of network events, too.
+    /// Whether subscribers also receive network events.
     pub observe_network: bool,
-    /// How long, in real time, the run may stand still before it is given up as stuck.
+    /// The real time without progress after which the watchdog reports the run as stuck.
     pub watchdog_timeout: Duration,
-    /// How long, in virtual time, the run may take.
+    /// The maximum duration of the run in virtual time.
     pub time_limit: Option<Duration>,
     /// Maps the name of a task, a `buggify!` site or an event kind to the key that enters random draws and the trace
     /// hash. A name that maps to its former spelling leaves every seed's run unchanged.
@@ -46,7 +46,7 @@ pub struct SimOptions {
 }
 
 impl Default for SimOptions {
-    /// No lines, no rare choices, no mutant; a minute of patience, a day of virtual time.
+    /// No event text, buggify or mutant; a watchdog timeout of one minute and a limit of one day of virtual time.
     fn default() -> Self {
         Self {
             keep_lines: None,
@@ -60,60 +60,61 @@ impl Default for SimOptions {
     }
 }
 
-/// What came out of a run.
+/// The result, trace hash and statistics of a simulation run.
 #[derive(Debug)]
 pub struct SimOutcome<T> {
     /// The run's seed.
     pub seed: u64,
     /// The hash of the whole trace.
     pub hash: u128,
-    /// The hash after each 1,024 events.
+    /// The intermediate trace hashes, one after every 1,024 events.
     pub checkpoints: Vec<u128>,
-    /// How many events the trace has.
+    /// The number of events in the trace.
     pub events: u64,
-    /// The text of those events that were asked for.
+    /// The text of the events selected by `keep_lines`.
     pub lines: Vec<String>,
-    /// Virtual nanoseconds that passed.
+    /// The elapsed virtual time in nanoseconds.
     pub virtual_ns: u64,
-    /// What the executor did: polls, timers, deliveries.
+    /// The number of executor steps: polls, timers and deliveries.
     pub steps: u64,
-    /// What the scenario returned, or why it did not.
+    /// The scenario's return value, or the reason why it did not return.
     pub result: Result<T, SimFailure>,
-    /// How often each `sometimes!`, `reachable!` and taken `buggify!` was reached.
+    /// The hit counts, by name, of `sometimes!` and `reachable!` sites, of `buggify!` sites that fired, and of the
+    /// enabled mutant.
     pub reached: BTreeMap<&'static str, u64>,
-    /// How often each mutant took another branch.
+    /// The number of times each mutant took a different branch than the correct code.
     pub diverged: BTreeMap<&'static str, u64>,
-    /// How many faults of each kind were done.
+    /// The number of injected faults of each kind.
     pub faults: BTreeMap<&'static str, u64>,
 }
 
-/// Why a run has no result.
+/// The reason why a scenario did not return.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SimFailure {
-    /// Code in the world panicked.
+    /// Code in the simulation panicked.
     Panicked {
-        /// The node whose code it was.
+        /// The name of the node whose code panicked.
         node: String,
-        /// What it said.
+        /// The panic message.
         message: String,
-        /// Where, as the compiler names the place.
+        /// The source location of the panic.
         location: String,
-        /// When, in virtual nanoseconds.
+        /// The virtual time of the panic, in nanoseconds.
         at: u64,
     },
-    /// Nothing will ever happen again, and the scenario waits.
+    /// The scenario is still waiting, but no timer or event is pending.
     Deadlocked {
-        /// When, in virtual nanoseconds.
+        /// The virtual time of the deadlock, in nanoseconds.
         at: u64,
-        /// Who waits: node and task.
+        /// The node and name of each waiting task.
         waiting: Vec<String>,
     },
-    /// The run took more virtual time than it may.
+    /// The run exceeded its virtual time limit.
     TimeLimit,
-    /// No progress in real time: an endless loop, or a lock that its own thread holds. The thread cannot be stopped:
-    /// whoever sees this reports it and ends the process.
+    /// The run made no progress in real time, because of an infinite loop or a self-deadlock. Its thread cannot be
+    /// stopped, so the caller must report the failure and exit the process.
     Stuck {
-        /// The node whose code was running, by number.
+        /// The id of the node whose code was running.
         node: u64,
     },
 }
@@ -135,11 +136,12 @@ impl fmt::Display for SimFailure {
 
 impl std::error::Error for SimFailure {}
 
-/// Runs a scenario from a seed to its end, on a thread of its own (some third-party state is per thread), watched from
-/// this one. The same seed, options, scenario and build give the same outcome, hash included.
+/// Runs a scenario to completion from a seed. It runs on a new thread, because some third-party state is thread-local,
+/// and the calling thread acts as the watchdog. The same seed, options, scenario and build produce the same outcome,
+/// including the trace hash.
 ///
-/// After a run that succeeded the world's futures are dropped, while their nodes are dead; after one that failed they
-/// are leaked, for they may be in any state.
+/// After a successful run, all nodes are stopped and the remaining futures are dropped. After a failed run the futures
+/// are leaked, because they may be in an inconsistent state.
 pub fn run<T, F>(seed: u64, options: SimOptions, scenario: impl FnOnce() -> F + Send + 'static) -> SimOutcome<T>
 where
     T: Send + 'static,
@@ -153,7 +155,7 @@ where
         .map(|value| *value.downcast().expect("it is what the scenario returned"))
 }
 
-/// What a scenario returns, and how it begins, with their types forgotten: runs are compiled once, not for each scenario.
+/// A scenario's type-erased output. Erasing the types lets the run loop be compiled once rather than once per scenario.
 type AnyOutput = Box<dyn Any + Send>;
 type Scenario = Pin<Box<dyn Future<Output = AnyOutput>>>;
 type ScenarioFactory = Box<dyn FnOnce() -> Scenario + Send>;
@@ -169,7 +171,7 @@ impl SimOutcome<AnyOutput> {
 
 fn run_erased(seed: u64, options: SimOptions, name: &'static str, factory: ScenarioFactory) -> SimOutcome<AnyOutput> {
     install_panic_hook();
-    // The process's own clock begins in the real world, not in the first run that happens to ask for it.
+    // Initializes the process's start time from the real clock, before a run could initialize it from a simulated one.
     let _ = crate::time::now();
     let progress = Arc::new(RunProgress::default());
     let (send, receive) = mpsc::channel();
@@ -177,7 +179,7 @@ fn run_erased(seed: u64, options: SimOptions, name: &'static str, factory: Scena
     let watched = progress.clone();
     let thread = std::thread::Builder::new().name(format!("seed-{seed}")).stack_size(16 << 20);
     let thread = thread.spawn(move || {
-        // The receiver is gone only when the run was given up as stuck.
+        // The receiver is dropped only if the watchdog has reported the run as stuck.
         let _ = send.send(run_on_this_thread(seed, options, watched, name, factory));
     });
     let thread = thread.expect("the operating system gives a thread");
@@ -219,8 +221,8 @@ fn run_on_this_thread(
     name: &'static str,
     factory: ScenarioFactory,
 ) -> SimOutcome<AnyOutput> {
-    // madsim's executor runs one task that never waits: ours. What it is here for is its context, in which the C
-    // library's clock, entropy and threads are the seed's.
+    // madsim's executor runs a single task that never yields: this crate's executor. madsim only provides the context
+    // in which the C library's clock, entropy and threads depend on the seed.
     let executor = madsim::runtime::Runtime::with_seed_and_config(seed, madsim::Config::default());
     executor.block_on(async move { in_context(seed, &options, progress, name, factory) })
 }
@@ -271,7 +273,7 @@ fn in_context(
     }
 }
 
-/// Runs the world until the scenario has ended.
+/// Runs the executor until the scenario completes or the run fails.
 fn drive(sim: &Simulation, name: &'static str, scenario: Result<TaskFuture, SimFailure>) -> Result<(), SimFailure> {
     let _ =
         nodes::start_root_task(sim, ProcessId { node: HARNESS, incarnation: 0 }, TaskRole::Scenario, name, scenario?);
@@ -299,7 +301,8 @@ fn deadlocked(sim: &Simulation) -> SimFailure {
     SimFailure::Deadlocked { at: sim.now.get(), waiting: waiting.collect() }
 }
 
-/// Drops what is left, or leaks it after a failure. The nodes are dead by then, so their destructors reach nothing.
+/// Drops the remaining futures, or leaks them after a failure. All nodes are stopped first, so that destructors cannot
+/// perform I/O.
 fn tear_down(sim: &Simulation, drop_all: bool) {
     sim.nodes.borrow_mut().iter_mut().for_each(|node| node.running = false);
     let remaining = sim.executor.borrow_mut().take_all();
@@ -307,7 +310,7 @@ fn tear_down(sim: &Simulation, drop_all: bool) {
     for (process, future) in remaining {
         if drop_all {
             let _entered = enter(process);
-            // A destructor that panics on a dead node's errors has nothing left to tell.
+            // A destructor may panic on the I/O errors of a stopped node, which is irrelevant after the run.
             let _ = catch_unwind(AssertUnwindSafe(|| drop(future)));
         } else {
             std::mem::forget(future);
@@ -319,11 +322,12 @@ fn tear_down(sim: &Simulation, drop_all: bool) {
 // ---------------------------------------------------------------- panics
 
 thread_local! {
-    /// Where the last panic of this thread's world was, and in whose code.
+    /// The process and source location of the last panic in this thread's simulation.
     static LAST_PANIC: RefCell<Option<(Option<ProcessId>, String)>> = const { RefCell::new(None) };
 }
 
-/// A panic inside a world is part of its outcome and is not printed, unless a backtrace was asked for.
+/// Installs a hook that records a panic inside a simulation for the outcome, and prints it only if `RUST_BACKTRACE` is
+/// enabled.
 fn install_panic_hook() {
     static INSTALLED: Once = Once::new();
     INSTALLED.call_once(|| {

@@ -1,11 +1,11 @@
-//! The trace: every event of the run in one rolling hash, with checkpoints, and the world's subscribers.
+//! The trace of a run: a rolling hash of all events with periodic checkpoints, and event delivery to subscribers.
 
 use super::context::{Simulation, Subscriber, current_process, sim};
 use crate::observe::{Digest, Event, EventEnvelope, NodeId};
 use bytes::Bytes;
 use std::{fmt, ops::Range};
 
-/// A checkpoint of the hash is kept after each so many events.
+/// The number of events between two checkpoints of the hash.
 pub(super) const CHECKPOINT_EVENTS: u64 = 1_024;
 
 pub(super) struct Trace {
@@ -26,7 +26,7 @@ impl Trace {
         self.digest.value()
     }
 
-    /// Enters one event into the hash, and returns its number.
+    /// Adds an event to the hash and returns its ordinal.
     fn record(
         &mut self,
         at: u64,
@@ -53,7 +53,7 @@ impl Trace {
 }
 
 impl Simulation {
-    /// Records an event of a node, without telling the subscribers.
+    /// Records a node's event without notifying the subscribers.
     fn record(&self, node: NodeId, incarnation: u32, event: &dyn Event) -> Option<EventEnvelope> {
         if self.ended.get() {
             return None;
@@ -64,7 +64,7 @@ impl Simulation {
         Some(EventEnvelope { at, node, incarnation, ordinal })
     }
 
-    /// An event of the network, whose subscribers are asked for by an option of the run.
+    /// Records a network event, and notifies the subscribers if the run enables `observe_network`.
     pub(super) fn record_network(&self, node: NodeId, event: &NetworkEvent) {
         let envelope = self.record(node, 0, event);
         if let Some(envelope) = envelope.filter(|_| self.observe_network) {
@@ -72,7 +72,8 @@ impl Simulation {
         }
     }
 
-    /// Tells the subscribers. What one of them emits meanwhile enters the trace but reaches none of them.
+    /// Notifies the subscribers. An event that a subscriber emits meanwhile is added to the trace, but not delivered to
+    /// subscribers.
     fn notify(&self, envelope: &EventEnvelope, event: &dyn Event) {
         let mut active = std::mem::take(&mut *self.subscribers.borrow_mut());
         active.iter_mut().for_each(|subscriber| subscriber(envelope, event));
@@ -82,7 +83,7 @@ impl Simulation {
     }
 }
 
-/// Enters a program's event into the trace, and tells the subscribers.
+/// Adds a program's event to the trace and notifies the subscribers.
 pub(crate) fn emit(event: &dyn Event) {
     let Some(process) = current_process() else { return };
     sim(|sim| {
@@ -92,54 +93,54 @@ pub(crate) fn emit(event: &dyn Event) {
     });
 }
 
-/// Adds a listener to every event of this run from now on. It runs on behalf of whoever emits, before the emitting code
-/// goes on: it may crash, pause or cut, but it must not block, and what it emits itself reaches no listener.
+/// Subscribes to all later events of this run. The subscriber runs synchronously in the emitting task. It may crash or
+/// pause nodes and block links, but must not block the thread. Events that it emits are not delivered to subscribers.
 ///
 /// # Panics
-/// Outside a simulation.
+/// Panics outside a simulation.
 pub fn subscribe(subscriber: Subscriber) {
     sim(|sim| sim.subscribers.borrow_mut().push(subscriber));
 }
 
-/// What happened to a message, or to a connection.
+/// The type of a packet or connection event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NetworkEventKind {
-    /// A connection was asked for.
+    /// A client started to connect.
     Connecting,
-    /// A connection was made.
+    /// A connection was established.
     Connected,
-    /// Nobody listens there.
+    /// A connection was refused because the port has no listener.
     Refused,
-    /// Bytes left.
+    /// Bytes were sent.
     Sent,
-    /// Bytes arrived.
+    /// Bytes arrived at the receiver.
     Delivered,
-    /// Bytes were lost for good.
+    /// Bytes were permanently lost.
     Dropped,
-    /// The sender ended its direction.
+    /// The sender's FIN arrived.
     Finished,
-    /// The connection was broken off.
+    /// The connection was reset.
     Reset,
-    /// The sender's kernel gave up sending again.
+    /// The sender's retransmission timeout expired.
     GaveUp,
 }
 
-/// Something that happened on the simulated network. It belongs to the node where it happened.
+/// An event on the simulated network, attributed to the node on which it occurred.
 #[derive(Clone, PartialEq, Eq)]
 pub struct NetworkEvent {
-    /// What.
+    /// The type of the event.
     pub kind: NetworkEventKind,
     /// The sending node.
     pub from: NodeId,
     /// The receiving node.
     pub to: NodeId,
-    /// The connection, numbered over the whole run.
+    /// The connection id, unique within the run.
     pub connection: u64,
-    /// How many bytes.
+    /// The number of bytes sent, delivered or dropped.
     pub bytes: u64,
-    /// A hash of the bytes that left; zero for everything else.
+    /// The hash of the sent bytes; zero for other kinds of event.
     pub digest: u64,
-    /// The bytes that left, where a run's options ask for network events; never part of the trace.
+    /// The sent bytes, if the run enables `observe_network`. Never part of the trace.
     pub payload: Vec<Bytes>,
 }
 

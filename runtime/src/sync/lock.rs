@@ -1,4 +1,4 @@
-//! A plain lock with a rank: the order in which one thread may hold several.
+//! A mutex with a rank, which enforces lock ordering.
 
 use crate::fatal::PanicGuard;
 use std::{
@@ -10,19 +10,19 @@ use std::{
 };
 
 thread_local! {
-    /// The locks that this thread holds, with where each was taken.
+    /// The rank and acquisition site of each lock that this thread holds.
     static HELD: RefCell<Vec<(u8, &'static Location<'static>)>> = const { RefCell::new(Vec::new()) };
 }
 
-/// A lock for short, synchronous sections. It is never held across an await (its guard is not `Send`), and a thread
-/// that holds one may take only locks of a higher rank; builds with debug assertions panic where that is broken, so an
-/// order that could deadlock is found without the deadlock.
+/// A mutex for short, synchronous critical sections. It cannot be held across an await, because its guard is not
+/// `Send`. A thread that holds one may acquire only locks of a higher rank. Builds with debug assertions panic on a
+/// violation, which detects a potential deadlock even if it does not occur.
 pub struct Lock<T> {
     rank: u8,
     value: Mutex<T>,
 }
 
-/// The right to a [`Lock`]'s value until it is dropped.
+/// Exclusive access to a [`Lock`]'s value. Dropping the guard releases the lock.
 pub struct LockGuard<'a, T> {
     rank: u8,
     value: MutexGuard<'a, T>,
@@ -30,16 +30,16 @@ pub struct LockGuard<'a, T> {
 }
 
 impl<T> Lock<T> {
-    /// A lock of this rank: a thread takes locks in strictly rising rank.
+    /// Creates a lock with this rank. A thread must acquire locks in strictly increasing rank order.
     pub const fn new(rank: u8, value: T) -> Self {
         Self { rank, value: Mutex::new(value) }
     }
 
-    /// Waits for the lock, blocking the thread.
+    /// Acquires the lock, blocking the thread.
     ///
     /// # Panics
-    /// With debug assertions: when this thread holds a lock of this rank or a higher one. Always: when another thread
-    /// panicked while it held the lock, for then the value may be half changed.
+    /// Panics if the lock is poisoned, because the value may be inconsistent. With debug assertions, also panics if
+    /// this thread holds a lock of the same or a higher rank.
     #[track_caller]
     pub fn lock(&self) -> LockGuard<'_, T> {
         if cfg!(debug_assertions) {
@@ -56,12 +56,12 @@ impl<T> Lock<T> {
         LockGuard { rank: self.rank, value, _fatal: PanicGuard::new() }
     }
 
-    /// The value itself, when nobody else can hold the lock.
+    /// Returns the value without locking, since the mutable borrow is exclusive.
     pub fn get_mut(&mut self) -> &mut T {
         self.value.get_mut().expect("no holder panicked")
     }
 
-    /// The value, when the lock is no longer needed.
+    /// Consumes the lock and returns its value.
     pub fn into_inner(self) -> T {
         self.value.into_inner().expect("no holder panicked")
     }
@@ -92,7 +92,7 @@ fn check_order(rank: u8, wanted_at: &Location<'_>) {
 impl<T> Drop for LockGuard<'_, T> {
     fn drop(&mut self) {
         if cfg!(debug_assertions) {
-            // The thread-local may be gone while a thread ends; then nobody asks for the order any more.
+            // The thread-local may already be destroyed at thread exit, when the lock order no longer matters.
             let _ = HELD.try_with(|held| {
                 let mut held = held.borrow_mut();
                 if let Some(last) = held.iter().rposition(|(rank, _)| *rank == self.rank) {

@@ -1,41 +1,41 @@
-//! The request to stop, told once to everybody who listens.
+//! The shutdown signal: a one-time request that is broadcast to all listeners.
 
 use super::watch;
 
-/// Requests the stop. Dropping it without a request requests it too: whoever owned it is gone.
+/// The sending side of a shutdown signal. Dropping it also requests shutdown, because its owner no longer exists.
 #[derive(Debug)]
 pub struct ShutdownTrigger(watch::Sender<bool>);
 
-/// Learns of the request to stop. Cheap to clone.
+/// The receiving side of a shutdown signal. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Shutdown(watch::Receiver<bool>);
 
-/// One trigger, and the first of its listeners.
+/// Creates a shutdown signal and returns its trigger and first listener.
 pub fn shutdown() -> (ShutdownTrigger, Shutdown) {
     let (sender, receiver) = watch::channel(false);
     (ShutdownTrigger(sender), Shutdown(receiver))
 }
 
 impl ShutdownTrigger {
-    /// Tells every listener, now and to come. May be called again.
+    /// Requests shutdown from all current and future listeners. Idempotent.
     pub fn request(&self) {
         self.0.send_replace(true);
     }
 
-    /// Another listener.
+    /// Returns a new listener for this signal.
     pub fn listener(&self) -> Shutdown {
         Shutdown(self.0.subscribe())
     }
 }
 
 impl Shutdown {
-    /// Waits for the request; ready at once if it was made before.
+    /// Waits until shutdown is requested; returns immediately if it already was.
     pub async fn requested(&self) {
-        // An error says that the trigger is gone, which is a request too.
+        // An error means that the trigger was dropped, which also requests shutdown.
         let _ = self.0.clone().wait_for(|requested| *requested).await;
     }
 
-    /// Whether the request was made.
+    /// Returns whether shutdown was requested or the trigger was dropped.
     pub fn is_requested(&self) -> bool {
         *self.0.borrow() || self.0.is_closed()
     }

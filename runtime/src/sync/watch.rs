@@ -1,7 +1,7 @@
-//! A value that many may watch: only the newest is kept, and waiters wake first come, first served.
+//! A deterministic watch channel: it keeps only the latest value, and wakes waiters in FIFO order.
 //!
-//! As tokio's `watch`, which may not be used because it wakes waiters in an order drawn from a process-wide random
-//! source. Used in both worlds, and by openraft.
+//! It replaces tokio's `watch`, whose wake-up order depends on a process-wide random source. It is used in both real
+//! and simulated execution, and by openraft.
 
 use std::{
     collections::BTreeMap,
@@ -13,19 +13,19 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-/// Sends values; the channel is closed to receivers when the last sender is gone.
+/// The sending side of a watch channel. The channel closes when the last sender is dropped.
 pub struct Sender<T>(Arc<Shared<T>>);
 
-/// Watches the value, and remembers which change it has seen.
+/// The receiving side of a watch channel. It tracks the last version that it has seen.
 pub struct Receiver<T> {
     shared: Arc<Shared<T>>,
     seen: u64,
 }
 
-/// A borrowed value. Short-lived: while it lives, nobody can send.
+/// A borrow of the current value. It blocks all senders, so it must be short-lived.
 pub struct Ref<'a, T>(RwLockReadGuard<'a, T>);
 
-/// The other side is gone.
+/// The error returned when all senders have been dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChannelClosed;
 
@@ -38,12 +38,12 @@ struct State {
     version: u64,
     senders: usize,
     receivers: usize,
-    /// Who waits for a change, in the order of asking.
+    /// The wakers of the waiting receivers, in FIFO order.
     waiting: BTreeMap<u64, Waker>,
     last_waiter_id: u64,
 }
 
-/// A channel whose first value is already seen by the first receiver.
+/// Creates a channel. The returned receiver treats the initial value as seen.
 pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
     let state = State { version: 0, senders: 1, receivers: 1, waiting: BTreeMap::new(), last_waiter_id: 0 };
     let shared = Arc::new(Shared { value: RwLock::new(value), state: Mutex::new(state) });
@@ -67,7 +67,7 @@ impl<T> Shared<T> {
         self.value.write().expect("no sender panicked while it changed the value")
     }
 
-    /// Changes the state under the lock, and wakes everybody after it if the change says so.
+    /// Applies `change` under the lock. If it returns `true`, wakes all waiters after releasing the lock.
     fn wake_after(&self, change: impl FnOnce(&mut State) -> bool) {
         let mut state = self.state();
         let waiting = if change(&mut state) { std::mem::take(&mut state.waiting) } else { BTreeMap::new() };
@@ -87,7 +87,7 @@ impl<T> Sender<T> {
     /// Replaces the value and wakes the receivers.
     ///
     /// # Errors
-    /// Gives the value back when no receiver is left.
+    /// Returns the value if there are no receivers.
     pub fn send(&self, value: T) -> Result<(), T> {
         if self.is_closed() {
             return Err(value);
@@ -96,20 +96,20 @@ impl<T> Sender<T> {
         Ok(())
     }
 
-    /// Replaces the value, also when nobody watches yet, and returns the one before.
+    /// Replaces the value, even if there are no receivers, and returns the previous one.
     pub fn send_replace(&self, value: T) -> T {
         let before = std::mem::replace(&mut *self.0.write(), value);
         self.0.changed();
         before
     }
 
-    /// Changes the value in place and wakes the receivers.
+    /// Modifies the value in place and wakes the receivers.
     pub fn send_modify(&self, modify: impl FnOnce(&mut T)) {
         modify(&mut self.0.write());
         self.0.changed();
     }
 
-    /// Changes the value in place, and wakes the receivers if `modify` says that it did. Returns what `modify` said.
+    /// Modifies the value in place, and wakes the receivers if `modify` returns `true`. Returns the result of `modify`.
     pub fn send_if_modified(&self, modify: impl FnOnce(&mut T) -> bool) -> bool {
         let modified = modify(&mut self.0.write());
         if modified {
@@ -118,42 +118,42 @@ impl<T> Sender<T> {
         modified
     }
 
-    /// The newest value.
+    /// Borrows the latest value.
     pub fn borrow(&self) -> Ref<'_, T> {
         Ref(self.0.read())
     }
 
-    /// Another receiver, which has seen the newest value.
+    /// Returns a new receiver that treats the latest value as seen.
     pub fn subscribe(&self) -> Receiver<T> {
         let mut state = self.0.state();
         state.receivers += 1;
         Receiver { shared: self.0.clone(), seen: state.version }
     }
 
-    /// Whether no receiver is left.
+    /// Returns whether all receivers have been dropped.
     pub fn is_closed(&self) -> bool {
         self.0.state().receivers == 0
     }
 
-    /// How many receivers there are.
+    /// Returns the current number of receivers.
     pub fn receiver_count(&self) -> usize {
         self.0.state().receivers
     }
 }
 
 impl<T> Receiver<T> {
-    /// Waits for a change that this receiver has not seen, and marks it seen.
+    /// Waits for a change that this receiver has not seen, and marks it as seen.
     ///
     /// # Errors
-    /// When there is none and every sender is gone.
+    /// Fails if there is no unseen change and all senders have been dropped.
     pub async fn changed(&mut self) -> Result<(), ChannelClosed> {
         Changed { receiver: self, waiter_id: None }.await
     }
 
-    /// Waits until the value satisfies a condition, marks it seen, and borrows it.
+    /// Waits until the value satisfies a condition, marks it as seen and borrows it.
     ///
     /// # Errors
-    /// When it does not and every sender is gone.
+    /// Fails if the condition is false and all senders have been dropped.
     pub async fn wait_for(&mut self, mut condition: impl FnMut(&T) -> bool) -> Result<Ref<'_, T>, ChannelClosed> {
         loop {
             if condition(&self.borrow_and_update()) {
@@ -164,35 +164,35 @@ impl<T> Receiver<T> {
         Ok(self.borrow())
     }
 
-    /// The newest value, whether seen or not.
+    /// Borrows the latest value without marking it as seen.
     pub fn borrow(&self) -> Ref<'_, T> {
         Ref(self.shared.read())
     }
 
-    /// The newest value, marked seen.
+    /// Borrows the latest value and marks it as seen.
     pub fn borrow_and_update(&mut self) -> Ref<'_, T> {
         self.seen = self.shared.state().version;
         Ref(self.shared.read())
     }
 
-    /// Whether there is a change that this receiver has not seen.
+    /// Returns whether there is a change that this receiver has not seen.
     pub fn has_changed(&self) -> bool {
         self.shared.state().version != self.seen
     }
 
-    /// Makes the next [`Self::changed`] return at once.
+    /// Makes the next [`Self::changed`] return immediately.
     pub fn mark_changed(&mut self) {
         self.seen = self.seen.wrapping_sub(1);
     }
 
-    /// Whether every sender is gone.
+    /// Returns whether all senders have been dropped.
     pub fn is_closed(&self) -> bool {
         self.shared.state().senders == 0
     }
 }
 
-/// The future of [`Receiver::changed`]. One that is dropped unfinished leaves the queue: who waits for a change that
-/// seldom comes, again and again, must not pile up wakers.
+/// The future of [`Receiver::changed`]. Dropping it removes its waker from the queue, so that repeatedly cancelled
+/// waits for a rare change do not accumulate wakers.
 struct Changed<'a, T> {
     receiver: &'a mut Receiver<T>,
     waiter_id: Option<u64>,
@@ -300,7 +300,7 @@ mod tests {
     use super::*;
     use std::{pin::pin, task::Wake};
 
-    /// Writes down that it was woken.
+    /// A waker that records its id when it is woken.
     struct RecordingWaker(u32, Arc<Mutex<Vec<u32>>>);
 
     impl Wake for RecordingWaker {

@@ -1,4 +1,4 @@
-//! TCP as programs see it when nothing is broken, and when the other side ends.
+//! Tests of simulated TCP without network faults: data transfer, flow control and connection teardown.
 
 use crate::{
     accept_without_reading, connect, echo_server, error_kind, ms, node, read_exactly, read_within, run, timed,

@@ -1,4 +1,4 @@
-//! The marks of a searched program: registered at link time, counted in each run.
+//! Tests of coverage points, `buggify!` and mutants, which are registered at link time and counted per run.
 
 use crate::run;
 use runtime::{

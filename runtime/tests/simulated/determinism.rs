@@ -1,4 +1,4 @@
-//! One seed, one run; and what is added in one place moves nothing in another.
+//! Tests of determinism: one seed produces one trace, and an added task or draw does not affect unrelated events.
 
 use crate::{block_both, connect, echo, ms, node, read_exactly, run};
 use runtime::{
@@ -27,7 +27,8 @@ impl Event for Noted {
     }
 }
 
-/// A little of everything: nodes that talk, crash, and draw random numbers. Returns what the clients saw, and when.
+/// A scenario with network traffic, crashes, partitions and random numbers. Returns the arrival time and size of each
+/// response.
 async fn mixed_scenario(noise: bool) -> Vec<(u64, u64)> {
     let (server, other) = (node("server", 1), node("other", 2));
     simulation::start(server, echo());

@@ -1,4 +1,4 @@
-//! The network when it is broken.
+//! Tests of simulated TCP under network partitions, packet loss, crashes and pauses.
 
 use crate::{
     SECOND, block_both, connect, echo, echo_server, error_kind, ms, node, read_exactly, read_within, run, timed,
@@ -209,7 +209,7 @@ fn node_sends_no_reset_until_boot_after_power_loss() {
         let (read, took) = timed(read_within(&mut writing, ms(60_000))).await;
         assert_eq!(error_kind(read.unwrap()), ErrorKind::ConnectionReset);
         assert!(took < ms(2_000), "{took:?}");
-        // The other one had nothing to send again: it learns nothing until it writes.
+        // The other connection had nothing to retransmit, so it gets no reset until it writes.
         assert!(read_within(&mut waiting, ms(60_000)).await.is_err());
         waiting.send(b"x", &[]).await.unwrap();
         assert_eq!(error_kind(read_within(&mut waiting, ms(1_000)).await.unwrap()), ErrorKind::ConnectionReset);

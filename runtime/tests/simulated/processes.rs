@@ -1,4 +1,4 @@
-//! Lives of nodes: started, crashed, stalled, ended.
+//! Tests of the node lifecycle (start, crash, pause, stall and exit), run failures and synchronization primitives.
 
 use crate::{error_kind, ms, node, run};
 use runtime::{
@@ -17,7 +17,7 @@ use std::{
     },
 };
 
-/// Counts, and writes to a disk, when it is dropped.
+/// Increments a counter and writes to a disk on drop.
 struct OnDrop(Arc<AtomicU32>, Disk);
 
 impl Drop for OnDrop {
@@ -266,7 +266,7 @@ fn lock_panics_instead_of_hanging_when_held_across_await() {
     let outcome = simulation::run(1, SimOptions::default(), || async {
         let lock = Arc::new(Lock::new(1, ()));
         let held = lock.clone();
-        // The harness may hold what is not Send; a node's program could not even be compiled.
+        // The harness may hold a guard that is not `Send`; in a node's program this would not compile.
         let _guard = held.lock();
         let (done, finished) = oneshot::channel();
         task::spawn(async move {

@@ -1,4 +1,4 @@
-//! `select!` as other crates use it.
+//! Tests of the `select!` macro as called from another crate.
 
 use crate::{ms, run};
 use runtime::{select, sync::mpsc, time};

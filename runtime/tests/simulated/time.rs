@@ -1,4 +1,4 @@
-//! Clocks that disagree, and timers.
+//! Tests of clock skew, clock drift and timers.
 
 use crate::{ms, node, run};
 use runtime::{
@@ -8,7 +8,7 @@ use runtime::{
 };
 use std::{future::Future, time::Duration};
 
-/// Runs a future in a node with these clocks, and returns its output.
+/// Runs a future on a node with this clock offset and drift, and returns its output.
 async fn in_node<T: Send + 'static>(
     offset_ms: i64,
     rate_ppm: i64,

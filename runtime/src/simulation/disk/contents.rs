@@ -1,66 +1,66 @@
-//! Pure. The bytes of one simulated file: as they were written, and how to get back to what is on the platter.
+//! Pure. The contents of a simulated file: the written bytes, and an undo log that restores the durable ones.
 //!
-//! One vector holds the written bytes. What is durable is told apart by the length of the synced prefix and by an undo
-//! log of the overwrites and truncations since, so that an append and a sync cost what they change and nothing more.
+//! One vector holds the written bytes. The durable state is derived from the length of the synced prefix and an undo
+//! log of later overwrites and truncations, so that the cost of an append or a sync is proportional to what it changes.
 
 use std::ops::Range;
 
-/// The unit that a power loss leaves whole, old or new.
+/// The atomic write unit in bytes: after a power loss, a sector is entirely old or entirely new.
 pub const SECTOR: usize = 512;
 
-/// How the synced prefix was changed since its last sync.
+/// An undo record for an unsynced change to the synced prefix.
 #[derive(Clone, Debug)]
 enum Undo {
-    /// These bytes stood at `position`. `doomed`: a failed sync has dropped the new ones, which can only be read until
-    /// the power goes.
+    /// An overwrite of the bytes `old` at `position`. If `dropped`, a failed sync dropped the new bytes, which stay
+    /// readable only until a power loss.
     Overwrite { order: u64, position: usize, old: Vec<u8>, dropped: bool },
-    /// The file was cut to `to`; these bytes followed.
+    /// A truncation to length `to` that removed the bytes `old`.
     Truncate { order: u64, to: usize, old: Vec<u8> },
 }
 
-/// A sync that has begun and not ended.
+/// A sync in progress, which covers the bytes before `until`.
 #[derive(Clone, Copy, Debug)]
 struct RunningSync {
     order: u64,
     until: usize,
 }
 
-/// A sync in progress, as its caller holds it.
+/// The caller's token for a sync in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SyncToken(u64);
 
-/// One file.
+/// The written and durable state of one simulated file.
 #[derive(Clone, Debug, Default)]
 pub struct FileContents {
-    /// Names the file in draws.
+    /// The file's key for random draws.
     pub key: u64,
-    /// Whether a sync has failed since it was opened, and nobody was there to be told.
+    /// Whether a sync has failed since the file was opened, with no caller waiting for the error.
     pub has_unreported_error: bool,
-    /// When it was last written to, by the wall clock of its node.
+    /// The last-modified time, in milliseconds on the node's wall clock.
     pub modified: i64,
     written: Vec<u8>,
-    /// Everything before is on the platter, but for what `undo` says.
+    /// The length of the prefix that is durable, except for the changes in `undo`.
     synced: usize,
     undo: Vec<Undo>,
     running: Vec<RunningSync>,
-    /// Counts changes and syncs.
+    /// The sequence number of the latest change or sync.
     order: u64,
-    /// Appended ranges that a failed sync has dropped: readable until the power goes, and then zeroes.
+    /// Appended ranges that a failed sync dropped. They stay readable until a power loss, and then read as zeroes.
     dropped: Vec<Range<usize>>,
 }
 
 impl FileContents {
-    /// An empty file.
+    /// Creates an empty file.
     pub fn new(key: u64) -> Self {
         Self { key, ..Self::default() }
     }
 
-    /// The bytes as the running system reads them.
+    /// Returns the bytes visible to the running system, unsynced writes included.
     pub fn written(&self) -> &[u8] {
         &self.written
     }
 
-    /// Writes at a position, over what is there and past the end; a gap is filled with zeroes.
+    /// Writes at a position, overwriting or extending the file. A gap is filled with zeroes.
     pub fn write(&mut self, position: usize, data: &[u8]) {
         if self.written.len() < position {
             self.written.resize(position, 0);
@@ -68,7 +68,8 @@ impl FileContents {
         let end = position + data.len();
         let overlap = end.min(self.written.len());
         if position < overlap {
-            // What a running sync is about to make durable counts as durable here: the overwrite may or may not be in it.
+            // Bytes covered by a sync in progress are treated as durable here: the sync may or may not include the
+            // overwrite.
             let covered = self.running.iter().map(|sync| sync.until).fold(self.synced, usize::max);
             let kept = overlap.min(covered);
             if position < kept {
@@ -81,7 +82,7 @@ impl FileContents {
         self.written.extend_from_slice(&data[overlap.max(position) - position..]);
     }
 
-    /// Cuts to a length, or extends with zeroes.
+    /// Truncates the file to `length`, or extends it with zeroes.
     pub fn truncate(&mut self, length: usize) {
         if length >= self.written.len() {
             self.written.resize(length, 0);
@@ -100,15 +101,16 @@ impl FileContents {
         self.dropped = self.dropped.drain(..).flat_map(|range| without(range, length..usize::MAX)).collect();
     }
 
-    /// A sync covers what was written before it began.
+    /// Starts a sync that covers all earlier writes.
     pub fn begin_sync(&mut self) -> SyncToken {
         let order = self.next_order();
         self.running.push(RunningSync { order, until: self.written.len() });
         SyncToken(order)
     }
 
-    /// The sync ends. A failed one drops what it covered: as in Linux the pages become clean and stay readable, the
-    /// error is told once, and the bytes never reach the platter. Nothing happens if a power loss came between.
+    /// Completes a sync. A failed sync drops the data that it covered: as in Linux, the pages are marked clean and stay
+    /// readable, the error is reported once, and the bytes never reach the device. Does nothing if a power loss
+    /// occurred since the sync started.
     pub fn end_sync(&mut self, token: SyncToken, succeeded: bool) {
         let Some(at) = self.running.iter().position(|sync| sync.order == token.0) else { return };
         let RunningSync { order: sync_order, until } = self.running.swap_remove(at);
@@ -131,7 +133,7 @@ impl FileContents {
         }
     }
 
-    /// What is certainly on the platter: the synced prefix as it was synced.
+    /// Returns the bytes that are guaranteed to be durable: the synced prefix as of its last sync.
     pub fn durable(&self) -> Vec<u8> {
         let mut copy = self.clone();
         copy.written.truncate(copy.synced);
@@ -141,9 +143,9 @@ impl FileContents {
         copy.written
     }
 
-    /// What the platter holds after the power went: the synced bytes; of later truncations a drawn prefix; of later
-    /// overwrites drawn sectors; of the bytes appended since, if no truncation came undone, a drawn length with drawn
-    /// sectors zeroed (the size reached the platter, the sector did not).
+    /// Simulates a power loss. The synced bytes survive, with a random prefix of later truncations and random sectors
+    /// of later overwrites. If no truncation is reverted, a random length of the appended bytes survives too, with
+    /// random sectors zeroed (the file size reached the device but the sector did not).
     pub fn power_loss(&mut self, mut draw: impl FnMut() -> u64) {
         let truncations = self.undo.iter().filter(|undo| matches!(undo, Undo::Truncate { .. })).count();
         let kept_truncations = if truncations == 0 { 0 } else { draw() as usize % (truncations + 1) };
@@ -167,24 +169,25 @@ impl FileContents {
         self.running.clear();
     }
 
-    /// Inverts one bit, on the platter too.
+    /// Flips one bit, also in the durable state.
     pub fn flip_bit(&mut self, position: usize, bit: u8) {
         if let Some(byte) = self.written.get_mut(position) {
             *byte ^= 1 << (bit % 8);
         }
     }
 
-    /// Loses everything from a length on, on the platter too.
+    /// Discards all bytes from `length` on, also in the durable state.
     pub fn lose_tail(&mut self, length: usize) {
         if length < self.synced {
             self.truncate(length);
-            self.undo.pop(); // the truncation that was just noted: no power loss brings these bytes back
+            self.undo.pop(); // a power loss must not revert this truncation
         } else if length < self.written.len() {
             self.truncate(length);
         }
     }
 
-    /// Puts the sector's worth of bytes that stands at one place over another place's, on the platter too.
+    /// Simulates a misdirected write: copies one sector's worth of bytes from `from` to `to`, also in the durable
+    /// state.
     pub fn misdirect(&mut self, from: usize, to: usize) {
         let count = SECTOR.min(self.written.len().saturating_sub(from.max(to)));
         if count > 0 {
@@ -197,8 +200,9 @@ impl FileContents {
         self.order
     }
 
-    /// Walks the undo log backwards. `cut_is_kept` says of each truncation, counted from the oldest, whether it stays;
-    /// `sector_is_kept` is asked for each sector of each overwrite. Answers whether a truncation came undone.
+    /// Applies the undo log in reverse. `truncation_is_kept` decides whether each truncation, numbered from the oldest,
+    /// survives; `sector_is_kept` decides the same for each sector of each overwrite. Returns whether a truncation was
+    /// reverted.
     fn roll_back(
         &mut self,
         truncation_is_kept: impl Fn(usize) -> bool,
@@ -211,7 +215,7 @@ impl FileContents {
                 Undo::Truncate { to, old, .. } => {
                     truncation -= 1;
                     if truncation_is_kept(truncation) {
-                        ceiling = ceiling.min(to); // older overwrites past it are of bytes that are gone
+                        ceiling = ceiling.min(to); // older overwrites beyond this point were truncated
                     } else {
                         self.written.truncate(to);
                         self.written.extend_from_slice(&old);
@@ -242,7 +246,7 @@ impl FileContents {
     }
 }
 
-/// A range without what `hole` covers of it.
+/// Returns the parts of `range` that are outside `hole`.
 fn without(range: Range<usize>, hole: Range<usize>) -> impl Iterator<Item = Range<usize>> {
     let before = range.start..range.end.min(hole.start);
     let after = range.start.max(hole.end)..range.end;

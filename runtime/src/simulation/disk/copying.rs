@@ -1,10 +1,11 @@
-//! Copies of a simulated disk: a backup, or the snapshot of a volume.
+//! Backups and volume snapshots of a simulated disk.
 
 use super::{Directory, FileContents, Inode, SimDisk, lock};
 use std::sync::{Arc, Mutex};
 
 impl SimDisk {
-    /// Another disk with everything that this one holds now, un-synced bytes included; all of it is durable there.
+    /// Returns a new disk with the current contents of this one, unsynced bytes included. All data in the copy is
+    /// durable.
     #[must_use]
     pub fn copy(&self) -> Self {
         let copy = Self::new(self.key);

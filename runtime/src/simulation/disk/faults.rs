@@ -1,57 +1,58 @@
-//! Pure. What can go wrong with a simulated disk.
+//! Pure. The I/O faults and the kinds of corruption that a simulated disk can inject.
 
-/// What goes wrong, and how often: chances in parts per thousand, one draw for each operation.
+/// The faults that a disk injects. Numeric fields are probabilities in parts per thousand, drawn for each operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskFaults {
     /// A read fails with EIO.
     pub read_error: u64,
     /// A write fails with EIO and writes nothing.
     pub append_error: u64,
-    /// A write fails with EIO after a drawn part of its data.
+    /// A write fails with EIO after writing a random prefix of its data.
     pub short_write: u64,
-    /// A sync fails with EIO, and what it covered never reaches the platter.
+    /// A sync fails with EIO, and the data that it covered never reaches the device.
     pub sync_error: u64,
     /// A sync takes 50 ms to 3 s longer.
     pub slow_sync: u64,
-    /// No sync ends while this is set; what it covers is safe once it has ended.
+    /// No sync completes while this is set. A stalled sync loses no data once it completes.
     pub stalled_sync: bool,
-    /// A read misses the page cache and takes 5 to 100 ms. Outside [`crate::disk::cached_only`] it holds up the whole node.
+    /// A read misses the page cache and takes 5 to 100 ms. Outside [`crate::disk::cached_only`] it blocks the whole
+    /// node.
     pub slow_read: u64,
-    /// A write holds its thread, and with it the whole node, for 20 ms to 1 s.
+    /// A write blocks its thread, and therefore the whole node, for 20 ms to 1 s.
     pub slow_append: u64,
     /// Writes and creations fail with ENOSPC.
     pub no_space: bool,
-    /// Everything fails with EIO, as on a disk that was pulled out.
+    /// All operations fail with EIO, as if the disk had been unplugged.
     pub offline: bool,
 }
 
-/// Damage to what is already stored, as time and bad cables do it. Nobody is told.
+/// Silent corruption of data at rest, as caused by media decay or faulty hardware. No error is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileCorruption {
-    /// One bit is inverted.
+    /// One bit is flipped.
     FlipBit {
-        /// Byte in the file; past its end nothing happens.
+        /// The byte position in the file. A position past the end has no effect.
         position: u64,
-        /// 0 is the lowest.
+        /// The bit within the byte; 0 is the least significant.
         bit: u8,
     },
-    /// A sector's worth of the file is replaced by another place's bytes.
+    /// A misdirected write: one sector's worth of bytes is overwritten with bytes from elsewhere in the file.
     Misdirect {
-        /// Where the bytes are taken.
+        /// The source position in bytes.
         from: u64,
-        /// Where they land.
+        /// The destination position in bytes.
         to: u64,
     },
-    /// The file ends here.
+    /// The end of the file is lost.
     LoseTail {
-        /// Its new length.
+        /// The remaining length in bytes.
         length: u64,
     },
-    /// The file is gone.
+    /// The whole file is lost.
     Remove,
 }
 
-/// The draws of a disk, by what they decide.
+/// The purpose of a disk's random draw.
 #[derive(Clone, Copy)]
 #[repr(u64)]
 pub(super) enum DiskDraw {
@@ -71,7 +72,7 @@ pub(super) enum DiskDraw {
 }
 
 impl DiskDraw {
-    /// Of the fault that it decides.
+    /// Returns the name under which the corresponding fault is counted.
     pub fn name(self) -> &'static str {
         match self {
             Self::Read => "disk read error",

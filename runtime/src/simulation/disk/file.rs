@@ -1,4 +1,4 @@
-//! An open file of a simulated disk: reading, writing, and what a sync makes durable.
+//! Reads, writes and syncs of an open simulated file, with fault injection.
 
 use super::contents::SyncToken;
 use super::faults::{DiskDraw, DiskFaults};
@@ -12,7 +12,8 @@ thread_local! {
     static IS_ALL_CACHED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs reads that do not hold up their node: a real node has other threads for them.
+/// Runs reads without slow-read faults, so that they do not block the node. A real node runs such reads on other
+/// threads.
 pub(crate) fn as_if_cached<T>(reads: impl FnOnce() -> T) -> T {
     let before = IS_ALL_CACHED.replace(true);
     let result = reads();
@@ -48,7 +49,7 @@ impl SimFile {
             return self.disk.fail_with(EIO);
         }
         if self.disk.should_inject(DiskDraw::SlowAppend, file, faults.slow_append) {
-            // A blocked write holds its thread: the whole node stands still, bytes sent later in this poll included.
+            // A blocked write stalls the whole node, and also delays the bytes that are sent later in this poll.
             let millis = between(self.disk.draw(DiskDraw::SlowAppendTime, file), 20, 1000);
             stall(process.node, Duration::from_millis(millis));
         }
@@ -69,7 +70,7 @@ impl SimFile {
         })
     }
 
-    /// As [`Self::read_at`]; `None` where that would wait for the device.
+    /// Like [`Self::read_at`], but returns `None` on a page cache miss.
     pub(crate) fn read_cached(&self, buffer: &mut [u8], position: u64) -> Option<io::Result<usize>> {
         let faults = match self.disk.check() {
             Ok((_, faults)) => faults,
@@ -80,7 +81,7 @@ impl SimFile {
         (!is_miss).then(|| self.copy(buffer, position, &faults))
     }
 
-    /// Waits for the device, while the rest of the node goes on.
+    /// Waits for the device's read latency without blocking the node's other tasks.
     pub(crate) async fn load(&self) -> io::Result<()> {
         check_alive()?;
         crate::time::sleep(self.device_latency()).await;
@@ -127,15 +128,15 @@ impl SimFile {
         Ok(())
     }
 
-    /// A sync covers what was written until this call.
+    /// Starts a sync that covers all earlier writes.
     pub(crate) fn begin_sync(&self) -> io::Result<SyncToken> {
         self.disk.check()?;
         Ok(lock(&self.contents).begin_sync())
     }
 
     /// # Panics
-    /// When an earlier sync of the file failed whose caller had gone: whoever takes this one's success for proof has lost bytes, and
-    /// does not know.
+    /// Panics if this sync succeeds after an earlier one failed with no caller waiting. The caller would treat the
+    /// success as proof of durability although data was lost.
     pub(crate) async fn sync(&self, token: io::Result<SyncToken>) -> io::Result<()> {
         let guard = SyncGuard { file: self, token: Some(token?) };
         let process = check_alive()?;
@@ -148,14 +149,14 @@ impl SimFile {
     }
 }
 
-/// A sync that goes on when nobody awaits it any more, as in the kernel: then nobody hears whether it failed.
+/// Models that the kernel continues a sync whose future is dropped. If that sync fails, the error reaches no caller.
 struct SyncGuard<'a> {
     file: &'a SimFile,
     token: Option<SyncToken>,
 }
 
 impl SyncGuard<'_> {
-    /// Answers whether it failed.
+    /// Completes the sync and returns whether it failed.
     fn end(mut self) -> bool {
         let SimFile { disk, contents, .. } = self.file;
         let (faults, file) = (disk.faults(), lock(contents).key);

@@ -9,7 +9,7 @@ use std::{
     task::Poll,
 };
 
-/// Runs a scenario on a fresh disk, as the harness.
+/// Runs a scenario on the harness node with an empty disk.
 fn on_disk<F>(seed: u64, scenario: impl FnOnce(AnyDisk, SimDisk) -> F + Send + 'static)
 where
     F: Future<Output = ()> + 'static,
@@ -95,7 +95,7 @@ fn atomic_write_leaves_old_or_new_contents_after_power_loss() {
         on_disk(seed, move |disk, device| async move {
             disk.write_atomically("f", b"old").await.expect("written");
             let writer = disk.write_atomically("f", b"newer");
-            // The power goes somewhere within the write: after at most 10 ms.
+            // The power loss occurs at a different point of the write for each seed, after at most 10 ms.
             let until = now_ns() + seed * 200_000;
             crate::select! {
                 result = writer => result.expect("written"),

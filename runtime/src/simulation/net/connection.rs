@@ -1,4 +1,4 @@
-//! One TCP connection: two ends, and the bytes on their way to each.
+//! A simulated TCP connection: two endpoints and the bytes in flight to each.
 
 mod closing;
 
@@ -20,21 +20,21 @@ use std::{
     task::{Poll, Waker},
 };
 
-/// Bytes that may be under way or unread in one direction: a full window blocks the writer.
+/// The limit on in-flight and unread bytes in one direction. A full window blocks the writer.
 pub(super) const WINDOW: usize = 256 << 10;
-/// The most that travels in one packet, and the most that one read takes.
+/// The maximum size in bytes of one packet, and of one read.
 const PACKET: usize = 64 << 10;
-/// The arrival time of what is held back.
+/// The sentinel arrival time of a packet that the link does not currently deliver.
 pub(super) const HELD: u64 = u64::MAX;
 
-/// What an action on the network entails once the network is no longer borrowed.
+/// The wake-ups and trace events of a network operation, deferred until the network is no longer borrowed.
 #[derive(Default)]
 pub(in crate::simulation) struct NetworkEffects {
     pub(super) wake: Vec<Waker>,
     pub(super) events: Vec<(NodeId, NetworkEvent)>,
 }
 
-/// An action on one connection: where it happens, and what it entails.
+/// The context of an operation on one connection, which also collects the operation's deferred effects.
 pub(super) struct NetContext<'a> {
     pub(super) sim: &'a Simulation,
     pub(super) links: &'a mut Links,
@@ -42,7 +42,7 @@ pub(super) struct NetContext<'a> {
     pub(super) effects: &'a mut NetworkEffects,
 }
 
-/// One of the two directions that a process holds of its end.
+/// The read or write half of an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SocketHalf {
     Read,
@@ -61,36 +61,36 @@ struct Segment {
     kind: SegmentKind,
 }
 
-/// What travels towards one end.
+/// The state of one direction of a connection.
 #[derive(Default)]
 struct Flow {
     segments: VecDeque<Segment>,
-    /// How many of them, from the front, have arrived and are not yet read.
+    /// The number of leading segments that have arrived and are not yet read.
     delivered: usize,
-    /// Bytes under way, and bytes arrived and unread.
+    /// The number of bytes in flight. `unread` counts the bytes that have arrived and are not yet read.
     in_flight: usize,
     unread: usize,
-    /// Bytes that the sender still counts although they were read or lost: no acknowledgement reaches it.
+    /// Bytes that were read or lost but still occupy the sender's window, because no acknowledgement reaches it.
     unacknowledged: usize,
-    /// When the last segment arrives.
+    /// The arrival time of the last segment.
     last_at: u64,
     packets: u64,
-    /// The sender has ended or broken off this direction.
+    /// Whether the sender has sent a FIN or a reset.
     finished: bool,
     reset_sent: bool,
-    /// Since when the sender has waited for acknowledgements in vain.
+    /// The time since which the sender has received no acknowledgement for outstanding data.
     unacked_since: Option<u64>,
 }
 
 struct Endpoint {
     process: ProcessId,
     address: SocketAddr,
-    /// Which directions the process holds.
+    /// Whether the process still owns the read half; `writes` is the same for the write half.
     reads: bool,
     writes: bool,
-    /// The machine lost its power with this end on it, and has not booted since.
+    /// Whether the node lost power while it had this endpoint, and has not booted since.
     powered_off: bool,
-    /// The connection was broken off, as this end's kernel knows.
+    /// The error with which this endpoint's kernel aborted the connection.
     error: Option<ErrorKind>,
     reader: Option<Waker>,
     writer: Option<Waker>,
@@ -105,7 +105,7 @@ impl Endpoint {
 pub(super) struct Connection {
     key: u64,
     ends: [Endpoint; 2],
-    /// `flows[end]` travels towards `ends[end]`.
+    /// `flows[end]` carries the data sent to `ends[end]`.
     flows: [Flow; 2],
 }
 
@@ -140,22 +140,23 @@ impl Connection {
         self.ends[end].address
     }
 
-    /// Whether a process holds an end.
+    /// Returns whether a process still owns either endpoint.
     pub(super) fn is_owned(&self) -> bool {
         self.ends.iter().any(Endpoint::is_owned)
     }
 
-    /// Whether the process holds this end and nothing has broken it off.
+    /// Returns whether a process owns this endpoint and the connection has not been aborted there.
     pub(super) fn is_open(&self, end: usize) -> bool {
         self.ends[end].is_owned() && self.ends[end].error.is_none()
     }
 
-    /// Notes for the trace what happened at an end to bytes that travel towards `to`.
+    /// Records a trace event at the endpoint `at` for bytes sent to the endpoint `to`.
     fn record(&self, ctx: &mut NetContext<'_>, at: usize, kind: NetworkEventKind, to: usize, bytes: usize) {
         self.record_data(ctx, at, kind, to, (bytes, 0, Vec::new()));
     }
 
-    /// As [`Connection::tell`], with how many bytes, their hash and where they are asked for themselves.
+    /// Like [`Connection::record`], with the byte count, the hash of the bytes and, if the run observes the network,
+    /// the payload.
     fn record_data(
         &self,
         ctx: &mut NetContext<'_>,
@@ -172,7 +173,7 @@ impl Connection {
 
     // ------------------------------------------------------------ sending
 
-    /// Sends as much of `pieces` as the window has room for; ready when all of it is sent.
+    /// Sends as much of `pieces` as fits in the window. Returns ready when all of it is sent.
     pub(super) fn write(
         &mut self,
         ctx: &mut NetContext<'_>,
@@ -183,7 +184,7 @@ impl Connection {
         let to = 1 - from;
         loop {
             if let Some(kind) = self.ends[from].error {
-                // The first call tells why, as the kernel's pending error does, if a read has not told it before.
+                // A write reports a retransmission timeout as `TimedOut`, and a reset as `BrokenPipe`.
                 let kind = if kind == ErrorKind::TimedOut { kind } else { ErrorKind::BrokenPipe };
                 return Poll::Ready(Err(kind.into()));
             }
@@ -211,7 +212,7 @@ impl Connection {
         let key = self.next_packet_key(to);
         let all = pieces.iter().map(Bytes::len).sum::<usize>();
         let mut size = all.min(available).min(PACKET);
-        // Now and then a packet ends anywhere: a reader may not count on frames arriving whole.
+        // Occasionally splits a packet at a random position, because readers must handle partial frames.
         let split = prf(ctx.sim.seed, &[SPLIT, key]);
         if split.is_multiple_of(16) {
             size = between(split, 1, size as u64) as usize;
@@ -242,7 +243,7 @@ impl Connection {
         prf(self.key, &[to as u64, flow.packets])
     }
 
-    /// When a packet sent now arrives: never before an earlier one.
+    /// Returns the arrival time of a packet sent now, which is never before that of an earlier packet.
     fn arrival(&mut self, ctx: &mut NetContext<'_>, to: usize, bytes: usize, key: u64) -> u64 {
         let at = ctx.links.arrival(ctx.sim, self.node(1 - to), self.node(to), bytes as u64, key).unwrap_or(HELD);
         let flow = &mut self.flows[to];
@@ -250,7 +251,7 @@ impl Connection {
         flow.last_at
     }
 
-    /// Sees to the delivery of what was just put on its way, or begins to wait for acknowledgements in vain.
+    /// Schedules the delivery of the segments just sent, or starts the retransmission timer if they cannot arrive.
     fn schedule_delivery(&mut self, ctx: &mut NetContext<'_>, to: usize, at: u64) {
         if self.ends[to].powered_off {
             self.lose_undelivered(ctx, to);
@@ -263,7 +264,7 @@ impl Connection {
         }
     }
 
-    /// Bytes that will never arrive; the sender goes on counting them.
+    /// Drops the bytes in flight. They still occupy the sender's window.
     fn lose_undelivered(&mut self, ctx: &mut NetContext<'_>, to: usize) {
         let flow = &mut self.flows[to];
         flow.segments.truncate(flow.delivered);
@@ -283,7 +284,8 @@ impl Connection {
         }
     }
 
-    /// The kernel at `from` has sent in vain for too long, unless something was acknowledged meanwhile.
+    /// Aborts the connection at `from` with `TimedOut`, unless data was acknowledged since the retransmission timer
+    /// started.
     pub(super) fn time_out(&mut self, ctx: &mut NetContext<'_>, from: usize) {
         let to = 1 - from;
         if self.flows[to].unacked_since.is_none_or(|since| ctx.sim.now.get() < since + RETRANSMIT_TIMEOUT_NS) {
@@ -295,7 +297,7 @@ impl Connection {
         self.abort(ctx, from, ErrorKind::TimedOut);
     }
 
-    /// Puts a segment without bytes on its way: an end or a reset.
+    /// Sends a FIN or a reset.
     fn send_control(&mut self, ctx: &mut NetContext<'_>, to: usize, kind: SegmentKind) {
         let key = self.next_packet_key(to);
         let at = self.arrival(ctx, to, 0, key);
@@ -304,7 +306,7 @@ impl Connection {
         self.schedule_delivery(ctx, to, at);
     }
 
-    /// Answers a packet for a connection that `to`'s peer does not have (any more).
+    /// Sends a reset to `to`, at most once, because its peer no longer has the connection.
     fn send_reset(&mut self, ctx: &mut NetContext<'_>, to: usize) {
         if !self.flows[to].reset_sent && self.ends[to].error.is_none() {
             self.flows[to].reset_sent = true;
@@ -314,7 +316,7 @@ impl Connection {
 
     // ------------------------------------------------------------ arriving
 
-    /// Delivers to an end everything whose time has come.
+    /// Delivers to an endpoint all segments whose arrival time has passed.
     pub(super) fn deliver(&mut self, ctx: &mut NetContext<'_>, to: usize) {
         let now = ctx.sim.now.get();
         let (mut bytes, mut finished, mut reset) = (0, false, false);
@@ -329,7 +331,7 @@ impl Connection {
         }
         flow.in_flight -= bytes;
         if !self.is_open(to) {
-            // Nobody is there to read it; a kernel that runs says so.
+            // The endpoint is closed or aborted, so its kernel responds to data with a reset.
             self.discard(to);
             if bytes > 0 {
                 self.record(ctx, to, NetworkEventKind::Dropped, to, bytes);
@@ -346,7 +348,7 @@ impl Connection {
         }
         if reset {
             self.record(ctx, to, NetworkEventKind::Reset, to, 0);
-            // What arrived before the reset may be read or lost: systems differ.
+            // Operating systems differ on whether data received before a reset stays readable.
             if draw("net.reset-loses-unread", self.key, to as u64).is_multiple_of(2) {
                 self.discard(to);
             }
@@ -355,7 +357,7 @@ impl Connection {
         ctx.effects.wake.extend(self.ends[to].reader.take());
     }
 
-    /// Throws away what has arrived and is unread.
+    /// Discards the received but unread segments.
     fn discard(&mut self, to: usize) {
         let flow = &mut self.flows[to];
         flow.segments.drain(..flow.delivered);
@@ -369,7 +371,7 @@ impl Connection {
         ctx.effects.wake.extend(end.writer.take());
     }
 
-    /// Breaks an end off at this instant, from outside.
+    /// Resets an endpoint immediately, without sending a packet.
     pub(super) fn reset_now(&mut self, ctx: &mut NetContext<'_>, end: usize) {
         if self.is_open(end) {
             self.record(ctx, end, NetworkEventKind::Reset, end, 0);
@@ -377,7 +379,7 @@ impl Connection {
         }
     }
 
-    /// Appends what has arrived to the buffer, up to one read's worth.
+    /// Appends received bytes to the buffer, up to the maximum size of one read.
     pub(super) fn read(
         &mut self,
         ctx: &mut NetContext<'_>,
@@ -408,13 +410,13 @@ impl Connection {
             return Poll::Ready(Err(kind.into()));
         }
         if self.flows[end].delivered > 0 {
-            return Poll::Ready(Ok(0)); // the end stays at the front: every later read ends, too
+            return Poll::Ready(Ok(0)); // the FIN stays queued, so later reads also return 0
         }
         self.ends[end].reader = Some(waker.clone());
         Poll::Pending
     }
 
-    /// The window of the peer opens again, unless the way back is cut.
+    /// Reopens the peer's window, unless the reverse link is blocked or clogged.
     fn acknowledge(&mut self, ctx: &mut NetContext<'_>, end: usize, count: usize) {
         let peer = 1 - end;
         if ctx.links.is_open(self.node(end), self.node(peer)) {
@@ -435,7 +437,7 @@ impl Segment {
     }
 }
 
-/// Continues a 64-bit hash of what is sent. Two lanes, for one would wait for its multiplications.
+/// Extends a 64-bit hash of the sent bytes. It uses two lanes to hide the latency of the multiplications.
 fn hash_of(state: u64, bytes: &[u8]) -> u64 {
     const KEYS: [u64; 3] = [0x8ebc_6af0_9c88_c6e3, 0x5899_65cc_7537_4cc3, 0x1d8e_4e27_c47d_124f];
     let (words, rest) = bytes.as_chunks::<8>();

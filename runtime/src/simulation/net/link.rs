@@ -1,4 +1,4 @@
-//! One direction of the way between two machines.
+//! A one-way link between two nodes, with its latency, packet loss and bandwidth.
 
 use super::{MILLI, SECOND};
 use crate::{
@@ -12,35 +12,36 @@ use crate::{
 };
 use std::time::Duration;
 
-/// How long a packet is under way.
+/// The distribution of a link's one-way latency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkDelay {
-    /// Always the same.
+    /// A fixed latency.
     Constant(Duration),
-    /// Any time between these two, each as likely.
+    /// Uniformly distributed between these two bounds.
     Uniform(Duration, Duration),
-    /// Mostly short, sometimes long, with this mean.
+    /// Exponentially distributed with this mean.
     Exponential(Duration),
-    /// One of two, the second one so many times in a thousand.
+    /// The usual latency, the slow latency, and the probability of the slow one in parts per thousand.
     Bimodal(Duration, Duration, u32),
 }
 
-/// How one direction of a link behaves.
+/// The configuration of one direction of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkConfig {
-    /// The way's own length.
+    /// The base latency.
     pub delay: LinkDelay,
-    /// Added to it: any time up to this, for each packet.
+    /// The maximum random delay that is added to each packet.
     pub jitter: Duration,
-    /// How many packets of a thousand are lost. A loss is a delay, for the kernel sends again after 200 ms, 400 ms and
-    /// so on; a packet that is lost fifteen times is given up, and with it the connection.
+    /// The packet loss in parts per thousand. A loss appears as a delay, because the kernel retransmits after 200 ms,
+    /// 400 ms and so on. A packet that is lost fifteen times is held as on a blocked link, so the connection can time
+    /// out.
     pub loss: u32,
-    /// Bytes a second, shared by all connections on it; unlimited if absent.
+    /// The bandwidth in bytes per second, shared by all connections on the link; `None` is unlimited.
     pub bandwidth: Option<u64>,
 }
 
 impl Default for LinkConfig {
-    /// A quiet local network: 0.2 to 1 ms, no loss, no limit.
+    /// An idle local network: 0.2 to 1 ms of latency, no loss and unlimited bandwidth.
     fn default() -> Self {
         let delay = LinkDelay::Uniform(Duration::from_micros(200), Duration::from_millis(1));
         Self { delay, jitter: Duration::ZERO, loss: 0, bandwidth: None }
@@ -57,7 +58,7 @@ pub(super) enum LinkState {
 pub(super) struct Link {
     pub(super) config: LinkConfig,
     pub(super) state: LinkState,
-    /// When the last byte of what was sent before has left, where the bandwidth is limited.
+    /// The time at which the link finishes transmitting earlier packets, if its bandwidth is limited.
     free_at: u64,
 }
 
@@ -81,7 +82,7 @@ impl Links {
         &mut self.0[from.0 as usize][to.0 as usize]
     }
 
-    /// Whether packets arrive; a machine always reaches itself.
+    /// Returns whether the link delivers packets. Loopback is always open.
     pub(super) fn is_open(&self, from: NodeId, to: NodeId) -> bool {
         from == to || self.0[from.0 as usize][to.0 as usize].state == LinkState::Open
     }
@@ -94,7 +95,8 @@ impl Links {
             .collect()
     }
 
-    /// When a packet that leaves now arrives; nothing when it does not. `key` is the packet's own.
+    /// Returns the arrival time of a packet sent now, or `None` if it does not arrive. `key` is the packet's key for
+    /// random draws.
     pub(super) fn arrival(&mut self, sim: &Simulation, from: NodeId, to: NodeId, bytes: u64, key: u64) -> Option<u64> {
         const LOSS: u64 = name_hash("net.loss");
         const DELAY: u64 = name_hash("net.delay");
@@ -132,7 +134,7 @@ impl LinkDelay {
             Self::Constant(delay) => nanos(delay),
             Self::Uniform(low, high) => between(draw, nanos(low), nanos(high).max(nanos(low))),
             Self::Exponential(mean) => {
-                // The inverse of the distribution at a point in (0, 1], cut off at twenty means.
+                // Inverse transform sampling from a point in (0, 1], capped at twenty times the mean.
                 let point = ((draw >> 11) + 1) as f64 / (1u64 << 53) as f64;
                 (nanos(mean) as f64 * (-point.ln()).min(20.0)) as u64
             }

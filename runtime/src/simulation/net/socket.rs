@@ -1,4 +1,4 @@
-//! What a simulated program holds: listeners, and the halves of its connections.
+//! Simulated sockets: connecting, listening, and the read and write halves of a connection.
 
 use super::{
     ListenerState, Network,
@@ -27,18 +27,17 @@ use std::{
     task::Poll,
 };
 
-/// Connections made and not yet accepted, for each listener; a kernel ignores further ones.
+/// The maximum number of unaccepted connections per listener. The kernel ignores further connection attempts.
 const BACKLOG: usize = 128;
-/// After which times a kernel repeats an unanswered connect, in seconds; after the last it gives up (Linux,
-/// `tcp_syn_retries` = 6).
+/// The timeout in seconds of each successive SYN. The connect fails after the last one (Linux, `tcp_syn_retries` = 6).
 const CONNECT_RETRIES: [u64; 7] = [1, 2, 4, 8, 16, 32, 64];
-/// Ports that the system chooses, for connecting and for binding to port zero.
+/// The start of the ephemeral port range, used for outgoing connections and for binding to port zero.
 const EPHEMERAL: u16 = 32_768;
 
 // ---------------------------------------------------------------- addresses
 
-/// Finds an address: `host:port`, where the host is an IP address, a node's name, or this node's own by any of the
-/// usual words.
+/// Resolves `host:port`, where the host is an IP address or a node name. `localhost`, loopback addresses and the
+/// wildcard address resolve to the current node.
 fn resolve(sim: &Simulation, process: ProcessId, address: &str) -> io::Result<SocketAddr> {
     let unknown = || io::Error::new(ErrorKind::NotFound, format!("no node has the address {address}"));
     let (host, port) = address.rsplit_once(':').ok_or_else(unknown)?;
@@ -66,7 +65,7 @@ impl Network {
 // ---------------------------------------------------------------- connecting
 
 enum SynResult {
-    /// No answer comes.
+    /// The client receives no response.
     Lost,
     Refused {
         reply_at: u64,
@@ -80,8 +79,8 @@ enum SynResult {
 /// Connects to `host:port`.
 ///
 /// # Errors
-/// `ConnectionRefused` after a round trip when nobody listens there, `HostUnreachable` when no node has the address,
-/// `TimedOut` after two minutes without an answer.
+/// `ConnectionRefused` after one round trip if the port has no listener, `HostUnreachable` if no node has the address,
+/// `TimedOut` after two minutes without a response.
 pub async fn connect(process: ProcessId, address: &str) -> io::Result<(SimReadHalf, SimWriteHalf)> {
     check_alive()?;
     let (to, target) = sim(|sim| {
@@ -90,7 +89,7 @@ pub async fn connect(process: ProcessId, address: &str) -> io::Result<(SimReadHa
         let target = target.ok_or(ErrorKind::HostUnreachable)?;
         Ok::<_, io::Error>((to, NodeId(target as u32)))
     })?;
-    // Which connect of this task to this target it is: the key of everything that it leads to.
+    // This draw identifies the task's connect call to this target, and keys all later draws of the connection.
     let number = draw("net.connect", sim(|sim| sim.current.get().task), u64::from(target.0));
     sim(|sim| {
         let (from, kind) = (process.node, NetworkEventKind::Connecting);
@@ -113,7 +112,8 @@ pub async fn connect(process: ProcessId, address: &str) -> io::Result<(SimReadHa
                     return Err(ErrorKind::ConnectionRefused.into());
                 }
                 SynResult::Connected { reply_at, id } => {
-                    // The halves exist from here on: a connect that is cancelled closes what the server has accepted.
+                    // Creates the halves before waiting, so that a cancelled connect closes a connection that the
+                    // server may have accepted.
                     let halves = (SimReadHalf { process, id, end: 0 }, SimWriteHalf { process, id, end: 0 });
                     sleep_until_ns(reply_at).await;
                     return Ok(halves);
@@ -126,7 +126,7 @@ pub async fn connect(process: ProcessId, address: &str) -> io::Result<(SimReadHa
 }
 
 impl Network {
-    /// A request to connect arrives at its target.
+    /// Handles a SYN at the target node.
     fn handle_syn(
         &mut self,
         sim: &Simulation,
@@ -155,7 +155,7 @@ impl Network {
             effects.events.push((target, event(NetworkEventKind::Refused, 0)));
             return SynResult::Refused { reply_at };
         };
-        // The client's last step travels to the server once more.
+        // The client's final ACK takes one more trip to the server.
         let established = self.links.arrival(sim, process.node, target, 0, prf(key, &[3]));
         let Some(established) = established.filter(|_| listener.backlog.len() < BACKLOG) else {
             return SynResult::Lost;
@@ -175,17 +175,17 @@ impl Network {
 
 // ---------------------------------------------------------------- accepting
 
-/// A simulated listening socket.
+/// A listening socket on a simulated node.
 pub struct SimListener {
     process: ProcessId,
     address: SocketAddr,
 }
 
 impl SimListener {
-    /// Listens at one of this node's ports.
+    /// Listens on a port of the current node.
     ///
     /// # Errors
-    /// `AddrInUse` when somebody listens there, `AddrNotAvailable` when the address is another node's.
+    /// `AddrInUse` if the address is already bound, `AddrNotAvailable` if it belongs to another node.
     pub fn bind(process: ProcessId, address: &str) -> io::Result<Self> {
         check_alive()?;
         sim(|sim| {
@@ -258,14 +258,14 @@ impl fmt::Debug for SimListener {
 
 // ---------------------------------------------------------------- reading and writing
 
-/// The receiving direction of a simulated connection.
+/// The read half of a simulated connection.
 pub struct SimReadHalf {
     process: ProcessId,
     id: u64,
     end: usize,
 }
 
-/// The sending direction of a simulated connection.
+/// The write half of a simulated connection.
 pub struct SimWriteHalf {
     process: ProcessId,
     id: u64,
@@ -310,7 +310,7 @@ impl SimWriteHalf {
                 BodySlice::File(slice) => match read_file(slice) {
                     Ok(bytes) => pieces.push_back(bytes),
                     Err(error) => {
-                        // What comes before the file has left by the time that the file is asked for.
+                        // As with a real socket, the slices before the file are sent before the read error is returned.
                         self.write_all(&mut pieces).await?;
                         return Err(error);
                     }
@@ -349,13 +349,13 @@ impl SimWriteHalf {
     }
 }
 
-/// The life that held this half is over, and its kernel has closed the connection.
+/// Returns the error for a half whose process has ended and whose connection the kernel has closed.
 fn not_connected() -> io::Error {
     ErrorKind::NotConnected.into()
 }
 
 fn read_file(slice: &FileSlice) -> io::Result<Bytes> {
-    // A real connection loads what is not cached without blocking its thread.
+    // A real connection loads uncached pages without blocking its thread.
     crate::simulation::disk::as_if_cached(|| slice.read()).map(Bytes::from)
 }
 

@@ -1,4 +1,4 @@
-//! How a connection ends, in order and otherwise, and how it lives through a cut.
+//! Connection teardown by close, reset or power loss, and retransmission after a network partition.
 
 use super::{Connection, HELD, NetContext, Segment, SegmentKind, SocketHalf};
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
 };
 
 impl Connection {
-    /// The process lets go of one direction.
+    /// Handles the process dropping one half of an endpoint.
     pub(in crate::simulation::net) fn drop_half(&mut self, ctx: &mut NetContext<'_>, end: usize, half: SocketHalf) {
         let side = &mut self.ends[end];
         match half {
@@ -25,7 +25,7 @@ impl Connection {
         }
     }
 
-    /// Ends the direction from `end` in order.
+    /// Sends a FIN from `end`, unless that direction is already closed.
     pub(in crate::simulation::net) fn finish(&mut self, ctx: &mut NetContext<'_>, end: usize) {
         let to = 1 - end;
         if !self.flows[to].finished && self.ends[end].error.is_none() {
@@ -33,18 +33,18 @@ impl Connection {
         }
     }
 
-    /// The kernel closes an end that no process holds any more: a reset if bytes were left unread, an orderly end if
-    /// not. What was sent before may arrive late.
+    /// Closes an endpoint that its process no longer owns: sends a reset if there are unread bytes, and a FIN
+    /// otherwise. Data sent earlier may arrive late.
     pub(in crate::simulation::net) fn close(&mut self, ctx: &mut NetContext<'_>, end: usize) {
         let (to, unread) = (1 - end, self.flows[end].unread > 0);
         let side = &mut self.ends[end];
         if !side.is_owned() {
-            return; // closed before
+            return; // already closed
         }
         (side.reads, side.writes, side.reader, side.writer) = (false, false, None, None);
         self.discard(end);
         if !self.ends[to].is_owned() {
-            return; // nobody is left to notice
+            return; // the peer is closed too
         }
         self.delay_late_bytes(ctx, to);
         if unread && self.ends[end].error.is_none() {
@@ -54,13 +54,13 @@ impl Connection {
         }
     }
 
-    /// The server's process will never accept it: its kernel breaks it off.
+    /// Resets a connection that the server process will never accept.
     pub(in crate::simulation::net) fn refuse(&mut self, ctx: &mut NetContext<'_>) {
         self.send_reset(ctx, 0);
         self.close(ctx, 1);
     }
 
-    /// What was sent before a close or a crash may arrive long after it, now and then.
+    /// For one in five connections, delays the bytes in flight at a close or a crash by up to `LATE_BYTES_NS`.
     fn delay_late_bytes(&mut self, ctx: &mut NetContext<'_>, to: usize) {
         let now = ctx.sim.now.get();
         let random = |part| prf(ctx.sim.seed, &[name_hash("net.late"), self.key, to as u64, part]);
@@ -82,7 +82,7 @@ impl Connection {
         }
     }
 
-    /// The machine under an end loses its power: it says nothing, and what its kernel was to send again is gone.
+    /// Handles a power loss on the endpoint's node: no FIN or reset is sent, and data awaiting retransmission is lost.
     pub(in crate::simulation::net) fn power_off(&mut self, ctx: &mut NetContext<'_>, end: usize) {
         let to = 1 - end;
         let side = &mut self.ends[end];
@@ -95,7 +95,7 @@ impl Connection {
         if self.flows[end].unacknowledged > 0 {
             self.start_retransmit_timer(ctx, end);
         }
-        // Of what it sent, the held part is lost with it.
+        // The held segments of the outgoing flow will never be retransmitted.
         let flow = &mut self.flows[to];
         if flow.last_at == HELD {
             let held = |segment: &Segment| segment.at == HELD;
@@ -108,7 +108,8 @@ impl Connection {
         self.delay_late_bytes(ctx, to);
     }
 
-    /// A machine that is back knows nothing of this connection: it answers with a reset what its peer sends again.
+    /// Handles a boot after a power loss: the node has no state for this connection, so it responds to the peer's
+    /// retransmission with a reset.
     pub(in crate::simulation::net) fn boot(&mut self, ctx: &mut NetContext<'_>, end: usize) {
         if !std::mem::take(&mut self.ends[end].powered_off) || self.flows[end].unacked_since.take().is_none() {
             return;
@@ -119,9 +120,9 @@ impl Connection {
         self.send_reset(ctx, to);
     }
 
-    // ------------------------------------------------------------ cut and healed
+    // ------------------------------------------------------------ network partitions
 
-    /// Loses what is under way from `end`; the kernel will send it again.
+    /// Holds the segments in flight from `end` until they can be retransmitted.
     pub(in crate::simulation::net) fn hold_undelivered(&mut self, ctx: &mut NetContext<'_>, end: usize) {
         let to = 1 - end;
         let flow = &mut self.flows[to];
@@ -136,7 +137,8 @@ impl Connection {
         }
     }
 
-    /// The way from `end` to its peer is open again: what was held leaves after `wait`, and acknowledgements arrive.
+    /// Handles the reopening of the link from `end` to its peer: sends the held segments after `wait` nanoseconds, and
+    /// delivers acknowledgements.
     pub(in crate::simulation::net) fn release(&mut self, ctx: &mut NetContext<'_>, end: usize, wait: u64) {
         let to = 1 - end;
         if self.flows[to].last_at == HELD && !self.ends[to].powered_off {
@@ -153,7 +155,7 @@ impl Connection {
             }
         }
         if !self.ends[end].powered_off {
-            // Acknowledgements travel the same way as what `end` sends.
+            // The acknowledgements from `end` use the same link as its data.
             let flow = &mut self.flows[end];
             if std::mem::take(&mut flow.unacknowledged) > 0 {
                 if flow.last_at != HELD {
