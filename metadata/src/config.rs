@@ -1,8 +1,8 @@
-//! Pure. What the settings mean: Kafka's keys, the values they take, and which of several values holds.
+//! Pure. Configuration: Kafka's config keys, validation of their values, and precedence between config sources.
 //!
-//! Kafka's table of keys is data ([`keys`]); a node's static settings are [`Properties`]; the dynamic ones are in the
-//! image. Strongest first, a topic's setting is its own, the broker's own dynamic one, the dynamic one of all brokers,
-//! the static one, the default ([`effective`]).
+//! [`keys`] defines the keys. [`Properties`] holds a node's static configuration, and the metadata image holds the
+//! dynamic configuration. In order of precedence, a topic config comes from the topic override, the dynamic per-broker
+//! config, the dynamic cluster-wide default, the static broker config, or the built-in default ([`effective`]).
 
 pub mod client_metrics;
 pub mod describe;

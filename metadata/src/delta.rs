@@ -1,8 +1,8 @@
-//! Pure. Records applied to an image give the next image, and say what changed.
+//! Pure. Metadata deltas: replays records on an image to produce the next image and the set of changes.
 //!
-//! This is the only place that changes an image. Every record here is committed, so one that does not fit the image
-//! (an unknown topic, a stale broker epoch) is a bug of the controller that decided it, or of the log that brought it:
-//! to go on would be to disagree with the other nodes, so it is an assertion, in release too.
+//! Only this module modifies an image. Its records are committed, so one that is inconsistent with the image (an
+//! unknown topic, a stale broker epoch) indicates a bug in the controller or in the metadata log. Continuing would make
+//! this node diverge from the others, so such a record panics, in release builds too.
 
 use crate::image::{BrokerImage, Image, PartitionImage, TopicImage};
 use crate::record::{ConfigResource, Record};
@@ -10,27 +10,27 @@ use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, MetadataOffset, Partitio
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What differs between two images: what a broker must look at again.
+/// The differences between two images, which a broker must act on.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MetadataChanges {
     /// Brokers that were registered, changed or removed.
     pub brokers: BTreeSet<BrokerId>,
-    /// Topics that are new.
+    /// Topics that were created.
     pub topics_created: BTreeSet<TopicId>,
-    /// Topics that are gone, as they were.
+    /// Topics that were deleted, with their last state.
     pub topics_removed: BTreeMap<TopicId, TopicImage>,
-    /// Partitions that are new or changed; those of removed topics are not listed.
+    /// Partitions that were created or changed, excluding those of deleted topics.
     pub partitions: BTreeSet<TopicPartition>,
-    /// Resources whose dynamic settings changed.
+    /// Resources whose dynamic configs changed.
     pub configs: BTreeSet<ConfigResource>,
     /// Whether a finalized feature level changed.
     pub features: bool,
-    /// Whether a block of producer ids was given away.
+    /// Whether a block of producer ids was allocated.
     pub producer_ids: bool,
 }
 
 impl MetadataChanges {
-    /// What differs between `old` and `new`, whatever records lie between: for an image that came as a snapshot.
+    /// Compares two images without the records between them, so `new` may come from a snapshot.
     pub fn between(old: &Image, new: &Image) -> Self {
         let mut changes = Self {
             brokers: new.brokers.changed_since(&old.brokers).into_iter().collect(),
@@ -61,13 +61,13 @@ impl MetadataChanges {
         changes
     }
 
-    /// Whether nothing changed.
+    /// Returns whether nothing changed.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// Records being applied to an image, with the account of what they change.
+/// Applies records to a base image and reports the resulting changes.
 #[derive(Clone, Debug)]
 pub struct Delta {
     base: Image,
@@ -75,7 +75,7 @@ pub struct Delta {
 }
 
 impl Delta {
-    /// Nothing applied yet.
+    /// Creates an empty delta on top of `base`.
     pub fn new(base: &Image) -> Self {
         Self { base: base.clone(), image: base.clone() }
     }
@@ -83,28 +83,28 @@ impl Delta {
     /// Applies the next record.
     ///
     /// # Panics
-    /// When the record does not fit: see the module.
+    /// If the record is inconsistent with the image.
     pub fn apply(&mut self, record: &Record) {
         let offset = self.image.offset;
         apply(&mut self.image, offset, record);
     }
 
-    /// The image as it is with what was applied so far.
+    /// Returns the image with the records applied so far.
     pub fn image(&self) -> &Image {
         &self.image
     }
 
-    /// The next image, and what differs from the one that the delta began with.
+    /// Returns the new image and its differences from the base image.
     pub fn finish(self) -> (Image, MetadataChanges) {
         let changes = MetadataChanges::between(&self.base, &self.image);
         (self.image, changes)
     }
 }
 
-/// Applies the record at `offset` to the image, which must hold every record before it and no more.
+/// Applies the record at `offset` to the image, which must contain exactly the records before that offset.
 ///
 /// # Panics
-/// When the record does not fit: see the module.
+/// If the record is out of order or inconsistent with the image.
 pub fn apply(image: &mut Image, offset: MetadataOffset, record: &Record) {
     assert_eq!(offset, image.offset, "record {} is not the image's next", record.name());
     match record {
@@ -171,7 +171,7 @@ pub fn apply(image: &mut Image, offset: MetadataOffset, record: &Record) {
     image.offset = offset.next();
 }
 
-/// The registration that a record is about.
+/// Returns the broker registration that a record refers to, and asserts that the broker epoch matches.
 fn registration<'a>(
     image: &'a mut Image,
     broker_id: BrokerId,
@@ -185,8 +185,8 @@ fn registration<'a>(
     broker
 }
 
-/// A registration's epoch is its record's offset; the same incarnation keeps the one it has
-/// (`ClusterControlManager.registerBroker`).
+/// Registers a broker. The broker epoch is the record's offset, unless the same incarnation is already registered and
+/// keeps its epoch (`ClusterControlManager.registerBroker`).
 fn register_broker(image: &mut Image, offset: MetadataOffset, record: &Record) {
     let Record::RegisterBroker {
         broker_id,
@@ -255,7 +255,7 @@ fn create_partition(image: &mut Image, record: &Record) {
     assert!(before.is_none(), "partition {topic_id}-{partition} exists already");
 }
 
-/// The partition that a record changes, its partition epoch raised already.
+/// Increments the partition epoch of the partition that a record changes, and returns the partition.
 fn bump_partition_epoch<'a>(
     image: &'a mut Image,
     topic_id: TopicId,
@@ -270,8 +270,8 @@ fn bump_partition_epoch<'a>(
     state
 }
 
-/// The partition epoch rises with every change, the leader epoch with every one that names a leader
-/// (`PartitionRegistration.merge`).
+/// Applies a partition change. Every change increments the partition epoch; one that sets the leader also increments
+/// the leader epoch (`PartitionRegistration.merge`).
 fn change_partition(image: &mut Image, record: &Record) {
     let Record::PartitionChange {
         topic_id,

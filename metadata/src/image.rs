@@ -1,8 +1,8 @@
-//! Pure. What the cluster's metadata is at one offset: the result of every record before it.
+//! Pure. The metadata image: the cluster metadata at one offset, the result of replaying all records before it.
 //!
-//! An image is cheap to clone and never changes under a reader: its maps are persistent, so the next image shares all
-//! that did not change. It is changed only by [`crate::delta`]; controllers, brokers and the simulator's ledger hold one
-//! each, and at equal offsets they hold the same.
+//! An image is cheap to clone and never changes under a reader: its maps are persistent, so successive images share
+//! unchanged data. Only [`crate::delta`] modifies it. Each controller, each broker and the simulator's ledger holds an
+//! image, and images at the same offset are equal.
 
 mod brokers;
 mod configs;
@@ -24,45 +24,45 @@ pub use topics::{PartitionImage, TopicImage, TopicsImage};
 
 use protocol::ids::{BrokerId, DirectoryId, MetadataOffset, TopicId, TopicPartition};
 
-/// The cluster's metadata after every record before `offset`.
+/// The cluster metadata after all records before `offset`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Image {
     pub(crate) offset: MetadataOffset,
     pub(crate) terms: std::sync::Arc<history::ControllerTerms>,
     pub(crate) brokers: BrokersImage,
     pub(crate) topics: TopicsImage,
-    /// The dynamic settings.
+    /// The dynamic configs.
     pub configs: ConfigsImage,
     /// The finalized feature levels.
     pub features: FeaturesImage,
-    /// Which producer ids were given away.
+    /// The state of producer id allocation.
     pub producer_ids: ProducerIdsImage,
 }
 
 impl Image {
-    /// The offset of the next record: how many records this image holds.
+    /// Returns the offset of the next record, which equals the number of records applied.
     pub fn offset(&self) -> MetadataOffset {
         self.offset
     }
 
-    /// Every registered broker, fenced or not, in the order of ids.
+    /// Returns all registered brokers, including fenced ones, ordered by id.
     pub fn brokers(&self) -> impl Iterator<Item = (BrokerId, &BrokerImage)> {
         self.brokers.iter()
     }
 
-    /// A broker's registration.
+    /// Returns a broker's registration.
     pub fn broker(&self, broker_id: BrokerId) -> Option<&BrokerImage> {
         self.brokers.get(broker_id)
     }
 
-    /// Whether a broker may lead and be in an ISR: registered, unfenced and not in controlled shutdown
-    /// (`ClusterControlManager.isActive`).
+    /// Returns whether a broker may be a leader or join an ISR: it is registered, unfenced and not in controlled
+    /// shutdown (`ClusterControlManager.isActive`).
     pub fn is_active(&self, broker_id: BrokerId) -> bool {
         self.broker(broker_id).is_some_and(BrokerImage::is_active)
     }
 
-    /// Whether the log of a replica may be where the metadata says: its broker has registered with that directory, or has not
-    /// said yet where it is (KIP-858). A disk that was replaced or removed is a directory less.
+    /// Returns whether a replica's log directory is online: its broker registered with that directory, or the directory
+    /// is still unassigned (KIP-858). A replaced or removed disk is absent from the registration.
     pub fn is_online(&self, state: &PartitionImage, replica: BrokerId) -> bool {
         let directory = state.directory_of(replica);
         let has_directory =
@@ -70,37 +70,37 @@ impl Image {
         self.broker(replica).is_some_and(has_directory)
     }
 
-    /// Every topic, in the order of ids.
+    /// Returns all topics, ordered by id.
     pub fn topics(&self) -> impl Iterator<Item = &TopicImage> {
         self.topics.iter()
     }
 
-    /// Every topic, in the order of names.
+    /// Returns all topics, ordered by name.
     pub fn topics_by_name(&self) -> impl Iterator<Item = &TopicImage> {
         self.topics.iter_by_name()
     }
 
-    /// A topic by its identity.
+    /// Looks up a topic by id.
     pub fn topic(&self, topic_id: TopicId) -> Option<&TopicImage> {
         self.topics.get(topic_id)
     }
 
-    /// A topic by its name.
+    /// Looks up a topic by name.
     pub fn topic_by_name(&self, name: &str) -> Option<&TopicImage> {
         self.topics.by_name(name)
     }
 
-    /// Topic names from `start` on, in order.
+    /// Returns the topic names from `start` on, in lexicographic order.
     pub fn topic_names_from(&self, start: &str) -> impl Iterator<Item = &str> {
         self.topics.names_from(start)
     }
 
-    /// A partition.
+    /// Looks up a partition by topic id and index.
     pub fn partition(&self, tp: TopicPartition) -> Option<&PartitionImage> {
         self.topic(tp.topic_id)?.partition(tp.partition)
     }
 
-    /// Every partition of every topic.
+    /// Returns all partitions of all topics.
     pub fn partitions(&self) -> impl Iterator<Item = (TopicPartition, &PartitionImage)> {
         self.topics().flat_map(|topic| {
             let topic_id = topic.id;

@@ -1,8 +1,8 @@
-//! Pure. Cluster metadata: what changed ([`record`]), what is ([`image`]), how the first makes the second ([`delta`]),
-//! and what the settings mean ([`config`]).
+//! Pure. Cluster metadata: metadata log records ([`record`]), the resulting state ([`image`]), record replay
+//! ([`delta`]), and configuration definitions ([`config`]).
 //!
-//! Controllers decide records, and every node applies the same records to the same image. Nothing in this crate knows
-//! the time, a disk, or the network.
+//! The active controller generates the records, and every node applies them in the same order to build the same image.
+//! This crate uses no clock, disk or network.
 
 pub mod config;
 pub mod delta;

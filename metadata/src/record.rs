@@ -1,12 +1,12 @@
-//! Pure. What changed in the cluster's metadata: one committed entry of the metadata log.
+//! Pure. Metadata records: the committed changes to the cluster metadata, and their encoding.
 //!
-//! A record never says who asked for it or why, and holds no position: its offset is the ordinal that the metadata log
-//! gives it. The controller decides records; every node applies them ([`crate::delta`]).
+//! A record contains neither the request that caused it nor its offset, which is its ordinal in the metadata log. The
+//! active controller generates records, and every node applies them ([`crate::delta`]).
 //!
-//! On disk and on the wire a record is `type: u16, version: u16` in network order, then its fields in order as
-//! [postcard](https://postcard.jamesmunns.com/wire-format) writes them. A reader that meets a type or a version which it
-//! does not know stops there: to skip a record would be to disagree with the rest of the cluster. So a new type or version
-//! comes with a new level of `metadata.version`, and is written only once that level is finalized (KIP-778).
+//! On disk and on the wire, a record is `type: u16, version: u16` in network byte order, followed by its fields in
+//! [postcard](https://postcard.jamesmunns.com/wire-format) encoding. A reader stops at an unknown type or version,
+//! because skipping a record would make it diverge from the cluster. A new type or version therefore requires a new
+//! level of `metadata.version`, and is written only after that level is finalized (KIP-778).
 
 use crate::image::METADATA_VERSION;
 use bytes::Bytes;
@@ -17,7 +17,7 @@ use protocol::ids::{
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
-/// How one of a broker's listeners is spoken to; the numbers are Kafka's (`SecurityProtocol.java`).
+/// The security protocol of a listener. The ids are Kafka's (`SecurityProtocol.java`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum SecurityProtocol {
     /// Neither encrypted nor authenticated.
@@ -32,7 +32,7 @@ pub enum SecurityProtocol {
 }
 
 impl SecurityProtocol {
-    /// The number that stands for it on the wire.
+    /// Returns the id used on the wire.
     pub fn code(self) -> i16 {
         match self {
             Self::Plaintext => 0,
@@ -42,7 +42,7 @@ impl SecurityProtocol {
         }
     }
 
-    /// From the wire; `None` for a number that Kafka does not define.
+    /// Converts a wire id. Returns `None` for an id that Kafka does not define.
     pub fn from_code(code: i16) -> Option<Self> {
         match code {
             0 => Some(Self::Plaintext),
@@ -57,27 +57,27 @@ impl SecurityProtocol {
 /// One of a broker's advertised listeners.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Endpoint {
-    /// The listener's name, as `listeners` gives it.
+    /// The listener name, as configured in `listeners`.
     pub name: String,
-    /// The host that clients are told to connect to.
+    /// The host advertised to clients.
     pub host: String,
-    /// The port that clients are told to connect to.
+    /// The port advertised to clients.
     pub port: u16,
-    /// How it is spoken to.
+    /// The listener's security protocol.
     pub security_protocol: SecurityProtocol,
 }
 
-/// The levels of one feature that a broker can run at, both inclusive (KIP-584).
+/// The inclusive range of levels of one feature that a broker supports (KIP-584).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeatureRange {
-    /// The lowest level.
+    /// The lowest supported level.
     pub min: i16,
-    /// The highest level.
+    /// The highest supported level.
     pub max: i16,
 }
 
 impl FeatureRange {
-    /// Whether a node with this range can run at `level`.
+    /// Returns whether `level` is within the range.
     pub fn contains(self, level: i16) -> bool {
         (self.min..=self.max).contains(&level)
     }
@@ -89,18 +89,18 @@ impl fmt::Display for FeatureRange {
     }
 }
 
-/// Whether a partition's leader may lack committed records (KIP-704).
+/// Whether a partition's leader may be missing committed records (KIP-704).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaderRecoveryState {
-    /// The leader was elected from the in-sync or eligible replicas, or has recovered since.
+    /// The leader was elected from the ISR or ELR, or has since recovered.
     #[default]
     Recovered,
-    /// The leader was elected uncleanly and has not yet said that it recovered.
+    /// The leader was elected uncleanly and has not yet reported that it recovered.
     Recovering,
 }
 
 impl LeaderRecoveryState {
-    /// The number that stands for it on the wire.
+    /// Returns the value used on the wire.
     pub fn code(self) -> i8 {
         match self {
             Self::Recovered => 0,
@@ -108,7 +108,7 @@ impl LeaderRecoveryState {
         }
     }
 
-    /// From the wire; `None` for a number that Kafka does not define.
+    /// Converts a wire value. Returns `None` for a value that Kafka does not define.
     pub fn from_code(code: i8) -> Option<Self> {
         match code {
             0 => Some(Self::Recovered),
@@ -118,21 +118,21 @@ impl LeaderRecoveryState {
     }
 }
 
-/// What a dynamic setting belongs to.
+/// The resource that a dynamic config applies to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ConfigResource {
     /// A topic, by name.
     Topic(String),
-    /// A broker, or with `None` every broker of the cluster.
+    /// A broker, or with `None` the cluster-wide default.
     Broker(Option<BrokerId>),
-    /// A group, by its id (KIP-848). The group need not exist, and its settings outlive it.
+    /// A group, by id (KIP-848). The group need not exist, and its configs outlive it.
     Group(String),
     /// A client metrics subscription, by name (KIP-714).
     ClientMetrics(String),
 }
 
 impl ConfigResource {
-    /// The level of `metadata.version` that a node must support to read the resource's settings.
+    /// Returns the level of `metadata.version` that a node must support to read the resource's configs.
     pub fn metadata_version(&self) -> i16 {
         match self {
             Self::Topic(_) | Self::Broker(_) => 27,
@@ -153,76 +153,77 @@ impl fmt::Display for ConfigResource {
     }
 }
 
-/// Why bytes are not a record.
+/// The reason why a metadata record cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
-    /// Fewer than the four bytes that name type and version.
+    /// The input is shorter than the four-byte header of type and version.
     #[error("a metadata record of {length} bytes is too short to name its type and version")]
     TooShort {
-        /// How many bytes there were.
+        /// The input length in bytes.
         length: usize,
     },
-    /// Written by a newer gregor, or not a record.
+    /// The record was written by a newer gregor, or the input is not a record.
     #[error("metadata record of unknown type {record_type} version {version}")]
     UnknownType {
-        /// The type as read.
+        /// The record type in the header.
         record_type: u16,
-        /// The version as read.
+        /// The version in the header.
         version: u16,
     },
-    /// Written by a newer gregor.
+    /// The record type is known, but a newer gregor wrote this version.
     #[error("metadata record {name} (type {record_type}) has unknown version {version}, the newest known is {newest}")]
     UnknownVersion {
-        /// The type as read.
+        /// The record type in the header.
         record_type: u16,
-        /// Its name.
+        /// The name of the record type.
         name: &'static str,
-        /// The version as read.
+        /// The version in the header.
         version: u16,
-        /// The newest version that this build reads.
+        /// The latest version that this build can read.
         newest: u16,
     },
-    /// The fields cannot be read.
+    /// The fields cannot be deserialized.
     #[error("metadata record {name} version {version} cannot be read: {cause}")]
     Malformed {
-        /// The type's name.
+        /// The name of the record type.
         name: &'static str,
-        /// The version as read.
+        /// The version in the header.
         version: u16,
-        /// What postcard says.
+        /// The deserialization error.
         cause: postcard::Error,
     },
-    /// Bytes follow the last field.
+    /// The input has trailing bytes after the last field.
     #[error("metadata record {name} version {version} is followed by {extra} bytes that belong to nothing")]
     TrailingBytes {
-        /// The type's name.
+        /// The name of the record type.
         name: &'static str,
-        /// The version as read.
+        /// The version in the header.
         version: u16,
-        /// How many.
+        /// The number of trailing bytes.
         extra: usize,
     },
 }
 
-/// Declares the enum of records with, for each, its type, its newest version and the `metadata.version` that brought that,
-/// and from those the codec. Every field of the newest version is written, in order; an older version gets an arm of its own in `decode`.
+/// Declares the record enum and its codec. Each entry gives the record type, its latest version, and the
+/// `metadata.version` that introduced that version. The latest version writes all fields in order; an older version
+/// needs a separate arm in `decode`.
 macro_rules! records {
     ($($(#[$doc:meta])* $record_type:literal / $version:literal since $level:literal $name:ident $({ $($(#[$field_doc:meta])* $field:ident: $kind:ty,)* })?)*) => {
-        /// One change of the cluster's metadata.
+        /// One change to the cluster metadata.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum Record {
             $($(#[$doc])* $name $({ $($(#[$field_doc])* $field: $kind,)* })?,)*
         }
 
         impl Record {
-            /// The record's name, as it stands in errors and timelines.
+            /// Returns the name of the record type, as shown in errors and timelines.
             pub fn name(&self) -> &'static str {
                 match self {
                     $(Self::$name $({ $($field: _,)* })? => stringify!($name),)*
                 }
             }
 
-            /// The level of `metadata.version` that a node must support to apply the record.
+            /// Returns the level of `metadata.version` that a node must support to apply the record.
             pub fn metadata_version(&self) -> i16 {
                 match self {
                     Self::FeatureLevel { name, level } if name == METADATA_VERSION => *level,
@@ -231,7 +232,7 @@ macro_rules! records {
                 }
             }
 
-            /// The bytes of the record. Never fails: every field has a form.
+            /// Encodes the record. This cannot fail, because every field is serializable.
             pub fn encode(&self) -> Bytes {
                 if let Some(bytes) = write_older(self) {
                     return bytes;
@@ -241,10 +242,11 @@ macro_rules! records {
                 }
             }
 
-            /// Reads what [`Record::encode`] wrote.
+            /// Decodes a record that [`Record::encode`] wrote.
             ///
             /// # Errors
-            /// Too short, a type or version that this build does not know, fields that cannot be read, bytes left over.
+            /// If the input is too short, has a type or version that this build does not support, is malformed, or has
+            /// trailing bytes.
             pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
                 let Some((&[t0, t1, v0, v1], body)) = bytes.split_first_chunk() else {
                     return Err(RecordError::TooShort { length: bytes.len() });
@@ -267,74 +269,75 @@ macro_rules! records {
 }
 
 records! {
-    /// A broker registered: its `broker_epoch` is the offset of this very record (KIP-631).
+    /// A broker registered. Its broker epoch is the offset of this record, unless the same incarnation is already
+    /// registered (KIP-631).
     0 / 0 since 27 RegisterBroker {
-        /// Who.
+        /// The registering broker.
         broker_id: BrokerId,
-        /// Which start of its process.
+        /// The id of the broker process; it changes with every restart.
         incarnation_id: IncarnationId,
-        /// Where it is reached, one for each listener name.
+        /// The advertised endpoints, one per listener name.
         listeners: Vec<Endpoint>,
-        /// Its `broker.rack`.
+        /// The value of `broker.rack`.
         rack: Option<String>,
-        /// Its online log directories.
+        /// The broker's online log directories.
         directories: Vec<DirectoryId>,
-        /// Whether it is fenced. A broker registers fenced, and an idempotent registration keeps what was.
+        /// Whether the broker is fenced. A new registration is fenced; a repeated one keeps the current state.
         fenced: bool,
-        /// Whether it is in controlled shutdown.
+        /// Whether the broker is in controlled shutdown.
         controlled_shutdown: bool,
-        /// The feature levels that it can run at.
+        /// The feature levels that the broker supports.
         features: BTreeMap<String, FeatureRange>,
     }
-    /// A broker may lead nothing and be in no ISR until it is unfenced.
+    /// A broker was fenced: it cannot be a leader or join an ISR until it is unfenced.
     1 / 0 since 27 FenceBroker {
-        /// Who.
+        /// The fenced broker.
         broker_id: BrokerId,
-        /// Under which registration.
+        /// The epoch of the broker's current registration.
         broker_epoch: BrokerEpoch,
     }
-    /// A broker has caught up with the metadata and may lead.
+    /// A broker was unfenced: it has caught up with the metadata log and may be a leader.
     2 / 0 since 27 UnfenceBroker {
-        /// Who.
+        /// The unfenced broker.
         broker_id: BrokerId,
-        /// Under which registration.
+        /// The epoch of the broker's current registration.
         broker_epoch: BrokerEpoch,
     }
-    /// A broker asked to leave in good order (KIP-841): it joins no ISR any more.
+    /// A broker started a controlled shutdown (KIP-841): it can no longer join an ISR.
     3 / 0 since 27 BrokerControlledShutdown {
-        /// Who.
+        /// The broker that is shutting down.
         broker_id: BrokerId,
-        /// Under which registration.
+        /// The epoch of the broker's current registration.
         broker_epoch: BrokerEpoch,
     }
     /// An operator removed a broker's registration.
     4 / 0 since 27 UnregisterBroker {
-        /// Who.
+        /// The unregistered broker.
         broker_id: BrokerId,
-        /// Under which registration.
+        /// The epoch of the removed registration.
         broker_epoch: BrokerEpoch,
     }
     /// A topic was created; its partitions follow in the same batch.
     5 / 0 since 27 Topic {
-        /// Its name.
+        /// The topic name.
         name: String,
-        /// Its identity.
+        /// The id assigned to the topic.
         topic_id: TopicId,
     }
-    /// A topic was deleted, with its partitions and its settings.
+    /// A topic was deleted, with its partitions and configs.
     6 / 0 since 27 RemoveTopic {
-        /// Its identity.
+        /// The id of the deleted topic.
         topic_id: TopicId,
     }
     /// A partition was created.
     7 / 0 since 27 Partition {
-        /// The topic.
+        /// The id of the partition's topic.
         topic_id: TopicId,
-        /// Which of its partitions.
+        /// The partition index.
         partition: PartitionIndex,
-        /// The assignment, the preferred leader first.
+        /// The replica assignment, with the preferred leader first.
         replicas: Vec<BrokerId>,
-        /// The log directory of each replica, all zeroes where the broker chooses.
+        /// The log directory of each replica; all zeroes if the broker chooses it.
         directories: Vec<DirectoryId>,
         /// The in-sync replicas.
         isr: Vec<BrokerId>,
@@ -344,93 +347,94 @@ records! {
         last_known_elr: Vec<BrokerId>,
         /// The leader, if there is one.
         leader: Option<BrokerId>,
-        /// The leader epoch that it starts in.
+        /// The initial leader epoch.
         leader_epoch: LeaderEpoch,
-        /// The partition epoch that it starts at.
+        /// The initial partition epoch.
         partition_epoch: PartitionEpoch,
         /// Whether the leader was elected uncleanly.
         leader_recovery_state: LeaderRecoveryState,
     }
-    /// A partition changed: what is `None` stays. The partition epoch rises by one, and the leader epoch with it when
-    /// `leader` is given, be it the same leader.
+    /// A partition changed; fields that are `None` are unchanged. Increments the partition epoch, and also the leader
+    /// epoch if `leader` is set, even to the same leader.
     8 / 1 since 27 PartitionChange {
-        /// The topic.
+        /// The id of the partition's topic.
         topic_id: TopicId,
-        /// Which of its partitions.
+        /// The partition index.
         partition: PartitionIndex,
         /// The new in-sync replicas.
         isr: Option<Vec<BrokerId>>,
         /// The new eligible leader replicas.
         elr: Option<Vec<BrokerId>>,
-        /// The new last known leader, or nobody.
+        /// The new last known leader, or an empty list.
         last_known_elr: Option<Vec<BrokerId>>,
-        /// The new leader: `Some(None)` says that there is none now.
+        /// The new leader; `Some(None)` means that the partition has no leader.
         leader: Option<Option<BrokerId>>,
         /// The new recovery state.
         leader_recovery_state: Option<LeaderRecoveryState>,
-        /// The new assignment, the preferred leader first. While a reassignment goes on: the target, and after it who is to
-        /// leave (KIP-455). Whoever stays keeps its log directory.
+        /// The new replica assignment, with the preferred leader first. During a reassignment: the target replicas,
+        /// followed by the removing replicas (KIP-455). Retained replicas keep their log directories.
         replicas: Option<Vec<BrokerId>>,
-        /// The replicas that a reassignment brings.
+        /// The replicas that the reassignment adds.
         adding_replicas: Option<Vec<BrokerId>>,
-        /// The replicas that leave once the reassignment is complete.
+        /// The replicas that are removed when the reassignment completes.
         removing_replicas: Option<Vec<BrokerId>>,
     }
-    /// A dynamic setting was given or taken back. Some resources need a later level ([`ConfigResource::metadata_version`]).
+    /// A dynamic config was set or deleted. Some resources require a later level
+    /// ([`ConfigResource::metadata_version`]).
     9 / 0 since 27 Config {
-        /// What it belongs to.
+        /// The resource that the config applies to.
         resource: ConfigResource,
-        /// The key.
+        /// The config key.
         name: String,
-        /// The value; `None` takes the setting back.
+        /// The new value; `None` deletes the config.
         value: Option<String>,
     }
-    /// A block of producer ids was given away: every id below `next_producer_id` (KIP-730).
+    /// A block of producer ids was allocated: all ids below `next_producer_id` are now taken (KIP-730).
     10 / 0 since 27 ProducerIds {
-        /// To whom.
+        /// The broker that received the block.
         broker_id: BrokerId,
-        /// Under which registration.
+        /// The epoch of the broker's current registration.
         broker_epoch: BrokerEpoch,
-        /// The first id that nobody has.
+        /// The first unallocated producer id.
         next_producer_id: ProducerId,
     }
     /// A feature was finalized at a level (KIP-584); level 0 is "not finalized".
     11 / 0 since 27 FeatureLevel {
-        /// The feature.
+        /// The feature name.
         name: String,
-        /// The level.
+        /// The finalized level.
         level: i16,
     }
-    /// Nothing changed; it marks a place in the log.
+    /// Changes nothing, and only advances the metadata offset.
     12 / 0 since 27 NoOp
-    /// A replica is in another log directory of its broker than was chosen, or in one that the broker chooses.
+    /// A replica was assigned to another log directory of its broker, or the choice was left to the broker.
     20 / 0 since 27 ReplicaDirectory {
-        /// The topic.
+        /// The id of the partition's topic.
         topic_id: TopicId,
-        /// Which of its partitions.
+        /// The partition index.
         partition: PartitionIndex,
-        /// Whose replica.
+        /// The broker that hosts the replica.
         broker_id: BrokerId,
-        /// The log directory, all zeroes where the broker chooses.
+        /// The log directory; all zeroes if the broker chooses it.
         directory: DirectoryId,
     }
-    /// A controller became active: the first record of its term ([`crate::image::History`]).
+    /// A controller became active. This is the first record of its term ([`crate::image::MetadataHistory`]).
     21 / 0 since 28 LeaderChange {
-        /// Drawn at random.
+        /// The randomly generated id of the term.
         term_id: TermId,
     }
-    /// A partition skips leader epochs that were used in metadata which is lost. Its partition epoch rises by one.
+    /// A partition skips the leader epochs that lost metadata had already used. Increments the partition epoch.
     22 / 0 since 28 LeaderEpochBump {
-        /// The topic.
+        /// The id of the partition's topic.
         topic_id: TopicId,
-        /// Which of its partitions.
+        /// The partition index.
         partition: PartitionIndex,
-        /// The new leader epoch, above the present one.
+        /// The new leader epoch, which is higher than the current one.
         leader_epoch: LeaderEpoch,
     }
 }
 
-/// The bytes of one record.
+/// Encodes a record's header and fields.
 fn write<T: Serialize>(record_type: u16, version: u16, fields: &T) -> Bytes {
     let mut bytes = Vec::with_capacity(64);
     bytes.extend_from_slice(&record_type.to_be_bytes());
@@ -439,7 +443,8 @@ fn write<T: Serialize>(record_type: u16, version: u16, fields: &T) -> Bytes {
     Bytes::from(bytes)
 }
 
-/// A change that moves no replica is written as version 0, which every node reads.
+/// Encodes a partition change without reassignment fields as version 0, which every node can read. Returns `None` for
+/// other records.
 fn write_older(record: &Record) -> Option<Bytes> {
     match record {
         Record::PartitionChange {
@@ -461,7 +466,7 @@ fn write_older(record: &Record) -> Option<Bytes> {
     }
 }
 
-/// Version 0 of PartitionChange, from before partitions could be reassigned.
+/// Decodes version 0 of PartitionChange, which predates partition reassignment.
 fn partition_change_0(version: u16, body: &[u8]) -> Result<Record, RecordError> {
     let (topic_id, partition, isr, elr, last_known_elr, leader, leader_recovery_state) =
         read("PartitionChange", version, body)?;
@@ -479,7 +484,7 @@ fn partition_change_0(version: u16, body: &[u8]) -> Result<Record, RecordError> 
     })
 }
 
-/// The fields of one record, with nothing left over.
+/// Decodes a record's fields, and rejects trailing bytes.
 fn read<'a, T: Deserialize<'a>>(name: &'static str, version: u16, body: &'a [u8]) -> Result<T, RecordError> {
     let (fields, rest) =
         postcard::take_from_bytes(body).map_err(|cause| RecordError::Malformed { name, version, cause })?;

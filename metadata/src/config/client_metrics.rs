@@ -1,4 +1,4 @@
-//! Pure. Validates the settings of a client metrics subscription (KIP-714).
+//! Pure. Validates the configuration of a client metrics subscription (KIP-714).
 
 use super::keys::{self, ConfigScope};
 use super::values::{ConfigError, parse_list, parse_long};
@@ -6,7 +6,7 @@ use protocol::error_code::ErrorCode;
 use regex_syntax::ast::{ErrorKind, parse::Parser};
 use std::collections::BTreeMap;
 
-/// The properties of a client that `match` may name.
+/// The client attributes that `match` can select on.
 const SELECTORS: &[&str] = &[
     "client_instance_id",
     "client_id",
@@ -16,10 +16,10 @@ const SELECTORS: &[&str] = &[
     "client_source_port",
 ];
 
-/// Why the settings of a subscription are rejected, in Kafka's words.
+/// The reason that a subscription's configuration is rejected. The messages are Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubscriptionError {
-    /// A subscription has no such key.
+    /// The key is not a client metrics config.
     #[error("Unknown client metrics configuration: {0}")]
     UnknownKey(String),
     /// A value does not have the type of its key.
@@ -34,7 +34,7 @@ pub enum SubscriptionError {
 }
 
 impl SubscriptionError {
-    /// The code of the exception that Kafka throws for it.
+    /// Returns the error code of the exception that Kafka throws in the same case.
     pub fn error_code(&self) -> ErrorCode {
         match self {
             Self::UnknownKey(_) | Self::Interval(_) => ErrorCode::InvalidRequest,
@@ -43,10 +43,10 @@ impl SubscriptionError {
     }
 }
 
-/// Validates all settings that a subscription is to have (`ClientMetricsConfigs.validate`).
+/// Validates the complete configuration of a subscription (`ClientMetricsConfigs.validate`).
 ///
 /// # Errors
-/// See [`SubscriptionError`].
+/// A [`SubscriptionError`] for the first invalid key or value.
 pub fn validate(configs: &BTreeMap<String, String>) -> Result<(), SubscriptionError> {
     for (name, value) in configs {
         let key =
@@ -65,7 +65,8 @@ pub fn validate(configs: &BTreeMap<String, String>) -> Result<(), SubscriptionEr
     }
 }
 
-/// Parses the regular expression without compiling it, which takes linear time. Java also has look-around and backreferences.
+/// Returns whether `pattern` is a valid `selector=regex`. The regex is only parsed, not compiled, so the check takes
+/// linear time. Look-around and backreferences are accepted because Java supports them.
 fn is_pattern(pattern: &str) -> bool {
     let Some((selector, regex)) = pattern.split_once('=') else { return false };
     let parses = match Parser::new().parse(regex.trim()) {

@@ -1,4 +1,4 @@
-//! Pure. Settings as DescribeConfigs tells them: value, source, and what the value would be otherwise.
+//! Pure. Builds DescribeConfigs entries: the effective value of each config, its source and its synonyms.
 
 use super::Properties;
 use super::dynamic::is_dynamic;
@@ -9,40 +9,40 @@ use super::keys::{self, ConfigKey, ConfigScope, ConfigType};
 use crate::{image::Image, record::ConfigResource};
 use protocol::ids::BrokerId;
 
-/// One setting.
+/// One config entry of a DescribeConfigs response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedConfig {
-    /// The key.
+    /// The config key.
     pub name: &'static str,
-    /// The value that holds; `None` where there is none, or where it is secret.
+    /// The effective value, or `None` if the config is unset or sensitive.
     pub value: Option<String>,
-    /// Where that value comes from.
+    /// The source of the effective value.
     pub source: ConfigSource,
-    /// Whether it can only be changed by a restart.
+    /// Whether a change requires a restart.
     pub read_only: bool,
-    /// Whether it is secret.
+    /// Whether the value is hidden, as for a password.
     pub sensitive: bool,
-    /// The kind of its values.
+    /// The type of the value.
     pub kind: ConfigType,
-    /// One sentence about it.
+    /// A short description of the config.
     pub documentation: Option<&'static str>,
-    /// Every value that was given, the one that holds first.
+    /// All values that apply to the config, in order of precedence.
     pub synonyms: Vec<DescribedSynonym>,
 }
 
-/// One value that was given for a setting.
+/// The value of a config in one source, as listed among its synonyms.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedSynonym {
-    /// The key that gives it.
+    /// The key under which the value is set.
     pub name: &'static str,
-    /// The value as it was given; `None` where it is secret.
+    /// The value without unit conversion, or `None` if it is sensitive.
     pub value: Option<String>,
-    /// Where it comes from.
+    /// The source that sets the value.
     pub source: ConfigSource,
 }
 
-/// The settings of a topic, on the node whose static settings these are; internal keys only where they were given
-/// (`ConfigHelper.describeConfigs`).
+/// Describes the configs of a topic on the node with the static configuration `properties`. Internal keys are included
+/// only if they are set (`ConfigHelper.describeConfigs`).
 pub fn topic(image: &Image, properties: &Properties, name: &str) -> Vec<DescribedConfig> {
     let layers = ConfigLayers::for_topic(image, properties, name);
     let describe_key = |key| {
@@ -52,8 +52,8 @@ pub fn topic(image: &Image, properties: &Properties, name: &str) -> Vec<Describe
     keys::all(ConfigScope::Topic).filter_map(describe_key).collect()
 }
 
-/// The settings of a broker, which must be the node whose static settings these are; with `None`, the dynamic settings
-/// of all brokers, and only those that were given.
+/// Describes the configs of a broker, whose static configuration must be `properties`. If `broker` is `None`, describes
+/// only the cluster-wide dynamic defaults that are set.
 pub fn broker(image: &Image, properties: &Properties, broker: Option<BrokerId>) -> Vec<DescribedConfig> {
     let layers = ConfigLayers::for_broker(image, properties, broker);
     let mut described: Vec<DescribedConfig> = Vec::new();
@@ -74,8 +74,8 @@ pub fn broker(image: &Image, properties: &Properties, broker: Option<BrokerId>) 
     described
 }
 
-/// The settings of a group, whether or not it exists: its own value, then the values of the broker key with the prefix
-/// `group.`, or the default where there is no such key (`ConfigHelper.createGroupConfigEntry`).
+/// Describes the configs of a group, which need not exist. A group override takes precedence over the broker key with
+/// the prefix `group.`, or over the default if there is no such key (`ConfigHelper.createGroupConfigEntry`).
 pub fn group(image: &Image, properties: &Properties, name: &str) -> Vec<DescribedConfig> {
     let layers = ConfigLayers::for_broker(image, properties, properties.node_id());
     let resource = ConfigResource::Group(name.to_owned());
@@ -91,7 +91,7 @@ pub fn group(image: &Image, properties: &Properties, name: &str) -> Vec<Describe
     keys::all(ConfigScope::Group).map(describe_key).collect()
 }
 
-/// The settings of a client metrics subscription, whether or not it exists. A default is not listed as a synonym
+/// Describes the configs of a client metrics subscription, which need not exist. Defaults are not listed as synonyms
 /// (`ConfigHelper.createClientMetricsConfigEntry`).
 pub fn client_metrics(image: &Image, name: &str) -> Vec<DescribedConfig> {
     let resource = ConfigResource::ClientMetrics(name.to_owned());
@@ -107,7 +107,7 @@ fn candidate(key: &'static ConfigKey, value: Option<&str>, source: ConfigSource)
     value.map(|value| ConfigCandidate { name: key.name, value: value.to_owned(), raw: value.to_owned(), source })
 }
 
-/// What is said of a key that Kafka knows and that has no sentence of its own.
+/// The description of an ignored Kafka key that has no specific documentation.
 const NO_EFFECT_DOC: &str = "Known to Kafka; has no effect here.";
 
 fn describe(

@@ -1,14 +1,14 @@
-//! Pure. Which settings of a broker may change while it runs, and whether given ones may hold.
+//! Pure. Dynamic broker configuration: the keys that can be updated without a restart, and validation of updates.
 //!
-//! What Kafka can change and gregor reads only at its start (listeners, their certificates) is not here: to take such a
-//! setting would be to promise what does not happen.
+//! Keys that are dynamic in Kafka but that gregor reads only at startup (listeners and their certificates) are
+//! read-only here, because an accepted update would not take effect.
 
 use super::keys::{self, ConfigKey, ConfigScope};
 use super::values::{ConfigError, lookup_key};
 use std::collections::BTreeMap;
 
-/// Beside the keys that topics fall back on, those that Kafka changes in a running broker and that either take effect
-/// here at once or have none to take (`DynamicBrokerConfig.AllDynamicConfigs`).
+/// The dynamic broker keys other than topic defaults. Kafka can update them at runtime
+/// (`DynamicBrokerConfig.AllDynamicConfigs`), and in gregor they take effect immediately or have no effect at all.
 const OTHER_DYNAMIC_KEYS: &[&str] = &[
     "background.threads",
     "follower.replication.throttled.rate",
@@ -32,18 +32,18 @@ const OTHER_DYNAMIC_KEYS: &[&str] = &[
     "transaction.partition.verification.enable",
 ];
 
-/// Whether a change of this broker key takes effect without a restart. Of several keys that stand in for one of a topic
-/// only the first may change, as in Kafka: `log.retention.ms`, and not `log.retention.hours`.
+/// Returns whether this broker key can be updated without a restart. As in Kafka, only the first synonym of a topic key
+/// is dynamic: `log.retention.ms`, but not `log.retention.hours`.
 pub fn is_dynamic(key: &ConfigKey) -> bool {
     let first = |topic_key| keys::synonyms(topic_key).first().is_some_and(|synonym| synonym.name == key.name);
     keys::topic_keys_for(key.name).any(first) || OTHER_DYNAMIC_KEYS.contains(&key.name)
 }
 
-/// Judges the dynamic settings that a broker, or all brokers, are to have (`DynamicBrokerConfig.validateConfigs`).
+/// Validates a dynamic per-broker or cluster-wide configuration (`DynamicBrokerConfig.validateConfigs`).
 ///
 /// # Errors
-/// A key that only a restart can change, an unknown key (which Kafka takes, and which could only be a mistake here), a
-/// value that its key does not take.
+/// If a key is read-only or unknown, or a value is invalid. Kafka accepts unknown keys, but in gregor they can only be
+/// mistakes.
 pub fn validate(configs: &BTreeMap<String, String>) -> Result<(), ConfigError> {
     let is_read_only = |name: &&String| keys::find(ConfigScope::Broker, name).is_some_and(|key| !is_dynamic(key));
     let read_only: Vec<String> = configs.keys().filter(is_read_only).cloned().collect();

@@ -1,4 +1,5 @@
-//! Pure. Which of several settings holds: the topic's own, the broker's own, all brokers', the static one, the default.
+//! Pure. Config precedence: topic override, dynamic per-broker config, dynamic cluster-wide default, static config,
+//! built-in default.
 
 use super::Properties;
 use super::keys::{self, ConfigKey, ConfigScope, UnitConversion};
@@ -6,27 +7,27 @@ use super::values::parse_long;
 use crate::{image::Image, record::ConfigResource};
 use protocol::ids::BrokerId;
 
-/// Where a value comes from, the strongest first; the numbers are DescribeConfigs' (`DescribeConfigsResponse.ConfigSource`).
+/// The source of a config value, in descending order of precedence (`DescribeConfigsResponse.ConfigSource`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConfigSource {
-    /// The topic's own dynamic setting.
+    /// A dynamic override for one topic.
     DynamicTopic,
-    /// The group's own dynamic setting.
+    /// A dynamic override for one group.
     DynamicGroup,
-    /// The dynamic setting of a client metrics subscription.
+    /// A dynamic config of a client metrics subscription.
     DynamicClientMetrics,
-    /// The broker's own dynamic setting.
+    /// A dynamic config for one broker.
     DynamicBroker,
-    /// The dynamic setting of all brokers.
+    /// A dynamic cluster-wide default for all brokers.
     DynamicDefaultBroker,
-    /// The node's file, environment or command line.
+    /// The node's properties file, environment or command line.
     StaticBroker,
-    /// Nobody said anything.
+    /// The built-in default.
     Default,
 }
 
 impl ConfigSource {
-    /// The number that stands for it on the wire.
+    /// Returns the id of the source in a DescribeConfigs response.
     pub fn code(self) -> i8 {
         match self {
             Self::DynamicTopic => 1,
@@ -40,20 +41,20 @@ impl ConfigSource {
     }
 }
 
-/// A value that a key has, or would have if nothing stronger stood before it.
+/// The value of a key in one config source. It takes effect unless a source with higher precedence also sets the key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigCandidate {
-    /// The key that gives it: the key itself, or one that stands in for it.
+    /// The key under which the value is set: the requested key or one of its synonyms.
     pub name: &'static str,
-    /// The value, converted to the terms of the key that was asked for.
+    /// The value, converted to the unit of the requested key.
     pub value: String,
-    /// The value as it was given.
+    /// The value as it was set, without conversion.
     pub raw: String,
-    /// Where it comes from.
+    /// The source that sets the value.
     pub source: ConfigSource,
 }
 
-/// Where settings are looked for.
+/// The static and dynamic config sources against which the keys of one broker or topic are resolved.
 #[derive(Clone, Debug)]
 pub struct ConfigLayers<'a> {
     image: &'a Image,
@@ -63,12 +64,12 @@ pub struct ConfigLayers<'a> {
 }
 
 impl<'a> ConfigLayers<'a> {
-    /// The settings of a node, which may be another than the one whose static settings these are.
+    /// Returns the config sources of a broker, which need not be the node that `properties` belongs to.
     pub fn for_broker(image: &'a Image, properties: &'a Properties, broker: Option<BrokerId>) -> Self {
         Self { image, properties, broker, topic: None }
     }
 
-    /// The settings of a topic on the node whose static settings these are.
+    /// Returns the config sources of a topic on the node that `properties` belongs to.
     pub fn for_topic(image: &'a Image, properties: &'a Properties, topic: &str) -> Self {
         let topic = Some(ConfigResource::Topic(topic.to_owned()));
         Self { image, properties, broker: properties.node_id(), topic }
@@ -78,7 +79,7 @@ impl<'a> ConfigLayers<'a> {
         self.image.configs.get(resource, name)
     }
 
-    /// What one source says of a broker key.
+    /// Returns the value of a broker key in one source.
     fn broker_config(&self, source: ConfigSource, key: &ConfigKey) -> Option<&'a str> {
         match source {
             ConfigSource::DynamicTopic | ConfigSource::DynamicGroup | ConfigSource::DynamicClientMetrics => None,
@@ -90,7 +91,7 @@ impl<'a> ConfigLayers<'a> {
     }
 }
 
-/// The sources of a broker key, the strongest first.
+/// The sources of a broker config, in order of precedence.
 const BROKER_SOURCES: [ConfigSource; 4] = [
     ConfigSource::DynamicBroker,
     ConfigSource::DynamicDefaultBroker,
@@ -98,13 +99,13 @@ const BROKER_SOURCES: [ConfigSource; 4] = [
     ConfigSource::Default,
 ];
 
-/// Every value that a broker key has, the strongest first.
+/// Returns the valid values of a broker key in all sources, in order of precedence.
 pub fn broker_candidates(layers: &ConfigLayers<'_>, key: &'static ConfigKey) -> Vec<ConfigCandidate> {
     BROKER_SOURCES.into_iter().filter_map(|source| broker_candidate(layers, key, source)).collect()
 }
 
-/// What a broker key and those that give the same in other units have, source by source, from the key's own strongest
-/// value on (`ConfigHelper.configSynonyms`).
+/// Returns the values of a broker key and of its synonyms in other units, ordered by source. The list starts at the
+/// highest-precedence value of the key itself (`ConfigHelper.configSynonyms`).
 pub fn broker_synonyms(layers: &ConfigLayers<'_>, key: &'static ConfigKey) -> Vec<ConfigCandidate> {
     let names = keys::broker_key_synonyms(key.name);
     let mut found = Vec::new();
@@ -131,9 +132,9 @@ fn broker_candidate(
     })
 }
 
-/// Every value that a topic key has, the strongest first: its own, then what the keys that stand in for it have, source
-/// by source (`ConfigHelper.createTopicConfigEntry`). The default of the key itself closes the list where no stand-in has
-/// one.
+/// Returns the valid values of a topic key in order of precedence: the topic override, then the values of its broker
+/// synonyms, ordered by source (`ConfigHelper.createTopicConfigEntry`). The topic key's default comes last if no
+/// synonym has a default.
 pub fn topic_candidates(layers: &ConfigLayers<'_>, key: &'static ConfigKey) -> Vec<ConfigCandidate> {
     let mut found = Vec::new();
     let overridden = layers.topic.as_ref().and_then(|topic| layers.dynamic(topic, key.name));
@@ -159,25 +160,25 @@ pub fn topic_candidates(layers: &ConfigLayers<'_>, key: &'static ConfigKey) -> V
     found
 }
 
-/// The value that a topic key has; `None` where nobody gave one and there is no default.
+/// Returns the effective value of a topic key, or `None` if it is unset and has no default.
 pub fn topic_value(layers: &ConfigLayers<'_>, name: &'static str) -> Option<ConfigCandidate> {
     let key = keys::find(ConfigScope::Topic, name).unwrap_or_else(|| panic!("{name} is not a topic key"));
     topic_candidates(layers, key).into_iter().next()
 }
 
-/// The value that a broker key has; `None` where nobody gave one and there is no default.
+/// Returns the effective value of a broker key, or `None` if it is unset and has no default.
 pub fn broker_value(layers: &ConfigLayers<'_>, name: &'static str) -> Option<ConfigCandidate> {
     let key = keys::find(ConfigScope::Broker, name).unwrap_or_else(|| panic!("{name} is not a broker key"));
     broker_candidates(layers, key).into_iter().next()
 }
 
-/// The value of a broker key that is a number and has a default.
+/// Returns the effective value of an integer broker key that has a default.
 pub fn broker_long(layers: &ConfigLayers<'_>, name: &'static str) -> i64 {
     let value = broker_value(layers, name).unwrap_or_else(|| panic!("{name} has neither a value nor a default"));
     parse_long(&value.value).unwrap_or_else(|| panic!("{name} is not a number"))
 }
 
-/// A stand-in's value in the terms of the key that it stands in for; `None` if it cannot be expressed.
+/// Converts a synonym's value to the unit of the topic key. Returns `None` if it is not a number or overflows.
 fn convert(raw: &str, conversion: UnitConversion) -> Option<String> {
     let millis_each = match conversion {
         UnitConversion::Same => return Some(raw.to_owned()),

@@ -1,4 +1,4 @@
-//! Pure. Validates the dynamic settings of a group (KIP-848).
+//! Pure. Validates the dynamic configuration of a group (KIP-848).
 
 use super::Properties;
 use super::keys::{ConfigScope, GROUP_LIMITS};
@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 
 const AUTO_OFFSET_RESET: &str = "share.auto.offset.reset";
 
-/// Validates all settings that a group is to have, against the limits in a node's static settings (`GroupConfig.validate`).
+/// Validates the complete configuration of a group against the limits in a node's static configuration
+/// (`GroupConfig.validate`).
 ///
 /// # Errors
-/// An unknown key, an invalid value, a value outside the node's limits, or a session timeout that is not above the
-/// heartbeat interval. All are `INVALID_CONFIG`.
+/// If a key is unknown, a value is invalid or outside the node's limits, or the session timeout is not greater than the
+/// heartbeat interval. The error code is always `INVALID_CONFIG`.
 pub fn validate(configs: &BTreeMap<String, String>, properties: &Properties) -> Result<(), ConfigError> {
     configs.iter().try_for_each(|(name, value)| lookup_key(ConfigScope::Group, name)?.check(value))?;
     if let Some(value) = configs.get(AUTO_OFFSET_RESET) {
@@ -41,7 +42,7 @@ pub fn validate(configs: &BTreeMap<String, String>, properties: &Properties) -> 
     Ok(())
 }
 
-/// `ShareGroupAutoOffsetResetStrategy.Validator`
+/// Validates `share.auto.offset.reset` (`ShareGroupAutoOffsetResetStrategy.Validator`).
 fn check_auto_offset_reset(value: &str) -> Result<(), ConfigError> {
     let strategy = value.trim();
     if matches!(strategy, "earliest" | "latest") || strategy.strip_prefix("by_duration:").is_some_and(is_duration) {
@@ -54,7 +55,7 @@ fn check_auto_offset_reset(value: &str) -> Result<(), ConfigError> {
     Err(ConfigError::Invalid { key: AUTO_OFFSET_RESET.to_owned(), value: value.to_owned(), reason })
 }
 
-/// Whether the text is an unsigned ISO 8601 duration of the form `PnDTnHnMn.nS` (`java.time.Duration.parse`).
+/// Returns whether the text is an unsigned ISO 8601 duration of the form `PnDTnHnMn.nS` (`java.time.Duration.parse`).
 fn is_duration(text: &str) -> bool {
     let text = text.to_ascii_uppercase();
     let Some(rest) = text.strip_prefix('P').filter(|rest| !rest.is_empty() && !rest.ends_with('T')) else {
@@ -64,7 +65,7 @@ fn is_duration(text: &str) -> bool {
     has_only_units(days, &['D']) && has_only_units(time, &['H', 'M', 'S'])
 }
 
-/// Whether the text consists of numbers with these units, in this order. Only seconds may have a fraction.
+/// Returns whether the text consists of numbers with these units, in this order. Only seconds may have a fraction.
 fn has_only_units(mut text: &str, units: &[char]) -> bool {
     let is_digits = |digits: &str| digits.bytes().all(|byte| byte.is_ascii_digit());
     for &unit in units {

@@ -1,6 +1,7 @@
-//! Pure. Every key that Kafka 4.1 knows: its kind, its default, what values it takes, and what gregor makes of it.
+//! Pure. The definitions of all Kafka 4.1 config keys: type, default, valid values, and level of support in gregor.
 //!
-//! The tables hold data only; [`Key::check`] judges a value, [`find`] and [`did_you_mean`] look names up.
+//! The tables contain only data. [`ConfigKey::check`] validates a value, and [`find`] and [`did_you_mean`] look up
+//! names.
 
 mod broker;
 mod client_metrics;
@@ -14,10 +15,10 @@ pub use topic::{ConfigSynonym, UnitConversion, broker_key_synonyms, synonyms, to
 
 use std::fmt;
 
-/// What kind of thing a key belongs to.
+/// The type of resource that a config key applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConfigScope {
-    /// A node: `server.properties`, and dynamic broker settings.
+    /// A node, configured through `server.properties` and dynamic broker configs.
     Broker,
     /// A topic.
     Topic,
@@ -38,12 +39,12 @@ impl fmt::Display for ConfigScope {
     }
 }
 
-/// The kind of a value (`ConfigDef.Type`).
+/// The type of a config value (`ConfigDef.Type`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConfigType {
-    /// `true` or `false`, in any case.
+    /// `true` or `false`, case-insensitive.
     Boolean,
-    /// Any text.
+    /// A string.
     Text,
     /// A 32-bit integer.
     Int,
@@ -53,16 +54,16 @@ pub enum ConfigType {
     Long,
     /// A floating-point number.
     Double,
-    /// Texts, separated by commas.
+    /// A comma-separated list of strings.
     List,
     /// The name of a Java class.
     Class,
-    /// Text that is never shown.
+    /// A sensitive string that is never displayed.
     Password,
 }
 
 impl ConfigType {
-    /// The number that stands for it in DescribeConfigs (`DescribeConfigsResponse.ConfigType`).
+    /// Returns the id of the type in a DescribeConfigs response (`DescribeConfigsResponse.ConfigType`).
     pub fn code(self) -> i8 {
         match self {
             Self::Boolean => 1,
@@ -77,7 +78,7 @@ impl ConfigType {
         }
     }
 
-    /// Kafka's name for it, as it stands in error messages.
+    /// Returns Kafka's name for the type, as used in error messages.
     pub fn name(self) -> &'static str {
         match self {
             Self::Boolean => "BOOLEAN",
@@ -93,88 +94,88 @@ impl ConfigType {
     }
 }
 
-/// What is asked of a value, beyond its kind.
+/// A constraint on a config value in addition to its type.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum ConfigValidator {
-    /// Nothing.
+    /// Any value of the type.
     Any,
-    /// A number not below this.
+    /// A number greater than or equal to this minimum.
     AtLeast(i64),
-    /// A number from the first to the second, both included.
+    /// A number in this inclusive range.
     Between(i64, i64),
-    /// As `Between`, or -1 for the codec's own choice.
+    /// A compression level in this inclusive range, or -1 for the codec's default.
     Level(i64, i64),
-    /// From 0 to 1.
+    /// A number from 0 to 1.
     Ratio,
-    /// One of these.
+    /// One of these strings.
     OneOf(&'static [&'static str]),
-    /// One of these, in whichever case (`ConfigDef.CaseInsensitiveValidString`).
+    /// One of these strings, case-insensitive (`ConfigDef.CaseInsensitiveValidString`).
     OneOfAnyCase(&'static [&'static str]),
-    /// A list of some of these.
+    /// A list in which every element is one of these strings.
     EachOf(&'static [&'static str]),
     /// `*`, or a list of `partition:broker` (`ThrottledReplicaListValidator`).
     Throttled,
 }
 
-/// What gregor makes of a key.
+/// The level of support for a config key in gregor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum KeyTreatment {
-    /// It does what Kafka says.
+    /// The key behaves as documented for Kafka.
     Honoured,
-    /// It is taken, and has no effect or another form here; said once.
+    /// The key is accepted, but has no effect or a different meaning in gregor. Its description is logged once.
     Mapped,
-    /// It is known to Kafka, taken, and has no effect; warned of once.
+    /// The key is accepted for compatibility with Kafka and has no effect. A warning is logged once.
     Ignored,
 }
 
-/// One key.
+/// The definition of one config key.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct ConfigKey {
-    /// Its name.
+    /// The key's name, for example `log.retention.ms`.
     pub name: &'static str,
-    /// The kind of its values.
+    /// The type of the value.
     pub kind: ConfigType,
-    /// Its value where nobody gives one; `None` where there is none.
+    /// The default value, if there is one.
     pub default: Option<&'static str>,
-    /// What is asked of its values.
+    /// The constraint that a value must satisfy.
     pub check: ConfigValidator,
-    /// What gregor makes of it.
+    /// The level of support in gregor.
     pub treatment: KeyTreatment,
-    /// Whether Kafka keeps it out of its documentation.
+    /// Whether the key is internal, and therefore omitted from Kafka's documentation.
     pub internal: bool,
-    /// One sentence. It may be empty for a key without effect.
+    /// A short description. It may be empty for a key that has no effect.
     pub documentation: &'static str,
 }
 
 impl ConfigKey {
-    /// Whether its values are never shown (`ConfigEntry.isSensitive`).
+    /// Returns whether the key's values must be hidden (`ConfigEntry.isSensitive`).
     pub fn is_sensitive(&self) -> bool {
         self.kind == ConfigType::Password
     }
 
-    /// Its default in Kafka, where gregor's differs: `None` where it is the same.
+    /// Returns Kafka's default if it differs from gregor's, otherwise `None`.
     pub fn kafka_default(&self) -> Option<&'static str> {
         KAFKA_DEFAULTS.iter().find(|(name, _)| *name == self.name).map(|(_, default)| *default)
     }
 }
 
-/// Broker keys whose default is gregor's own, with Kafka's: a node that died is to be found sooner.
+/// The broker keys for which gregor has a lower default, to detect failed nodes sooner, each with Kafka's default.
 const KAFKA_DEFAULTS: &[(&str, &str)] = &[
     ("broker.heartbeat.interval.ms", "2000"),
     ("broker.session.timeout.ms", "9000"),
     ("controller.quorum.election.timeout.ms", "1000"),
 ];
 
-/// What `compression.type` takes (`BrokerCompressionType`).
+/// The valid values of `compression.type` (`BrokerCompressionType`).
 const COMPRESSION: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
-/// What `message.timestamp.type` takes.
+/// The valid values of `message.timestamp.type`.
 const TIMESTAMP: &[&str] = &["CreateTime", "LogAppendTime"];
 
-/// Declares a table of keys, one row a key, in the order of names: `public|internal honoured|mapped|ignored "name", kind,
-/// default, check, "doc"`.
+/// Declares a table of keys, which must be sorted by name. Each row is `public|internal honoured|mapped|ignored "name",
+/// kind, default, check, "doc"`.
 macro_rules! keys {
     ($table:ident $($visibility:ident $treatment:ident $name:literal, $kind:expr, $default:expr, $check:expr, $doc:literal;)*) => {
-        /// The rows of this table, in the order of names.
+        /// The key definitions, sorted by name.
         pub(super) const $table: &[ConfigKey] = &[$(ConfigKey {
             name: $name,
             kind: $kind,
@@ -193,7 +194,7 @@ macro_rules! keys {
 }
 use keys;
 
-/// The tables of a scope, each in the order of names.
+/// Returns the key tables of a scope, each sorted by name.
 fn tables(scope: ConfigScope) -> [&'static [ConfigKey]; 3] {
     match scope {
         ConfigScope::Broker => [broker::KEYS, ignored::KEYS, quota::KEYS],
@@ -203,20 +204,20 @@ fn tables(scope: ConfigScope) -> [&'static [ConfigKey]; 3] {
     }
 }
 
-/// Every key of a scope.
+/// Returns an iterator over all keys of a scope.
 pub fn all(scope: ConfigScope) -> impl Iterator<Item = &'static ConfigKey> {
     tables(scope).into_iter().flatten()
 }
 
-/// The key of that name.
+/// Looks up a key by name within a scope.
 pub fn find(scope: ConfigScope, name: &str) -> Option<&'static ConfigKey> {
     let find_in =
         |table: &'static [ConfigKey]| table.binary_search_by_key(&name, |key| key.name).ok().map(|at| &table[at]);
     tables(scope).into_iter().find_map(find_in)
 }
 
-/// The known name that is nearest to a mistyped one, if one is near: at most a quarter of the letters are wrong, and
-/// never more than three.
+/// Suggests the public key that is closest to a misspelled name. The edit distance may be at most a quarter of the
+/// name's length, and never more than three.
 pub fn did_you_mean(scope: ConfigScope, name: &str) -> Option<&'static str> {
     let allowed = (name.chars().count() / 4).clamp(1, 3);
     all(scope)
@@ -227,8 +228,8 @@ pub fn did_you_mean(scope: ConfigScope, name: &str) -> Option<&'static str> {
         .map(|(_, name)| name)
 }
 
-/// How many letters must be put in, taken out, replaced, or swapped with their neighbour to turn one text into the other
-/// (the restricted Damerau-Levenshtein distance).
+/// Returns the number of insertions, deletions, substitutions and adjacent transpositions that turn one string into the
+/// other (the restricted Damerau-Levenshtein distance).
 fn edit_distance(from: &str, to: &str) -> usize {
     let (from, to): (Vec<char>, Vec<char>) = (from.chars().collect(), to.chars().collect());
     let mut before: Vec<usize> = Vec::new();

@@ -1,19 +1,20 @@
-//! Pure. Limits that Kafka puts on new settings, beyond what gregor needs to run.
+//! Pure. Kafka's limits on new config values, which are stricter than gregor needs to operate.
 //!
-//! [`keys::Key::check`] decides whether a value is usable, and so whether a stored value takes effect. The limits here apply only
-//! where a value enters: when a server starts, and when a request sets it. A value that is already in the metadata log keeps its
-//! effect. `gregor.config.limits=relaxed` turns them off, for tests that need small segments and short timeouts.
+//! [`keys::ConfigKey::check`] decides whether a value is usable, and therefore whether a stored value takes effect. The
+//! limits in this module apply only to new values: at server startup, and in requests that set a config. A value that
+//! is already in the metadata log stays in effect. `gregor.config.limits=relaxed` disables the limits, for tests that
+//! need small segments and short timeouts.
 
 use super::keys::{self, ConfigScope};
 use super::values::{ConfigError, parse_list, parse_long};
 use super::{Properties, PropertyOrigin};
 use std::collections::BTreeMap;
 
-/// The smallest segment (KIP-1030), and the size that a cleaner thread's buffer must exceed.
+/// The minimum segment size (KIP-1030), and the size that each cleaner thread's buffer must exceed.
 const MIB: i64 = 1 << 20;
 
-/// Lower bounds (`LogConfig`, `CleanerConfig`). Kafka starts with a smaller `offsets.topic.segment.bytes`, and then cannot create
-/// `__consumer_offsets`.
+/// Minimum values (`LogConfig`, `CleanerConfig`). Kafka does start with a smaller `offsets.topic.segment.bytes`, but
+/// then fails to create `__consumer_offsets`.
 const MINIMUMS: &[(&str, i64)] = &[
     ("log.cleaner.threads", 1),
     ("log.segment.bytes", MIB),
@@ -21,7 +22,8 @@ const MINIMUMS: &[(&str, i64)] = &[
     ("segment.bytes", MIB),
 ];
 
-/// Lists that must not have an empty entry, and whether the list itself may be empty (`ConfigDef.ValidList`, KIP-1161).
+/// List configs that must not have an empty entry, each with whether the list itself may be empty
+/// (`ConfigDef.ValidList`, KIP-1161).
 const LISTS: &[(&str, bool)] = &[
     ("advertised.listeners", true),
     ("cleanup.policy", true),
@@ -35,8 +37,8 @@ const LISTS: &[(&str, bool)] = &[
     ("process.roles", false),
 ];
 
-/// Pairs of broker keys of which the first must not exceed the second (`KafkaConfig.validateValues`, `GroupCoordinatorConfig`,
-/// `LogConfig.validateBrokerLogConfigValues`).
+/// Pairs of broker keys of which the first must not exceed the second (`KafkaConfig.validateValues`,
+/// `GroupCoordinatorConfig`, `LogConfig.validateBrokerLogConfigValues`).
 const AT_MOST: &[(&str, &str)] = &[
     ("replica.fetch.wait.max.ms", "replica.socket.timeout.ms"),
     ("replica.fetch.wait.max.ms", "replica.lag.time.max.ms"),
@@ -47,7 +49,7 @@ const AT_MOST: &[(&str, &str)] = &[
     ("group.consumer.session.timeout.ms", "group.consumer.max.session.timeout.ms"),
 ];
 
-/// Checks the static settings of a server, apart from its listeners and roles (`KafkaConfig.validateValues`).
+/// Checks a server's static configuration, apart from its listeners and roles (`KafkaConfig.validateValues`).
 ///
 /// # Errors
 /// The first limit that is violated.
@@ -58,8 +60,9 @@ pub fn check_static(properties: &Properties) -> Result<(), ConfigError> {
     broker_violations(properties).into_iter().next().map_or(Ok(()), Err)
 }
 
-/// Checks a change of the dynamic settings of a broker or of all brokers, on the controller whose static settings are `controller`
-/// (`DynamicBrokerConfig.validate`). The controller does not know the brokers' static settings: defaults stand in for them.
+/// Checks an update of a per-broker or cluster-wide dynamic configuration (`DynamicBrokerConfig.validate`).
+/// `controller` is the controller's static configuration. The controller does not have the brokers' static
+/// configurations, so it assumes defaults.
 ///
 /// # Errors
 /// The first violation that `after` has and `before` does not.
@@ -83,8 +86,8 @@ pub fn check_broker_change(
     violations(after).into_iter().find(|violation| !existing.contains(violation)).map_or(Ok(()), Err)
 }
 
-/// Checks a change of a topic's settings, on the controller whose static settings are `controller` (`LogConfig.validate`). `before`
-/// is empty for a new topic.
+/// Checks an update of a topic's configuration (`LogConfig.validate`). `controller` is the controller's static
+/// configuration. `before` is empty for a new topic.
 ///
 /// # Errors
 /// The first new or changed value that violates a limit.
@@ -131,7 +134,8 @@ fn value_violation(name: &str, value: &str) -> Option<ConfigError> {
     omits_classic.then(|| invalid(name, value, "Disabling the classic protocol is not supported: add classic"))
 }
 
-/// A topic may have a retention time of 0, and a broker may not. Only the unit that takes effect counts.
+/// Rejects a broker retention time of 0, which is valid only for a topic. Only the highest-precedence unit that has a
+/// value is checked.
 fn retention_violation(properties: &Properties) -> Option<ConfigError> {
     let units = ["log.retention.ms", "log.retention.minutes", "log.retention.hours"];
     let (name, time) = units.into_iter().find_map(|name| Some((name, properties.optional_long(name)?)))?;

@@ -1,4 +1,4 @@
-//! Pure. What a topic's settings come to, typed: the topic's own, or a stand-in of the broker's, or the default.
+//! Pure. The effective, typed configuration of a topic, resolved from topic overrides, broker synonyms and defaults.
 
 use super::Properties;
 use super::effective::{self, ConfigLayers};
@@ -8,51 +8,51 @@ use crate::image::Image;
 use protocol::ids::{BrokerId, PartitionIndex};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What happens to records that are older than they need be; both may hold.
+/// The parsed `cleanup.policy`. Deletion and compaction can both be enabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanupPolicy {
-    /// Old segments go.
+    /// Whether retention deletes old segments.
     pub delete: bool,
-    /// Of each key, only the last record stays.
+    /// Whether log compaction retains only the latest record for each key.
     pub compact: bool,
 }
 
-/// How batches are kept (`BrokerCompressionType`).
+/// The compression codec for a topic's stored batches (`BrokerCompressionType`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CompressionType {
-    /// As they came.
+    /// Retain the codec that the producer used.
     Producer,
-    /// Without compression.
+    /// Store batches uncompressed.
     Uncompressed,
-    /// By gzip.
+    /// Compress batches with gzip.
     Gzip,
-    /// By snappy.
+    /// Compress batches with snappy.
     Snappy,
-    /// By lz4.
+    /// Compress batches with lz4.
     Lz4,
-    /// By zstd.
+    /// Compress batches with zstd.
     Zstd,
 }
 
-/// Whose time a record carries.
+/// The source of a topic's record timestamps (`message.timestamp.type`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TimestampType {
-    /// The producer's.
+    /// The time that the producer set.
     CreateTime,
-    /// The broker's, when it appended.
+    /// The broker's time at the append.
     LogAppendTime,
 }
 
-/// Which replicas of a topic are copied no faster than the brokers' throttles allow (KIP-73).
+/// The replicas of a topic that are subject to the brokers' replication throttles (KIP-73).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ThrottledReplicas {
-    /// Every one.
+    /// All replicas of the topic (`*`).
     All,
-    /// These; most often none.
+    /// The listed replicas. The set is usually empty.
     Listed(BTreeSet<(PartitionIndex, BrokerId)>),
 }
 
-/// The settings of one topic. Times are in milliseconds, sizes in bytes; `None` is "without limit".
+/// The effective configuration of one topic. Times are in milliseconds and sizes in bytes; `None` means no limit.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicConfig {
     /// `cleanup.policy`
@@ -93,17 +93,17 @@ pub struct TopicConfig {
     pub min_cleanable_dirty_ratio: f64,
     /// `min.compaction.lag.ms`
     pub min_compaction_lag_ms: u64,
-    /// `min.insync.replicas`, as it is set: not yet bounded by how many replicas there are.
+    /// `min.insync.replicas` as configured, not capped at the replication factor.
     pub min_insync_replicas: usize,
     /// `preallocate`
     pub preallocate: bool,
-    /// `producer.id.expiration.ms`, which is the broker's
+    /// `producer.id.expiration.ms`, which is a broker config.
     pub producer_id_expiration_ms: u64,
     /// `retention.bytes`
     pub retention_bytes: Option<u64>,
     /// `retention.ms`
     pub retention_ms: Option<u64>,
-    /// `internal.segment.bytes`, or else `segment.bytes`
+    /// `internal.segment.bytes` if it is set, otherwise `segment.bytes`.
     pub segment_bytes: u64,
     /// `segment.index.bytes`
     pub segment_index_bytes: u64,
@@ -111,38 +111,40 @@ pub struct TopicConfig {
     pub segment_jitter_ms: u64,
     /// `segment.ms`
     pub segment_ms: u64,
-    /// See [`ElectionConfig`].
+    /// The same as [`ElectionConfig::unclean_recovery_strategy`].
     pub unclean_recovery_strategy: RecoveryStrategy,
 }
 
-/// Who leads a partition once no replica is known to hold all that is committed (KIP-966, "Unclean recovery").
+/// How the controller elects a leader when no replica is known to have all committed records (KIP-966, "Unclean
+/// recovery").
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecoveryStrategy {
-    /// Whom an operator elects.
+    /// Wait for an operator to elect a leader.
     None,
-    /// The most complete replica of all whose brokers are registered: it waits for them.
+    /// Wait for the replicas on all registered brokers, then elect the most complete one.
     Balanced,
-    /// The most complete replica of those that answer in time, also while another that holds everything is away.
+    /// Elect the most complete replica among those that report in time, even if a replica with all committed records is
+    /// offline.
     Aggressive,
 }
 
-/// What a topic's settings say about its elections.
+/// The topic configs that affect leader election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ElectionConfig {
-    /// `min.insync.replicas`, as it is set: not yet bounded by how many replicas there are.
+    /// `min.insync.replicas` as configured, not capped at the replication factor.
     pub min_insync_replicas: usize,
-    /// `unclean.recovery.strategy`, or `Aggressive` with `unclean.leader.election.enable`
+    /// `unclean.recovery.strategy`, or `Aggressive` if `unclean.leader.election.enable` is true.
     pub unclean_recovery_strategy: RecoveryStrategy,
 }
 
 impl ElectionConfig {
-    /// As [`TopicConfig::resolve`], without the rest.
+    /// Like [`TopicConfig::resolve`], but resolves only the election configs.
     pub fn resolve(image: &Image, properties: &Properties, topic: &str) -> Self {
         Self::from_reader(&Reader { layers: &ConfigLayers::for_topic(image, properties, topic) })
     }
 
-    /// How many replicas must be in sync, given how many there are: `min(min.insync.replicas, replicas)`
-    /// (`ReplicationControlManager.getTopicEffectiveMinIsr`).
+    /// Returns the effective minimum ISR size for a partition with this many replicas: `min(min.insync.replicas,
+    /// replicas)` (`ReplicationControlManager.getTopicEffectiveMinIsr`).
     pub fn effective_min_isr(self, replicas: usize) -> usize {
         self.min_insync_replicas.min(replicas)
     }
@@ -161,13 +163,13 @@ impl ElectionConfig {
 }
 
 impl TopicConfig {
-    /// The settings of a topic, on the node whose static settings these are. A topic that does not exist has the
-    /// broker's.
+    /// Resolves the configuration of a topic on the node with the static configuration `properties`. A topic that does
+    /// not exist gets the broker's defaults.
     pub fn resolve(image: &Image, properties: &Properties, topic: &str) -> Self {
         Self::from_layers(&ConfigLayers::for_topic(image, properties, topic))
     }
 
-    /// As [`ElectionConfig::effective_min_isr`].
+    /// Returns the effective minimum ISR size, like [`ElectionConfig::effective_min_isr`].
     pub fn effective_min_isr(&self, replicas: usize) -> usize {
         self.min_insync_replicas.min(replicas)
     }
@@ -211,7 +213,7 @@ impl TopicConfig {
     }
 }
 
-/// Why a value that stands in a layer can be read.
+/// The panic message for a resolved value that fails to parse.
 const VALIDATED: &str = "a value is judged before it is set, and one that no longer fits is passed over";
 
 /// Reads typed values of topic keys.
@@ -259,7 +261,7 @@ fn compression_type(text: &str) -> CompressionType {
 }
 
 impl ThrottledReplicas {
-    /// Whether a partition's replica on a broker is among them (`ReplicationQuotaManager.isThrottled`).
+    /// Returns whether the replica of `partition` on `broker_id` is throttled (`ReplicationQuotaManager.isThrottled`).
     pub fn contains(&self, partition: PartitionIndex, broker_id: BrokerId) -> bool {
         match self {
             Self::All => true,
@@ -274,7 +276,7 @@ fn throttled_replicas(text: &str) -> ThrottledReplicas {
     }
     let pair = |item: &str| {
         let (partition, broker_id) = item.split_once(':').expect(VALIDATED);
-        // A number that is too large for one names no replica.
+        // A number that overflows an i32 cannot match any replica.
         Some((PartitionIndex(partition.parse().ok()?), BrokerId(broker_id.parse().ok()?)))
     };
     ThrottledReplicas::Listed(parse_list(text).filter_map(pair).collect())
@@ -288,10 +290,10 @@ fn timestamp_type(text: &str) -> TimestampType {
     }
 }
 
-/// Judges the settings that a topic is to have of its own (`LogConfig.validate`).
+/// Validates a topic's config overrides (`LogConfig.validate`).
 ///
 /// # Errors
-/// An unknown key, a value that its key does not take, two values that cannot both hold.
+/// If a key is unknown, a value is invalid, or two values conflict.
 pub fn validate(configs: &BTreeMap<String, String>) -> Result<(), ConfigError> {
     for (name, value) in configs {
         lookup_key(ConfigScope::Topic, name)?.check(value)?;

@@ -1,48 +1,48 @@
-//! Pure. The text of a value, judged and read.
+//! Pure. Validation and parsing of configuration values.
 //!
-//! What a bad value is told is what Kafka tells it (`ConfigException`, `ConfigDef.parseType`): the value, the key, the
-//! reason. A password is never repeated.
+//! The error for an invalid value has Kafka's wording (`ConfigException`, `ConfigDef.parseType`): the value, the key
+//! and the reason. It never includes a password.
 
 use super::keys::{self, ConfigKey, ConfigScope, ConfigType, ConfigValidator};
 
-/// Why a setting is not taken.
+/// The reason why a configuration is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    /// The value is not of the key's kind, or out of its bounds.
+    /// The value does not have the key's type, or is out of range.
     #[error("Invalid value {value} for configuration {key}: {reason}")]
     Invalid {
-        /// The key.
+        /// The configuration key.
         key: String,
-        /// The value, or `[hidden]`.
+        /// The rejected value, or `[hidden]` if the key is sensitive.
         value: String,
-        /// What is wrong with it.
+        /// The constraint that the value violates.
         reason: String,
     },
-    /// Kafka does not know the key.
+    /// The key is not a known configuration key.
     #[error("Unknown {scope} config name: {key}{}", suggest(.suggestion))]
     Unknown {
-        /// What the key was meant to belong to.
+        /// The scope in which the key was looked up.
         scope: ConfigScope,
-        /// The key.
+        /// The unknown key.
         key: String,
-        /// The key that was probably meant.
+        /// The most similar known key, if any.
         suggestion: Option<&'static str>,
     },
-    /// Kafka no longer knows the key.
+    /// The key was removed from Kafka.
     #[error("{key} is no longer a setting: {advice}")]
     Removed {
-        /// The key.
+        /// The removed key.
         key: String,
-        /// What to do about it.
+        /// Migration advice for the operator.
         advice: &'static str,
     },
-    /// Only a restart can change them.
+    /// The keys are read-only: changing them requires a restart.
     #[error("Cannot update these configs dynamically: Set({})", keys.join(", "))]
     ReadOnly {
-        /// The keys.
+        /// The keys that cannot be updated dynamically.
         keys: Vec<String>,
     },
-    /// Two settings that cannot both hold.
+    /// Two configuration values conflict with each other.
     #[error("{0}")]
     Conflict(String),
 }
@@ -51,10 +51,10 @@ fn suggest(suggestion: &Option<&'static str>) -> String {
     suggestion.map_or_else(String::new, |name| format!(" (did you mean {name}?)"))
 }
 
-/// The key of that name, or why there is none.
+/// Looks up a configuration key by name.
 ///
 /// # Errors
-/// [`ConfigError::Unknown`], with the nearest name.
+/// [`ConfigError::Unknown`], with the most similar name.
 pub fn lookup_key(scope: ConfigScope, name: &str) -> Result<&'static ConfigKey, ConfigError> {
     keys::find(scope, name).ok_or_else(|| ConfigError::Unknown {
         scope,
@@ -64,7 +64,7 @@ pub fn lookup_key(scope: ConfigScope, name: &str) -> Result<&'static ConfigKey, 
 }
 
 impl ConfigKey {
-    /// Whether the key takes this value.
+    /// Validates a value against the key's type and constraints.
     ///
     /// # Errors
     /// [`ConfigError::Invalid`], which names the key.
@@ -150,7 +150,7 @@ fn throttled(value: &str) -> Result<(), String> {
     }
 }
 
-/// Reads `true` or `false`, in any case, with blanks around it.
+/// Parses `true` or `false`, ignoring case and surrounding whitespace.
 pub fn parse_boolean(value: &str) -> Option<bool> {
     let value = value.trim();
     if value.eq_ignore_ascii_case("true") {
@@ -162,17 +162,17 @@ pub fn parse_boolean(value: &str) -> Option<bool> {
     }
 }
 
-/// Reads a 64-bit integer, with blanks around it.
+/// Parses a 64-bit integer, ignoring surrounding whitespace.
 pub fn parse_long(value: &str) -> Option<i64> {
     value.trim().parse().ok()
 }
 
-/// Reads a finite number, with blanks around it.
+/// Parses a finite floating-point number, ignoring surrounding whitespace.
 pub fn parse_double(value: &str) -> Option<f64> {
     value.trim().parse().ok().filter(|number: &f64| number.is_finite())
 }
 
-/// Reads texts separated by commas; blanks around each are dropped, and nothing gives no text.
+/// Parses a comma-separated list. Items are trimmed, and empty items are skipped.
 pub fn parse_list(value: &str) -> impl Iterator<Item = &str> {
     value.split(',').map(str::trim).filter(|item| !item.is_empty())
 }

@@ -1,4 +1,4 @@
-//! Claims about records applied to images.
+//! Tests of metadata record replay.
 
 use super::*;
 use crate::image::tests::{Fixture, partition_record, registration, topic_id};
@@ -124,8 +124,7 @@ fn apply_panics_when_producer_id_block_is_allocated_twice() {
 }
 
 proptest! {
-    /// The records of a plausible log, some brokers and topics of few ids, applied in one go and in two with a snapshot
-    /// between.
+    /// Replays a random valid log over a few brokers and topics twice: in one pass, and with a snapshot in between.
     #[test]
     fn snapshot_plus_log_tail_equals_full_replay(
         steps in proptest::collection::vec((0..7_u8, 0..3_i32, 0..100_u128), 1..60),
@@ -148,7 +147,7 @@ proptest! {
     }
 }
 
-/// A record of the wanted sort that fits the image.
+/// Returns a record of the requested kind that is consistent with the image, or a no-op.
 fn valid_record(image: &Image, kind: u8, id: i32, fresh: u128) -> Record {
     let broker = image.broker(BrokerId(id));
     let topic = image.topics().nth(id as usize);

@@ -1,4 +1,4 @@
-//! Pure. Who is registered as a broker, and how it is reached.
+//! Pure. Broker registrations: epochs, listeners, log directories and fencing state.
 
 use crate::record::{Endpoint, FeatureRange};
 use imbl::OrdMap;
@@ -9,39 +9,41 @@ use std::{collections::BTreeMap, sync::Arc};
 /// One broker's registration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerImage {
-    /// The metadata offset of the registration.
+    /// The broker epoch: the metadata offset of the registration.
     pub epoch: BrokerEpoch,
-    /// Which start of its process registered.
+    /// The id of the broker process that registered; it changes with every restart.
     pub incarnation_id: IncarnationId,
-    /// Where it is reached, one for each listener name.
+    /// The advertised endpoints, one per listener name.
     pub listeners: Vec<Endpoint>,
-    /// Its `broker.rack`.
+    /// The value of `broker.rack`.
     pub rack: Option<String>,
-    /// Its online log directories.
+    /// The broker's online log directories.
     pub directories: Vec<DirectoryId>,
-    /// Whether it may not lead nor be in an ISR, because it is not yet, or no longer, in touch.
+    /// Whether the broker is fenced, because it has no active session yet or any more. A fenced broker cannot be a
+    /// leader or join an ISR.
     pub fenced: bool,
-    /// Whether it is leaving in good order.
+    /// Whether the broker is in controlled shutdown.
     pub controlled_shutdown: bool,
-    /// While it is leaving, the offset of the record that said so: others may rely on it until they have passed this.
+    /// The offset of the record that started the controlled shutdown. Other brokers may rely on this broker until they
+    /// have applied that record.
     pub controlled_shutdown_offset: Option<MetadataOffset>,
-    /// The feature levels that it can run at.
+    /// The feature levels that the broker supports.
     pub features: BTreeMap<String, FeatureRange>,
 }
 
 impl BrokerImage {
-    /// Whether it may lead and be in an ISR: unfenced and not in controlled shutdown.
+    /// Returns whether the broker may be a leader or join an ISR: it is unfenced and not in controlled shutdown.
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.controlled_shutdown
     }
 
-    /// The listener of that name.
+    /// Returns the endpoint with this listener name.
     pub fn listener(&self, name: &str) -> Option<&Endpoint> {
         self.listeners.iter().find(|listener| listener.name == name)
     }
 }
 
-/// Every registered broker.
+/// All registered brokers.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BrokersImage {
     by_id: OrdMap<BrokerId, Arc<BrokerImage>>,
@@ -68,7 +70,7 @@ impl BrokersImage {
         self.by_id.remove(&broker_id).is_some()
     }
 
-    /// The brokers that are registered on one side only, or differently.
+    /// Returns the brokers whose registration was added, removed or changed since `old`.
     pub(crate) fn changed_since(&self, old: &Self) -> Vec<BrokerId> {
         super::topics::changed_keys(&old.by_id, &self.by_id)
     }

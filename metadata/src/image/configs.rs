@@ -1,27 +1,27 @@
-//! Pure. The dynamic settings: of topics, of one broker, of all brokers.
+//! Pure. Dynamic configs of topics, brokers, the cluster default, groups and client metrics subscriptions.
 
 use crate::record::ConfigResource;
 use imbl::OrdMap;
 use std::collections::BTreeMap;
 
-/// Every dynamic setting. A resource without settings is not here.
+/// All dynamic configs, by resource. A resource without configs has no entry.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConfigsImage {
     by_resource: OrdMap<ConfigResource, BTreeMap<String, String>>,
 }
 
 impl ConfigsImage {
-    /// The value of one dynamic setting.
+    /// Returns the value of one dynamic config.
     pub fn get(&self, resource: &ConfigResource, name: &str) -> Option<&str> {
         self.by_resource.get(resource)?.get(name).map(String::as_str)
     }
 
-    /// The dynamic settings of a resource, in the order of keys.
+    /// Returns the dynamic configs of a resource, ordered by key.
     pub fn for_resource(&self, resource: &ConfigResource) -> impl Iterator<Item = (&str, &str)> {
         self.by_resource.get(resource).into_iter().flatten().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
-    /// Every resource with its settings.
+    /// Returns all resources with their configs.
     pub fn iter(&self) -> impl Iterator<Item = (&ConfigResource, &BTreeMap<String, String>)> {
         self.by_resource.iter()
     }
@@ -39,7 +39,7 @@ impl ConfigsImage {
         }
     }
 
-    /// Takes back every setting of a resource; says whether there were any.
+    /// Removes all configs of a resource. Returns whether it had any.
     pub(crate) fn clear(&mut self, resource: &ConfigResource) -> bool {
         self.by_resource.remove(resource).is_some()
     }
@@ -48,7 +48,7 @@ impl ConfigsImage {
         self.by_resource.insert(resource, configs);
     }
 
-    /// The resources whose settings differ.
+    /// Returns the resources whose configs changed since `old`.
     pub(crate) fn changed_since(&self, old: &Self) -> Vec<ConfigResource> {
         super::topics::changed_keys(&old.by_resource, &self.by_resource)
     }

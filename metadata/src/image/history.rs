@@ -1,23 +1,24 @@
-//! Pure. Which history of the metadata log an image belongs to.
+//! Pure. Divergence detection for the metadata log: identifies the history that an image belongs to.
 //!
-//! Controllers that are restored from a backup write other records at offsets that were used before. So each active controller
-//! starts its term with a record that holds a random id, and the image keeps the first offset of each term, as a partition's log
-//! keeps that of each leader epoch (KIP-101). Two logs with the same term id at an offset are equal up to that offset.
+//! Controllers that are restored from a backup write different records at offsets that were already used. Each active
+//! controller therefore starts its term with a record that holds a random id, and the image keeps the start offset of
+//! each term, as a partition's log does for leader epochs (KIP-101). Two logs with the same term id at an offset are
+//! identical up to that offset.
 
 use super::Image;
 use protocol::ids::{MetadataOffset, TermId};
 use protocol::internal::{MetadataCheckpoint, MetadataPosition};
 use serde::{Deserialize, Serialize};
 
-/// How many terms an image keeps.
+/// The maximum number of terms that an image retains.
 const TERMS_MAX: usize = 1_024;
 
 /// The terms of the active controllers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ControllerTerms {
-    /// The first one ever.
+    /// The id of the first term, which identifies the quorum.
     quorum_id: Option<TermId>,
-    /// The newest ones with their first offsets, in order.
+    /// The most recent terms with their start offsets, oldest first.
     starts: Vec<(MetadataOffset, TermId)>,
 }
 
@@ -35,13 +36,13 @@ impl ControllerTerms {
         self.quorum_id.is_none()
     }
 
-    /// The term of the record before `end`, if it is known.
+    /// Returns the term of the record before `end`, if it is known.
     fn before(&self, end: MetadataOffset) -> Option<TermId> {
         self.starts.iter().rev().find(|(start, _)| *start < end).map(|(_, term_id)| *term_id)
     }
 }
 
-/// What identifies the records that a node has applied.
+/// Identifies the sequence of metadata records that a node has applied.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetadataHistory {
     end: MetadataOffset,
@@ -49,18 +50,18 @@ pub struct MetadataHistory {
 }
 
 impl MetadataHistory {
-    /// Where it ends.
+    /// Returns the end offset and the term id of the last record.
     pub fn position(&self) -> MetadataPosition {
         MetadataPosition { offset: self.end, term_id: self.terms.before(self.end) }
     }
 
-    /// The id of its first term.
+    /// Returns the id of the first term, which identifies the quorum.
     pub fn quorum_id(&self) -> Option<TermId> {
         self.terms.quorum_id
     }
 
-    /// Whether a node at `position` has applied a prefix of this history. Where the term of that offset is not known any more, or
-    /// the metadata version had no term ids, the offset alone decides.
+    /// Returns whether a node at `position` has applied a prefix of this history. Only the offsets are compared if the
+    /// term at that offset is no longer retained, or if the metadata version had no term ids.
     pub fn contains(&self, position: MetadataPosition) -> bool {
         let is_same_term = match self.terms.before(position.offset) {
             Some(term_id) => position.term_id == Some(term_id),
@@ -69,19 +70,19 @@ impl MetadataHistory {
         position.offset <= self.end && is_same_term
     }
 
-    /// Whether neither history is a prefix of the other.
+    /// Returns whether neither history is a prefix of the other.
     pub fn diverges_from(&self, other: &Self) -> bool {
         !self.contains(other.position()) && !other.contains(self.position())
     }
 }
 
 impl Image {
-    /// The history that led to this image.
+    /// Returns the history that led to this image.
     pub fn history(&self) -> MetadataHistory {
         MetadataHistory { end: self.offset, terms: ControllerTerms::clone(&self.terms) }
     }
 
-    /// What a broker keeps of this image across a restart. Visits every partition.
+    /// Returns the summary of this image that a broker persists across restarts. Iterates over all partitions.
     pub fn checkpoint(&self) -> MetadataCheckpoint {
         MetadataCheckpoint {
             position: self.history().position(),
@@ -97,7 +98,7 @@ mod tests {
     use super::*;
     use crate::{delta::Delta, record::Record};
 
-    /// The image after one more term with so many records.
+    /// Returns the image after one more term with `records` no-op records.
     fn term(image: &Image, id: u64, records: usize) -> Image {
         let mut delta = Delta::new(image);
         delta.apply(&Record::LeaderChange { term_id: TermId(id) });

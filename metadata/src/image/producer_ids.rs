@@ -1,11 +1,11 @@
-//! Pure. Which producer ids were given away.
+//! Pure. The state of producer id allocation.
 
 use protocol::ids::ProducerId;
 use serde::{Deserialize, Serialize};
 
-/// Producer ids are given to brokers in blocks (KIP-730), and never twice.
+/// The controller allocates producer ids to brokers in blocks (KIP-730), and never allocates an id twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProducerIdsImage {
-    /// The first id that nobody has.
+    /// The first unallocated producer id.
     pub next_producer_id: ProducerId,
 }

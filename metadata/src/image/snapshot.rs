@@ -1,11 +1,17 @@
-//! Pure. An image as bytes, and the digest of those bytes.
+//! Pure. Metadata snapshots: the serialized form of an image, and its digest.
 //!
-//! The layout is `version: u16` in network order, then postcard. Maps are written in the order of their keys, so equal
-//! images give equal bytes on every node, whatever records they came from. What is being moved comes after the rest, as
-//! version 1, and after that, as version 2, the last unclean elections. Version 3 adds the controllers' terms, which exist from
-//! `metadata.version` 28 on, and version 4 whether an upgraded cluster keeps its group hash. Version 5 has the same
-//! layout, and may hold settings of groups and client metrics subscriptions, which exist from `metadata.version` 30 on.
-//! What is not needed is not written, so that older nodes read it.
+//! The layout is `version: u16` in network byte order, followed by postcard. Maps are written in key order, so equal
+//! images have equal bytes on every node, regardless of the records that produced them. Later versions append to the
+//! body:
+//!
+//! - Version 1: ongoing reassignments.
+//! - Version 2: the last unclean election of each partition.
+//! - Version 3: the controller terms (from `metadata.version` 28).
+//! - Version 4: whether an upgraded cluster keeps the legacy group hash.
+//! - Version 5: the same layout, but it may contain configs of groups and client metrics subscriptions (from
+//!   `metadata.version` 30).
+//!
+//! The lowest sufficient version is written, so that older nodes can read the snapshot.
 
 use super::{BrokerImage, Image, PartitionImage, ProducerIdsImage, TopicImage, history::ControllerTerms};
 use crate::record::ConfigResource;
@@ -14,49 +20,49 @@ use protocol::ids::{BrokerId, LeaderEpoch, MetadataOffset, PartitionIndex, Topic
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// The newest version.
+/// The latest snapshot version.
 const VERSION: u16 = 5;
 
-/// Why bytes are not an image.
+/// The reason why a snapshot cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
-    /// Fewer than the two bytes of the version.
+    /// The input is shorter than the two-byte version.
     #[error("a metadata snapshot of {length} bytes is too short to name its version")]
     TooShort {
-        /// How many bytes there were.
+        /// The input length in bytes.
         length: usize,
     },
-    /// Written by a newer gregor, or not a snapshot.
+    /// The snapshot was written by a newer gregor, or the input is not a snapshot.
     #[error("metadata snapshot of unknown version {version}, the newest known is {VERSION}")]
     UnknownVersion {
-        /// The version as read.
+        /// The version in the header.
         version: u16,
     },
-    /// The body cannot be read.
+    /// The body cannot be deserialized.
     #[error("metadata snapshot version {version} cannot be read: {cause}")]
     Malformed {
-        /// The version as read.
+        /// The version in the header.
         version: u16,
-        /// What postcard says.
+        /// The deserialization error.
         cause: postcard::Error,
     },
-    /// Bytes follow the image.
+    /// The input has trailing bytes after the image.
     #[error("metadata snapshot version {version} is followed by {extra} bytes that belong to nothing")]
     TrailingBytes {
-        /// The version as read.
+        /// The version in the header.
         version: u16,
-        /// How many.
+        /// The number of trailing bytes.
         extra: usize,
     },
 }
 
-/// One topic: its identity, its name, its partitions.
+/// A topic's id, name and partitions.
 type Topic<Name, Partition> = (TopicId, Name, Vec<(PartitionIndex, Partition)>);
 
-/// A partition that is being moved: who comes, who leaves.
+/// An ongoing reassignment: the partition, its adding replicas and its removing replicas.
 type Reassignment<Brokers> = (TopicId, PartitionIndex, Brokers, Brokers);
 
-/// Version 0, as it is read.
+/// The version 0 body, for decoding.
 #[derive(Deserialize)]
 struct Body {
     offset: MetadataOffset,
@@ -67,7 +73,7 @@ struct Body {
     producer_ids: ProducerIdsImage,
 }
 
-/// Version 0, as it is written: the same fields, borrowed.
+/// The version 0 body, for encoding: the same fields, borrowed.
 #[derive(Serialize)]
 struct BodyRef<'a> {
     offset: MetadataOffset,
@@ -79,7 +85,7 @@ struct BodyRef<'a> {
 }
 
 impl Image {
-    /// The image as a snapshot. Equal images give equal bytes.
+    /// Encodes the image as a snapshot. Equal images produce equal bytes.
     pub fn encode(&self) -> Bytes {
         let body = BodyRef {
             offset: self.offset,
@@ -123,10 +129,10 @@ impl Image {
         Bytes::from(bytes.expect("a growing buffer takes every field, and each has a length"))
     }
 
-    /// Reads what [`Image::encode`] wrote.
+    /// Decodes a snapshot that [`Image::encode`] wrote.
     ///
     /// # Errors
-    /// Too short, an unknown version, a body that cannot be read, bytes left over.
+    /// If the input is too short, has an unknown version, is malformed, or has trailing bytes.
     pub fn decode(bytes: &[u8]) -> Result<Self, SnapshotError> {
         let Some((version, body)) = bytes.split_first_chunk::<2>() else {
             return Err(SnapshotError::TooShort { length: bytes.len() });
@@ -169,14 +175,15 @@ impl Image {
         Ok(image)
     }
 
-    /// A partition that a later part of a snapshot names.
+    /// Returns the partition that a later section of the snapshot refers to.
     fn partition_mut(&mut self, tp: TopicPartition) -> Result<&mut PartitionImage, postcard::Error> {
         let topic = self.topics.get_mut(tp.topic_id);
         let state = topic.and_then(|topic| topic.partitions.get_mut(&tp.partition));
         state.map(Arc::make_mut).ok_or(postcard::Error::SerdeDeCustom)
     }
 
-    /// A digest of the whole image: equal images have equal digests, and two that differ almost surely do not.
+    /// Returns a digest of the whole image. Equal images have equal digests, and different images almost certainly do
+    /// not.
     pub fn digest(&self) -> u64 {
         fnv1a(&self.encode())
     }
@@ -203,7 +210,7 @@ impl Body {
     }
 }
 
-/// FNV-1a, 64 bits: no seed, the same on every machine.
+/// Computes the 64-bit FNV-1a hash, which is unseeded and therefore the same on every host.
 fn fnv1a(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3))
 }

@@ -1,4 +1,4 @@
-//! Claims about images and their snapshots.
+//! Tests of metadata images and snapshots.
 
 use super::*;
 use crate::delta::apply;
@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use protocol::ids::{BrokerEpoch, DirectoryId, IncarnationId, LeaderEpoch, PartitionEpoch, PartitionIndex, ProducerId};
 use uuid::Uuid;
 
-/// An image to which records are applied in turn.
+/// Builds an image by applying records in sequence.
 #[derive(Default)]
 pub(crate) struct Fixture(pub Image);
 

@@ -1,4 +1,4 @@
-//! Pure. Which topics exist, and for each partition who keeps it, who leads it, and who is in sync.
+//! Pure. Topics and their partitions: replica assignment, leader, ISR and ELR.
 
 use crate::record::LeaderRecoveryState;
 use imbl::{OrdMap, ordmap::DiffItem};
@@ -6,100 +6,100 @@ use protocol::ids::{BrokerId, DirectoryId, LeaderEpoch, PartitionEpoch, Partitio
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// One partition, as the controller sees it.
+/// The controller's state of one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionImage {
-    /// The assignment, the preferred leader first.
+    /// The replica assignment, with the preferred leader first.
     pub replicas: Vec<BrokerId>,
-    /// The log directory of each replica, all zeroes until its broker has said where it is.
+    /// The log directory of each replica; all zeroes until its broker reports the directory.
     pub directories: Vec<DirectoryId>,
     /// The in-sync replicas.
     pub isr: Vec<BrokerId>,
-    /// The eligible leader replicas: not in sync, but known to hold all that is committed (KIP-966).
+    /// The eligible leader replicas: outside the ISR, but known to have all committed records (KIP-966).
     pub elr: Vec<BrokerId>,
-    /// The last leader, while the ISR is empty; at most one (KIP-966).
+    /// The last leader, while the ISR is empty; at most one entry (KIP-966).
     pub last_known_elr: Vec<BrokerId>,
     /// The leader, if there is one.
     pub leader: Option<BrokerId>,
-    /// Rises with each change of the leader, to none included.
+    /// Incremented on every leader change, including a change to no leader.
     pub leader_epoch: LeaderEpoch,
-    /// Rises with each change of this partition.
+    /// Incremented on every change to this partition.
     pub partition_epoch: PartitionEpoch,
     /// Whether the leader was elected uncleanly and has not recovered.
     pub leader_recovery_state: LeaderRecoveryState,
-    /// The replicas that a reassignment brings, while it goes on (KIP-455).
+    /// The replicas that an ongoing reassignment adds (KIP-455).
     #[serde(skip)]
     pub adding_replicas: Vec<BrokerId>,
-    /// The replicas that leave once the reassignment is complete.
+    /// The replicas that are removed when the reassignment completes.
     #[serde(skip)]
     pub removing_replicas: Vec<BrokerId>,
-    /// The leader epoch that began with the last unclean election, if there was one. A log that ends in an earlier epoch may have
+    /// The leader epoch of the last unclean leader election, if any. A log that ends in an earlier epoch may have
     /// acknowledged records that no later leader has.
     #[serde(skip)]
     pub unclean_epoch: Option<LeaderEpoch>,
 }
 
 impl PartitionImage {
-    /// The replica that leads when everything is well: the first of the assignment.
+    /// Returns the preferred leader: the first replica of the assignment.
     pub fn preferred_leader(&self) -> Option<BrokerId> {
         self.replicas.first().copied()
     }
 
-    /// Whether its replicas are being moved (`PartitionReassignmentReplicas.isReassignmentInProgress`).
+    /// Returns whether a reassignment is in progress (`PartitionReassignmentReplicas.isReassignmentInProgress`).
     pub fn is_reassigning(&self) -> bool {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
     }
 
-    /// The directory that keeps a replica; all zeroes where none is known.
+    /// Returns a replica's log directory, or all zeroes if it is unknown.
     pub fn directory_of(&self, replica: BrokerId) -> DirectoryId {
         let at = self.replicas.iter().position(|assigned| *assigned == replica);
         at.and_then(|at| self.directories.get(at)).copied().unwrap_or(DirectoryId::ZERO)
     }
 
-    /// The replication factor.
+    /// Returns the number of assigned replicas.
     pub fn replication_factor(&self) -> usize {
         self.replicas.len()
     }
 }
 
-/// One topic.
+/// The metadata of one topic and its partitions.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicImage {
-    /// Its identity.
+    /// The topic id.
     pub id: TopicId,
-    /// Its name.
+    /// The topic name.
     pub name: Arc<str>,
     pub(crate) partitions: OrdMap<PartitionIndex, Arc<PartitionImage>>,
 }
 
 impl TopicImage {
-    /// A topic without partitions.
+    /// Creates a topic without partitions.
     pub(crate) fn new(id: TopicId, name: &str) -> Self {
         Self { id, name: name.into(), partitions: OrdMap::new() }
     }
 
-    /// Its partitions, in order.
+    /// Returns the partitions, ordered by index.
     pub fn partitions(&self) -> impl Iterator<Item = (PartitionIndex, &PartitionImage)> {
         self.partitions.iter().map(|(index, partition)| (*index, &**partition))
     }
 
-    /// One of its partitions.
+    /// Looks up a partition by index.
     pub fn partition(&self, partition: PartitionIndex) -> Option<&PartitionImage> {
         self.partitions.get(&partition).map(|partition| &**partition)
     }
 
-    /// How many partitions it has.
+    /// Returns the number of partitions.
     pub fn partition_count(&self) -> usize {
         self.partitions.len()
     }
 
-    /// The partitions that one side lacks, or that differ.
+    /// Returns the partitions that were added, removed or changed since `old`.
     pub(crate) fn changed_since(&self, old: &Self) -> Vec<PartitionIndex> {
         changed_keys(&old.partitions, &self.partitions)
     }
 }
 
-/// Every topic.
+/// All topics, indexed by id and by name.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TopicsImage {
     by_id: OrdMap<TopicId, TopicImage>,
@@ -144,13 +144,14 @@ impl TopicsImage {
         Some(topic)
     }
 
-    /// The topics that one side lacks, or that differ.
+    /// Returns the topics that were added, removed or changed since `old`.
     pub(crate) fn changed_since(&self, old: &Self) -> Vec<TopicId> {
         changed_keys(&old.by_id, &self.by_id)
     }
 }
 
-/// The keys whose values differ between two maps, in order. Costs what differs, not what is there.
+/// Returns the keys whose entries differ between two maps, in order. The cost depends on the size of the difference,
+/// not of the maps.
 pub(crate) fn changed_keys<K: Ord + Clone, V: PartialEq>(old: &OrdMap<K, V>, new: &OrdMap<K, V>) -> Vec<K> {
     old.diff(new)
         .map(|item| match item {

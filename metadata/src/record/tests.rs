@@ -1,4 +1,4 @@
-//! Claims about records as bytes.
+//! Tests of metadata record encoding.
 
 use super::*;
 use proptest::collection::{btree_map, vec};
@@ -119,7 +119,7 @@ fn config() -> impl Strategy<Value = Record> {
     })
 }
 
-/// Any record at all.
+/// Generates an arbitrary record.
 fn record() -> impl Strategy<Value = Record> {
     let id_and_epoch = || (broker_id(), broker_epoch());
     prop_oneof![
@@ -196,7 +196,7 @@ fn decode_rejects_trailing_bytes() {
 
 #[test]
 fn decode_rejects_list_length_beyond_input() {
-    // A partition record whose list of replicas announces 2^32 - 1 members.
+    // A partition record whose replica list claims 2^32 - 1 entries.
     let mut bytes = vec![0, 7, 0, 0, 16];
     bytes.extend([0; 16]);
     bytes.push(0);

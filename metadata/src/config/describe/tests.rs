@@ -1,4 +1,4 @@
-//! Claims about settings as they are told.
+//! Tests of DescribeConfigs entries.
 
 use super::*;
 use crate::image::tests::Fixture;
@@ -73,7 +73,7 @@ fn broker_description_documents_every_config() {
     assert!(configs.iter().all(|config| !config.name.ends_with("throttled.rate")), "told only where it was given");
 }
 
-/// One setting: its value, then each synonym with the number of its source.
+/// Formats one config as its value followed by its synonyms, each prefixed with the code of its source.
 fn with_synonyms(configs: &[DescribedConfig], name: &str) -> String {
     let config = configs.iter().find(|config| config.name == name).expect("a known key");
     let synonym = |synonym: &DescribedSynonym| {

@@ -1,4 +1,4 @@
-//! Claims about which setting holds.
+//! Tests of config precedence.
 
 use super::*;
 use crate::image::tests::Fixture;
@@ -14,7 +14,7 @@ fn node(configs: &[(&str, &str)]) -> Properties {
     configs.iter().fold(Properties::new().with("node.id", "1").expect("an id"), with)
 }
 
-/// Every value that a topic key has, a line each, the strongest first.
+/// Formats the values of a topic key, one per line, in order of precedence.
 fn candidates(image: &Image, properties: &Properties, name: &str) -> String {
     let layers = ConfigLayers::for_topic(image, properties, "orders");
     let key = keys::find(ConfigScope::Topic, name).expect("a topic key");

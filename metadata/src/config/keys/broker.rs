@@ -1,9 +1,10 @@
-//! Pure. Broker keys that mean something here: honoured, or taken as good because nothing is left to set.
+//! Pure. The documented broker config keys, including all that gregor implements.
 //!
-//! Names, kinds and defaults are those of Apache Kafka 4.1.0's own `ConfigDef`; `broker.heartbeat.interval.ms` and
-//! `broker.session.timeout.ms` are shorter. Bounds are Kafka's (`ServerConfigs`, `SocketServerConfigs`, `LogConfig`,
-//! `ReplicationConfigs`, `GroupCoordinatorConfig`, `TransactionLogConfig`), or what the sentence says. Kafka's further limits on new
-//! values are in `config::limits`.
+//! Names, types and defaults are those of the `ConfigDef` of Apache Kafka 4.1.0, except that
+//! `broker.heartbeat.interval.ms`, `broker.session.timeout.ms` and `controller.quorum.election.timeout.ms` have lower
+//! defaults. Bounds are Kafka's (`ServerConfigs`, `SocketServerConfigs`, `LogConfig`, `ReplicationConfigs`,
+//! `GroupCoordinatorConfig`, `TransactionLogConfig`) or follow from the key's description. Kafka's additional limits on
+//! new values are in `config::limits`.
 
 use super::{COMPRESSION, ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, TIMESTAMP, keys};
 

@@ -1,4 +1,5 @@
-//! Pure. The keys of a client metrics subscription (`ClientMetricsConfigs`, KIP-714). Brokers store them and collect no metrics.
+//! Pure. The config keys of a client metrics subscription (`ClientMetricsConfigs`, KIP-714). Brokers store
+//! subscriptions but do not collect client metrics.
 
 use super::{ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, keys};
 

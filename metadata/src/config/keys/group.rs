@@ -1,4 +1,4 @@
-//! Pure. Group keys of Kafka 4.3.1 (`GroupConfig`; KIP-848 and later).
+//! Pure. The group config keys of Kafka 4.3.1 (`GroupConfig`; KIP-848 and later).
 
 use super::{ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, keys};
 
@@ -24,7 +24,8 @@ keys! { KEYS
     public ignored "streams.session.timeout.ms", Int, Some("45000"), AtLeast(1), "";
 }
 
-/// A group key, the broker key of its minimum if it has one, and the broker key of its maximum (`GroupConfig.validateValues`).
+/// The bounds of group configs: each group key with the broker keys that set its minimum, if any, and its maximum
+/// (`GroupConfig.validateValues`).
 pub(in crate::config) const LIMITS: &[(&str, Option<&str>, &str)] = &[
     (
         "consumer.heartbeat.interval.ms",

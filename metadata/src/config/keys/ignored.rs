@@ -1,4 +1,5 @@
-//! Pure. Broker keys that Kafka 4.1.0 knows and that have no effect here: a file that names them still works.
+//! Pure. Kafka 4.1.0 broker keys that have no effect in gregor. They are accepted so that existing configuration files
+//! keep working.
 
 use super::{ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, keys};
 

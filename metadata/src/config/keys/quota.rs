@@ -1,6 +1,8 @@
-//! Pure. Broker keys that exist as dynamic settings only, beside Kafka's `KafkaConfig` (`QuotaConfig.brokerQuotaConfigs`).
+//! Pure. Replication throttle keys, which exist only as dynamic broker configs and are not part of Kafka's
+//! `KafkaConfig` (`QuotaConfig.brokerQuotaConfigs`).
 //!
-//! `kafka-reassign-partitions --throttle` sets them. Internal here: they are told of only where they were given.
+//! `kafka-reassign-partitions --throttle` sets them. They are marked internal, so DescribeConfigs lists them only when
+//! they are set.
 
 use super::{ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, keys};
 

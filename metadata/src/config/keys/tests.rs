@@ -1,4 +1,4 @@
-//! Claims about the table of keys.
+//! Tests of the config key definitions.
 
 use super::*;
 use std::collections::BTreeSet;
@@ -43,8 +43,8 @@ fn honoured_keys_have_documentation() {
 #[test]
 fn key_counts_match_kafka() {
     let count = |scope| all(scope).count();
-    // Beside the 336 keys of Kafka's ConfigDef stand three that are dynamic only, and five of gregor's own; and in both tables one of
-    // KIP-966 that Kafka has not yet.
+    // Broker keys: 336 from Kafka's ConfigDef, three that are dynamic only, and five specific to gregor. The broker and
+    // topic tables each add one key from KIP-966 that Kafka does not have yet.
     assert_eq!(
         (count(ConfigScope::Broker), count(ConfigScope::Topic), count(ConfigScope::Group)),
         (336 + 3 + 5 + 1, 34 + 1, 17)

@@ -1,6 +1,7 @@
-//! Pure. Topic keys of Kafka 4.1.0, and for each the broker keys that stand in where a topic says nothing.
+//! Pure. The topic config keys of Kafka 4.1.0, and their synonyms: the broker keys that apply when a topic has no
+//! override.
 //!
-//! Names, kinds and defaults are those of Kafka's `LogConfig`; the stand-ins, in order, those of
+//! Names, types and defaults follow Kafka's `LogConfig`. The synonyms and their order follow
 //! `ServerTopicConfigSynonyms`.
 
 use super::{COMPRESSION, ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, TIMESTAMP, keys};
@@ -74,23 +75,23 @@ keys! { KEYS
         "Who leads once no replica is known to hold all that is committed: the most complete one, of all that are registered (Balanced) or of those that are there (Aggressive, which unclean.leader.election.enable=true means), or whom an operator elects (None).";
 }
 
-/// How the value of a stand-in becomes the value of the topic key.
+/// The unit conversion from a broker synonym's value to the value of the topic key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnitConversion {
-    /// As it is.
+    /// No conversion.
     Same,
-    /// From minutes to milliseconds; a negative number stays.
+    /// From minutes to milliseconds. Negative values are unchanged.
     Minutes,
-    /// From hours to milliseconds; a negative number stays.
+    /// From hours to milliseconds. Negative values are unchanged.
     Hours,
 }
 
-/// A broker key that stands in for a topic key.
+/// A broker key that supplies the default for a topic key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConfigSynonym {
-    /// The broker key.
+    /// The name of the broker key.
     pub name: &'static str,
-    /// How its value is read.
+    /// The conversion to the unit of the topic key.
     pub conversion: UnitConversion,
 }
 
@@ -106,7 +107,7 @@ const fn hours(name: &'static str) -> ConfigSynonym {
     ConfigSynonym { name, conversion: UnitConversion::Hours }
 }
 
-/// For each topic key, the broker keys that stand in for it, the first that is given winning.
+/// The broker synonyms of each topic key, in order of precedence.
 const SYNONYMS: &[(&str, &[ConfigSynonym])] = &[
     ("cleanup.policy", &[same("log.cleanup.policy")]),
     ("compression.gzip.level", &[same("compression.gzip.level")]),
@@ -139,18 +140,18 @@ const SYNONYMS: &[(&str, &[ConfigSynonym])] = &[
     ("unclean.recovery.strategy", &[same("unclean.recovery.strategy")]),
 ];
 
-/// The broker keys that stand in for a topic key, in order; none for a key that only topics have.
+/// Returns the broker synonyms of a topic key in order of precedence. The list is empty for a topic-only key.
 pub fn synonyms(topic_key: &str) -> &'static [ConfigSynonym] {
     SYNONYMS.iter().find(|(name, _)| *name == topic_key).map_or(&[], |(_, synonyms)| synonyms)
 }
 
-/// The broker keys that give the same setting in other units, the strongest first and this one among them
-/// (`DynamicBrokerConfig.brokerConfigSynonyms`).
+/// Returns the broker keys that express the same config in different units, including `broker_key`, in order of
+/// precedence (`DynamicBrokerConfig.brokerConfigSynonyms`).
 pub fn broker_key_synonyms(broker_key: &'static str) -> Vec<&'static str> {
     let contains_key =
         |synonyms: &[ConfigSynonym]| synonyms.len() > 1 && synonyms.iter().any(|synonym| synonym.name == broker_key);
     match SYNONYMS.iter().find(|(_, synonyms)| contains_key(synonyms)) {
-        // The scheduler's interval only stands in for the other one.
+        // The scheduler interval is only a fallback for `log.flush.interval.ms` and has no synonyms itself.
         Some((_, synonyms)) if broker_key != "log.flush.scheduler.interval.ms" => {
             synonyms.iter().map(|synonym| synonym.name).collect()
         }
@@ -158,7 +159,7 @@ pub fn broker_key_synonyms(broker_key: &'static str) -> Vec<&'static str> {
     }
 }
 
-/// The topic keys that a broker key stands in for.
+/// Returns the topic keys of which `broker_key` is a synonym.
 pub fn topic_keys_for(broker_key: &str) -> impl Iterator<Item = &'static str> {
     let contains_key = move |synonyms: &[ConfigSynonym]| synonyms.iter().any(|synonym| synonym.name == broker_key);
     SYNONYMS.iter().filter(move |(_, synonyms)| contains_key(synonyms)).map(|(name, _)| *name)

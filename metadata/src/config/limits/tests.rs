@@ -1,8 +1,8 @@
-//! Tests of Kafka's limits on new settings.
+//! Tests of Kafka's limits on new config values.
 
 use super::*;
 
-/// Reads `key=value` pairs that are separated by spaces.
+/// Parses space-separated `key=value` pairs.
 fn configs(text: &str) -> BTreeMap<String, String> {
     let pairs = text.split_whitespace().map(|pair| pair.split_once('=').expect("key=value"));
     pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
@@ -12,7 +12,7 @@ fn properties(text: &str) -> Properties {
     configs(text).iter().fold(Properties::new(), |all, (name, value)| all.with(name, value).expect("a usable value"))
 }
 
-/// Static settings that Kafka refuses, each with a part of the error message.
+/// Static configurations that Kafka rejects, each with a substring of the expected error message.
 const REJECTED: &[(&str, &str)] = &[
     ("log.segment.bytes=1048575", "log.segment.bytes: Value must be at least 1048576"),
     ("offsets.topic.segment.bytes=4096", "offsets.topic.segment.bytes: Value must be at least 1048576"),

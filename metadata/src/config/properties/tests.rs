@@ -1,4 +1,4 @@
-//! Claims about static settings.
+//! Tests of the static configuration.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Claims about the settings of a topic.
+//! Tests of topic configuration.
 
 use super::*;
 use crate::image::tests::Fixture;

@@ -1,4 +1,4 @@
-//! Claims about values.
+//! Tests of configuration value validation.
 
 use super::*;
 
