@@ -1,31 +1,31 @@
-//! Reading a segment's file batch by batch, as it lies, for whoever judges it.
+//! Buffered reading of a segment file, batch by batch, for callers that validate it.
 //!
-//! It believes nothing but the file's size.
+//! The reader trusts only the file size.
 
 use protocol::record_batch::{BatchHeader, HEADER_BYTES, IncrementalCrc};
 use runtime::disk::File;
 use std::io;
 
-/// A larger batch is checked before it is held in memory: its length may not be what was written.
+/// A larger batch has its CRC checked before it is loaded into memory, because its length field may be corrupt.
 const UNCHECKED_BYTES_MAX: usize = 4 << 20;
 
-/// Reads a file front to back in pieces; a larger batch is read whole.
+/// Reads a file sequentially in chunks. A batch that is larger than a chunk is read whole.
 pub(crate) struct BatchReader {
     file: File,
     size: u64,
     chunk_bytes: usize,
-    /// Where `bytes` begins.
+    /// The file position of the first byte of `bytes`.
     at: u64,
     bytes: Vec<u8>,
 }
 
 impl BatchReader {
-    /// Reads this file up to this size, so many bytes at once.
+    /// Creates a reader for the first `size` bytes of `file` that reads `chunk_bytes` bytes at a time.
     pub fn new(file: File, size: u64, chunk_bytes: usize) -> Self {
         Self { file, size, chunk_bytes, at: 0, bytes: Vec::new() }
     }
 
-    /// The header of the batch at a position, or why there is none.
+    /// Returns the header of the batch at `position`, or the reason why it is invalid.
     pub fn header(&mut self, position: u64) -> io::Result<Result<BatchHeader, String>> {
         let left = self.size - position;
         if left < HEADER_BYTES as u64 {
@@ -39,7 +39,7 @@ impl BatchReader {
         }))
     }
 
-    /// The batch at a position, or why there is none.
+    /// Returns the batch at `position`, or the reason why it is invalid.
     pub fn batch(&mut self, position: u64) -> io::Result<Result<(BatchHeader, &[u8]), String>> {
         let header = match self.header(position)? {
             Ok(header) => header,
@@ -67,7 +67,7 @@ impl BatchReader {
         Ok(crc.check(header).map_err(|error| error.to_string()))
     }
 
-    /// Holds at least so many bytes from a position on; the caller knows that the file has them.
+    /// Buffers at least `length` bytes from `position`. The caller has checked that the file is long enough.
     fn fill(&mut self, position: u64, length: usize) -> io::Result<()> {
         let is_buffered = position >= self.at && position + length as u64 <= self.at + self.bytes.len() as u64;
         if !is_buffered {

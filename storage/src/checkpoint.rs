@@ -1,19 +1,21 @@
-//! Kafka's checkpoint files at the root of a log directory: an offset for each partition, replaced atomically.
+//! Offset checkpoint files at the root of a log directory, in Kafka's format: one offset per partition, replaced
+//! atomically.
 //!
-//! A version, a count, and a line `<topic> <partition> <offset>` for each partition (`OffsetCheckpointFile.java`).
+//! A file has a version, a count, and a line `<topic> <partition> <offset>` for each partition
+//! (`OffsetCheckpointFile.java`).
 
 use crate::error::LogError;
 use protocol::ids::{Offset, PartitionIndex};
 use runtime::disk::Disk;
 use std::{collections::BTreeMap, fmt::Write, io};
 
-/// Up to where each log is known to be on the device.
+/// Holds each log's recovery point: the offset below which the log is durable.
 pub const RECOVERY_POINT: &str = "recovery-point-offset-checkpoint";
-/// Each partition's high watermark.
+/// Holds each partition's high watermark.
 pub const HIGH_WATERMARK: &str = "replication-offset-checkpoint";
-/// Each log's first offset, where it is not the first segment's.
+/// Holds each log start offset that differs from the base offset of the log's first segment.
 pub const LOG_START: &str = "log-start-offset-checkpoint";
-/// Up to where each compacted log is clean (`LogCleanerManager`).
+/// Holds each compacted log's first dirty offset (`LogCleanerManager`).
 pub const CLEANER: &str = "cleaner-offset-checkpoint";
 
 /// The offsets in one checkpoint file, by topic name and partition.
@@ -23,22 +25,22 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// The offset of a partition, if it has one.
+    /// Returns the checkpointed offset of a partition, if there is one.
     pub fn get(&self, topic: &str, partition: PartitionIndex) -> Option<Offset> {
         self.offsets.get(&(topic.to_owned(), partition)).copied()
     }
 
-    /// Notes a partition's offset.
+    /// Sets a partition's offset in memory.
     pub fn set(&mut self, topic: &str, partition: PartitionIndex, offset: Offset) {
         self.offsets.insert((topic.to_owned(), partition), offset);
     }
 
-    /// Every partition with its offset, in order.
+    /// Iterates over the entries, ordered by topic and partition.
     pub fn iter(&self) -> impl Iterator<Item = (&str, PartitionIndex, Offset)> {
         self.offsets.iter().map(|((topic, partition), offset)| (topic.as_str(), *partition, *offset))
     }
 
-    /// The file's contents.
+    /// Returns the contents of the checkpoint file.
     pub fn encode(&self) -> String {
         let mut text = format!("0\n{}\n", self.offsets.len());
         for (topic, partition, offset) in self.iter() {
@@ -47,10 +49,10 @@ impl Checkpoint {
         text
     }
 
-    /// Reads a file's contents. An empty file holds nothing.
+    /// Parses the contents of a checkpoint file. An empty file has no entries.
     ///
     /// # Errors
-    /// Says what is wrong: another version, a line that is not a partition's, fewer or more lines than announced.
+    /// Describes an unsupported version, a malformed line, or an entry count that does not match the header.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut checkpoint = Self::default();
         let mut lines = text.lines();
@@ -73,11 +75,11 @@ impl Checkpoint {
         if read == count { Ok(checkpoint) } else { Err(format!("{read} entries where {count} were announced")) }
     }
 
-    /// Reads one of the files at the disk's root; one that does not exist holds nothing.
+    /// Reads the checkpoint file `name` at the disk's root. A missing file has no entries.
     ///
     /// # Errors
-    /// When it cannot be read, or is malformed. The caller decides: an offset that is not known is always the safe side
-    /// (recover everything, know no high watermark).
+    /// If the file is unreadable or malformed. The caller decides how to proceed: treating the offsets as unknown is
+    /// always safe (the whole log is recovered, and no high watermark is assumed).
     pub fn read(disk: &Disk, name: &str) -> Result<Self, LogError> {
         match disk.read(name) {
             Ok(bytes) => Self::parse(&String::from_utf8_lossy(&bytes))
@@ -87,10 +89,11 @@ impl Checkpoint {
         }
     }
 
-    /// Replaces one of the files at the disk's root, durably: a crash leaves the old contents or these.
+    /// Durably replaces the checkpoint file `name` at the disk's root. A crash leaves either the old or the new
+    /// contents.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// On an I/O error.
     pub async fn write(&self, disk: &Disk, name: &str) -> Result<(), LogError> {
         let written = disk.write_atomically(name, self.encode().as_bytes()).await;
         written.map_err(|error| LogError::io("write", name, error))

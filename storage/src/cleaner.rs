@@ -1,18 +1,18 @@
-//! Cleaning one log: of each key only the newest record stays (`cleanup.policy=compact`).
+//! Log compaction: retains only the latest record of each key (`cleanup.policy=compact`).
 //!
 //! ```text
-//!  Log::begin_cleaning          under the log's lock: what lies there now, and what of it may be cleaned
-//!  Cleaning::prepare            off the lock: transactions that were aborted, and the newest offset of each dirty key
-//!  Cleaning::clean_next         off the lock: some segments into one new file, `.cleaned`
-//!  CleanedSegment::sync         off the lock: the new file is durable
-//!  Log::swap_in                 under the lock: it takes the place of the old ones
-//!  Log::end_cleaning            under the lock, then awaited: the log is clean up to here
+//!  Log::begin_compaction        under the log's lock: captures the segments and the cleanable range
+//!  LogCompaction::prepare       without the lock: finds aborted transactions and builds the offset map
+//!  LogCompaction::clean_next    without the lock: compacts a group of segments into one `.cleaned` file
+//!  CleanedSegment::sync         without the lock: makes the new file durable
+//!  Log::swap_in                 under the lock: replaces the old segments
+//!  Log::end_compaction          under the lock, then awaited: makes the swaps durable
 //! ```
 //!
-//! It reads what nobody writes any more, closed segments, and never below the log's lock; appends and reads go on. A log that
-//! is cut or closed meanwhile ends its cleaning: whatever was swapped in before stays, and nothing is said to be clean. It
-//! decides nothing by itself: the rules are in the pure files below. Driven by the broker, one log at a time (as Kafka's
-//! `Cleaner`, with one thread).
+//! The cleaner rewrites only closed segments and reads them without the log's lock, so appends and reads continue.
+//! Truncating or closing the log aborts the compaction: segments that were already swapped in remain, and the first
+//! dirty offset does not advance. The retention rules are in the pure submodules. The broker compacts one log at a time
+//! (like Kafka's `Cleaner` with one thread).
 
 pub(crate) mod filter;
 pub(crate) mod offset_map;
@@ -49,21 +49,21 @@ use std::{
 };
 use transactions::{AbortedTransactions, CleanedTransactions};
 
-/// What a file is called that a cleaning writes (`LogFileUtils.CLEANED_FILE_SUFFIX`).
+/// The suffix of a file that the cleaner is writing (`LogFileUtils.CLEANED_FILE_SUFFIX`).
 pub(crate) const CLEANED_SUFFIX: &str = ".cleaned";
-/// What it is called once it is whole, until it has taken the place of the old ones (`LogFileUtils.SWAP_FILE_SUFFIX`).
+/// The suffix of a complete cleaned file until it has replaced the old segments (`LogFileUtils.SWAP_FILE_SUFFIX`).
 pub(crate) const SWAP_SUFFIX: &str = ".swap";
-/// The most that one batch may grow to when it is decompressed: as much as a leader decompresses to look for keys.
+/// The maximum decompressed size of one batch: the same limit that a leader applies when it checks for keys.
 pub(crate) const DECOMPRESSED_BYTES_MAX: usize = 100 << 20;
 
-/// How much memory cleanings may take (`CleanerConfig`).
+/// The memory limits of the log cleaner (`CleanerConfig`).
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct CleanerConfig {
-    /// `log.cleaner.dedupe.buffer.size`: for the keys of one cleaning, 24 bytes each.
+    /// `log.cleaner.dedupe.buffer.size`: the size of the offset map, which needs 24 bytes per key.
     pub dedupe_buffer_bytes: u64,
-    /// `log.cleaner.io.buffer.load.factor`: how full that may become.
+    /// `log.cleaner.io.buffer.load.factor`: the maximum fraction of the offset map that is filled.
     pub load_factor: f64,
-    /// `log.cleaner.io.buffer.size`: how much is read, and written, at once.
+    /// `log.cleaner.io.buffer.size`: the size of each read and write.
     pub io_buffer_bytes: usize,
 }
 
@@ -73,21 +73,21 @@ impl Default for CleanerConfig {
     }
 }
 
-/// Why a cleaning came to no end.
+/// The reason why a compaction did not complete.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CleanError {
-    /// The log was cut, closed or moved meanwhile: it is cleaned another time.
+    /// The log was truncated, closed or moved during the compaction. It is compacted again later.
     #[error("the log changed while it was cleaned")]
     Changed,
-    /// The log cannot be read, or a cleaned segment not be written.
+    /// Reading the log or writing a cleaned segment failed.
     #[error(transparent)]
     Log(#[from] LogError),
 }
 
-/// A segment that is read; its file may have another name by now, or none.
+/// An input segment of a compaction. Its file may have been renamed or deleted since it was captured.
 pub(crate) struct SourceSegment {
     pub base_offset: Offset,
-    /// Where the next segment begins.
+    /// The base offset of the next segment.
     pub end_offset: Offset,
     pub size: u64,
     pub created: WallMillis,
@@ -96,7 +96,7 @@ pub(crate) struct SourceSegment {
     pub gap_index: GapIndex,
 }
 
-/// The cleaning of one log, from its beginning up to a bound.
+/// One compaction of one log, from its first segment up to the first uncleanable offset.
 pub struct LogCompaction {
     pub(crate) disk: Disk,
     pub(crate) directory: String,
@@ -106,16 +106,16 @@ pub struct LogCompaction {
     pub(crate) high_watermark: Offset,
     pub(crate) epochs: LeaderEpochs,
     pub(crate) filter: RecordFilter,
-    /// All segments, the active one up to where it was written.
+    /// All segments, including the active one at its size when the compaction began.
     pub(crate) sources: Vec<SourceSegment>,
     pub(crate) segment_infos: Vec<CleanerSegmentInfo>,
     pub(crate) log: LogIdentity,
-    /// Whether the cleaning is to say which records went.
+    /// Whether to collect the offsets of removed records for observers.
     pub(crate) is_observed: bool,
     pub(crate) prepared: Option<CompactionPlan>,
 }
 
-/// Which log it was, and whether it is as it was.
+/// Identifies the log under compaction, and detects whether it has been truncated or closed since.
 #[derive(Clone)]
 pub(crate) struct LogIdentity {
     pub durability: Arc<Durability>,
@@ -123,29 +123,29 @@ pub(crate) struct LogIdentity {
     pub truncations_seen: u64,
 }
 
-/// What is known of a log once it was gone through.
+/// The result of the first pass over the log: the offset map, the aborted transactions and the segment groups.
 pub(crate) struct CompactionPlan {
     map: OffsetMap,
     transactions: CleanedTransactions,
-    /// How many of the sources are left of each new segment.
+    /// The number of source segments in each remaining group.
     groups: VecDeque<usize>,
-    /// The first source of the next group.
+    /// The index of the first source segment of the next group.
     next: usize,
 }
 
-/// A new segment that is to take the place of old ones.
+/// A compacted segment that is ready to replace its source segments.
 #[derive(Debug)]
 pub struct CleanedSegment {
     pub(crate) segment: Segment,
-    /// The bases of those whose place it takes.
+    /// The base offsets of the segments that it replaces.
     pub(crate) replaced: Vec<Offset>,
-    /// Bytes of their batches.
+    /// The total size of the replaced segments, in bytes.
     pub(crate) replaced_bytes: u64,
     pub(crate) indexes: Vec<File>,
     pub(crate) directory: String,
     pub(crate) disk: Disk,
     pub(crate) log: LogIdentity,
-    /// Up to where its records were looked at: what lies above is as it was.
+    /// The offset up to which records were filtered. Later records are unchanged.
     pub(crate) cleaned_to: Offset,
     pub(crate) batches: Vec<CleanedBatch>,
 }
@@ -158,7 +158,7 @@ impl std::fmt::Debug for LogIdentity {
 
 impl LogIdentity {
     /// # Errors
-    /// `Changed` once the log was cut, closed, or went offline.
+    /// `Changed` if the log has been truncated, closed or taken offline.
     pub fn check(&self) -> Result<(), CleanError> {
         let same = self.truncations.load(Ordering::Acquire) == self.truncations_seen && !self.durability.is_offline();
         if same { Ok(()) } else { Err(CleanError::Changed) }
@@ -166,22 +166,23 @@ impl LogIdentity {
 }
 
 impl LogCompaction {
-    /// What is cleaned.
+    /// Returns the offset range that this compaction covers.
     pub fn cleanable(&self) -> &CleanableRange {
         &self.cleanable
     }
 
-    /// Goes through the log's headers and through the dirty records. It reads a lot: not on the threads that serve.
+    /// Scans the batch headers for aborted transactions, and builds the offset map from the dirty records. This is
+    /// I/O-heavy: do not call it on an async thread.
     ///
     /// # Errors
-    /// `Changed`; `Log` where the log cannot be read, or is not what was written.
+    /// `Changed` if the log changed; `Log` if it is unreadable or corrupt.
     pub fn prepare(&mut self) -> Result<(), CleanError> {
         let prepared = self.build_plan().map_err(|error| self.unless_changed(error))?;
         self.prepared = Some(prepared);
         Ok(())
     }
 
-    /// What goes wrong with a log that is cut, renamed or closed meanwhile is nobody's fault.
+    /// Replaces `error` with `Changed` if the log was truncated, renamed or closed: errors are expected in that case.
     fn unless_changed(&self, error: CleanError) -> CleanError {
         self.log.check().err().unwrap_or(error)
     }
@@ -200,16 +201,17 @@ impl LogCompaction {
         Ok(CompactionPlan { map, transactions: aborted.tracker_from(Offset::ZERO), groups, next: 0 })
     }
 
-    /// Up to where the log will be clean once every segment has taken its place; below the bound where the keys of the rest
-    /// have no room in memory.
+    /// Returns the first dirty offset that the log will have once all cleaned segments are swapped in. It is below the
+    /// first uncleanable offset if the offset map filled up.
     ///
     /// # Panics
-    /// Before [`Self::prepare`].
+    /// If called before [`Self::prepare`].
     pub fn end(&self) -> Offset {
         self.prepared.as_ref().expect("it is prepared").map.latest().plus(1)
     }
 
-    /// Which transactions were aborted, up to the high watermark: the marker of one below the bound may lie above.
+    /// Finds aborted transactions up to the high watermark, because the marker of a transaction in the cleanable range
+    /// may lie above that range.
     fn find_aborted_txns(&self) -> Result<AbortedTransactions, CleanError> {
         let mut aborted = AbortedTransactions::default();
         for source in &self.sources {
@@ -226,7 +228,7 @@ impl LogCompaction {
         Ok(aborted)
     }
 
-    /// The newest offset of each key from the first dirty offset up to the bound, or as far as there is room.
+    /// Builds the offset map from the first dirty offset up to the first uncleanable offset, or until the map is full.
     fn build_offset_map(&self, aborted: &AbortedTransactions) -> Result<OffsetMap, CleanError> {
         let CleanableRange { first_dirty, first_uncleanable, .. } = self.cleanable;
         let CleanerConfig { dedupe_buffer_bytes, load_factor, .. } = self.cleaner;
@@ -247,7 +249,7 @@ impl LogCompaction {
         Ok(map)
     }
 
-    /// Answers no where it came to the bound, or to keys for which there was no room.
+    /// Adds a segment's keys to the map. Returns `false` if it reached the first uncleanable offset or the map is full.
     fn map_segment(
         &self,
         source: &SourceSegment,
@@ -284,11 +286,11 @@ impl LogCompaction {
         Ok(true)
     }
 
-    /// Cleans the next segments into one, which is to be synced and then swapped in; nothing after the last. It takes its
-    /// time.
+    /// Compacts the next group of segments into one, which the caller syncs and then swaps in. Returns `None` after the
+    /// last group. Blocks.
     ///
     /// # Errors
-    /// `Changed`; `Log` where the log cannot be read, is not what was written, or the disk refuses.
+    /// `Changed` if the log changed; `Log` on corruption or an I/O error.
     pub fn clean_next(&mut self) -> Result<Option<CleanedSegment>, CleanError> {
         let mut prepared = self.prepared.take().expect("it is prepared");
         let cleaned = loop {
@@ -310,7 +312,7 @@ impl LogCompaction {
         cleaned.map_err(|error| self.unless_changed(error))
     }
 
-    /// Nothing where one segment would become what it is.
+    /// Returns `None` if the group is a single segment that compaction leaves unchanged.
     fn clean_group(
         &self,
         group: &[SourceSegment],
@@ -323,8 +325,9 @@ impl LogCompaction {
         let mut output =
             SegmentWriter { segment, pending: Vec::new(), config: &self.config, limit: self.cleaner.io_buffer_bytes };
         let (mut observed, mut changed) = (Vec::new(), group.len() > 1);
-        // Its last batch stays, if without records: its end says after a crash whose place it takes, and that nothing is missing
-        // before the next segment. What does lack there was never on the device.
+        // The last batch is retained, empty if necessary. After a crash its end offset shows which segments this one
+        // replaces, and that no records are missing before the next segment. A gap there means that the records never
+        // became durable.
         let last_non_empty = group.iter().rposition(|source| source.size > 0);
         for (at, source) in group.iter().enumerate() {
             let mut batches = self.batches(source)?;
@@ -355,8 +358,8 @@ impl LogCompaction {
         }
         output.write()?;
         let mut segment = output.segment;
-        // Records without a timestamp are as old as the file that they were in (`Cleaner.cleanSegments`).
-        // Where the file system refuses, they live longer.
+        // The age of records without a timestamp is that of their file, so preserve it (`Cleaner.cleanSegments`). If
+        // that fails, they are only retained longer.
         let _ = last.file.modified().and_then(|modified| segment.file.set_modified(modified));
         if !changed {
             recovery::remove_if_present(&self.disk, &format!("{}{CLEANED_SUFFIX}", segment.path("log")))?;
@@ -395,12 +398,12 @@ impl LogCompaction {
 }
 
 impl CleanedSegment {
-    /// Brings it to the device, under the name that it has until it is swapped in, and with it the mark that offsets may be
-    /// missing in this log, and the log's leader epochs: where the first batches of one are gone, no reading of the log tells
-    /// after a crash where it began.
+    /// Makes the segment durable under its temporary name, together with the marker file that allows offset gaps, and
+    /// the leader epochs. Once the first batches of an epoch are removed, recovery cannot derive its start offset from
+    /// the log.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// On an I/O error.
     pub async fn sync(&self) -> Result<(), LogError> {
         let io = |error| LogError::io("sync", &self.directory, error);
         if self.log.check().is_ok() {
@@ -416,18 +419,18 @@ impl CleanedSegment {
         self.disk.sync_directory(&self.directory).await.map_err(io)
     }
 
-    /// Removes its files: it is not wanted.
+    /// Deletes the files of a cleaned segment that will not be swapped in.
     pub(crate) fn discard(&self) -> Result<(), LogError> {
         let files = ["log", "index", "timeindex", GAP_INDEX].map(|suffix| self.segment.path(suffix) + CLEANED_SUFFIX);
         files.iter().try_for_each(|path| recovery::remove_if_present(&self.disk, path))
     }
 
-    /// Bytes of its batches.
+    /// Returns the size of the cleaned segment in bytes.
     pub fn size(&self) -> u64 {
         self.segment.size
     }
 
-    /// Bytes of the batches of the segments whose place it takes.
+    /// Returns the total size in bytes of the segments that it replaces.
     pub fn replaced_bytes(&self) -> u64 {
         self.replaced_bytes
     }
@@ -446,21 +449,22 @@ impl SourceSegment {
     }
 }
 
-/// The batches of one segment, each checked: what is written anew gets another CRC, which must not cover up damage.
+/// Iterates over a segment's batches and validates each: a rewritten batch gets a new CRC, which must not mask
+/// corruption.
 struct CheckedBatches<'a> {
     reader: BatchReader,
     source: &'a SourceSegment,
     gap_entries: GapEntries,
     epochs: &'a LeaderEpochs,
     position: u64,
-    /// Where the batch before ended.
+    /// The offset after the previous batch.
     offset: Offset,
 }
 
 struct Batch<'a> {
     header: BatchHeader,
     bytes: &'a [u8],
-    /// Whether it is the last of its segment.
+    /// Whether this is the last batch of its segment.
     is_last: bool,
 }
 
@@ -488,7 +492,7 @@ impl CheckedBatches<'_> {
     }
 }
 
-/// The new segment, written in large pieces.
+/// A buffered writer for the cleaned segment.
 struct SegmentWriter<'a> {
     segment: Segment,
     pending: Vec<u8>,
@@ -497,7 +501,7 @@ struct SegmentWriter<'a> {
 }
 
 impl SegmentWriter<'_> {
-    /// Appends one batch, or nothing.
+    /// Appends one batch. An empty slice is ignored.
     fn append(&mut self, batch: &[u8]) -> Result<(), LogError> {
         if batch.is_empty() {
             return Ok(());

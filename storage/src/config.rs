@@ -1,51 +1,52 @@
-//! Pure. The topic configuration that a log obeys.
+//! Pure. The topic configuration that applies to a log.
 
 use protocol::record_batch::TimestampType;
 
-/// What a log is told by its topic's configuration. The broker resolves it from the metadata image; the default is Kafka's.
+/// The per-topic log configuration. The broker resolves it from the metadata image; the defaults are Kafka's.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogConfig {
-    /// `segment.bytes`: a segment that would become larger is rolled first.
+    /// `segment.bytes`: a segment is rolled before it exceeds this size.
     pub segment_bytes: u64,
-    /// `segment.ms`: a segment whose first record is older, in record time, is rolled at the next append.
+    /// `segment.ms`: a segment whose first record is older than this, in record time, is rolled at the next append.
     pub segment_ms: i64,
-    /// `segment.index.bytes`: a segment whose index would become larger is rolled.
+    /// `segment.index.bytes`: a segment is rolled before an index exceeds this size.
     pub segment_index_bytes: u64,
-    /// `index.interval.bytes`: bytes of batches between two index entries.
+    /// `index.interval.bytes`: the number of log bytes between two index entries.
     pub index_interval_bytes: u64,
-    /// `max.message.bytes`: the largest batch a producer may send. Enforced by whoever validates the batch.
+    /// `max.message.bytes`: the largest batch that a producer may send. The broker enforces it when it validates the
+    /// batch.
     pub max_message_bytes: usize,
     /// `message.timestamp.type`.
     pub message_timestamp_type: TimestampType,
-    /// `flush.messages`: records after which [`crate::log::Log::wants_flush`] says yes.
+    /// `flush.messages`: the number of unflushed records at which [`crate::log::Log::is_flush_due`] returns `true`.
     pub flush_messages: u64,
-    /// `flush.ms`: milliseconds after which it does.
+    /// `flush.ms`: the time since the last flush after which the next one is due.
     pub flush_ms: u64,
-    /// `producer.id.expiration.ms`: how long a silent producer is remembered.
+    /// `producer.id.expiration.ms`: how long the state of an idle producer is retained.
     pub producer_id_expiration_ms: i64,
-    /// `retention.ms`; -1 is for ever.
+    /// `retention.ms`; -1 means no time limit.
     pub retention_ms: i64,
-    /// `retention.bytes`; -1 is without limit.
+    /// `retention.bytes`; -1 means no size limit.
     pub retention_bytes: i64,
     /// Whether `cleanup.policy` contains `delete`.
     pub deletes: bool,
-    /// Whether `cleanup.policy` contains `compact`: then offsets may be missing between batches.
+    /// Whether `cleanup.policy` contains `compact`, in which case there may be offset gaps between batches.
     pub compacts: bool,
-    /// `min.cleanable.dirty.ratio`: a log is cleaned once more of it is dirty, from 0 to 1.
+    /// `min.cleanable.dirty.ratio`: a log is compacted once its dirty ratio, from 0 to 1, exceeds this.
     pub min_cleanable_dirty_ratio: f64,
-    /// `min.compaction.lag.ms`: how long a record is certain to stay.
+    /// `min.compaction.lag.ms`: the minimum time for which a record remains uncompacted.
     pub min_compaction_lag_ms: i64,
-    /// `max.compaction.lag.ms`: after which time a log is cleaned however little of it is dirty.
+    /// `max.compaction.lag.ms`: the age of a dirty record at which a log is compacted regardless of its dirty ratio.
     pub max_compaction_lag_ms: i64,
-    /// `delete.retention.ms`: how long a tombstone stays once it has been cleaned.
+    /// `delete.retention.ms`: how long a tombstone is retained after its first compaction.
     pub delete_retention_ms: i64,
-    /// `file.delete.delay.ms`: how long a deleted partition's directory is kept under its new name.
+    /// `file.delete.delay.ms`: how long a deleted partition's renamed directory is kept before it is removed.
     pub file_delete_delay_ms: u64,
 }
 
 impl LogConfig {
-    /// How old a segment may grow: what waits to be compacted for `max.compaction.lag.ms` cannot be while it is active
-    /// (`LogConfig.maxSegmentMs`).
+    /// Returns the maximum age of the active segment. The active segment is never compacted, so in a compacted log it
+    /// must roll within `max.compaction.lag.ms` (`LogConfig.maxSegmentMs`).
     pub fn max_segment_ms(&self) -> i64 {
         if self.compacts { self.segment_ms.min(self.max_compaction_lag_ms) } else { self.segment_ms }
     }

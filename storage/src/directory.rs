@@ -1,7 +1,8 @@
-//! A log directory: the files at its root, and the partitions' directories in it.
+//! Log directory layout: the files at the root, and the partition directories.
 //!
-//! `meta.properties` says whose it is; `.lock` keeps a second process out; `.kafka_cleanshutdown` says that it was left
-//! cleanly. A partition's directory is `<topic>-<partition>`, and gets a suffix when it is deleted or does not belong here.
+//! `meta.properties` identifies the cluster and the node, `.lock` excludes other processes, and `.kafka_cleanshutdown`
+//! records a clean shutdown. A partition's directory is named `<topic>-<partition>`, and gets a suffix when it is
+//! deleted or stray.
 
 use crate::error::LogError;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, PartitionIndex, TopicId, WallMillis};
@@ -9,12 +10,12 @@ use runtime::disk::{DirectoryLock, Disk, OpenMode};
 use std::io;
 use uuid::Uuid;
 
-/// A file that holds nothing but space: see [`release_reserve`].
+/// A file that only reserves disk space: see [`release_reserve`].
 const RESERVE: &str = "reserved-space";
 const RESERVE_BYTES: u64 = 20 << 20;
-/// A reserve is made where so many times its size is free.
+/// The reserve is created only if this multiple of its size is free.
 const RESERVE_MIN_FREE_FACTOR: u64 = 100;
-/// A disk is nearly full when less than one part in so many is free, within these bounds.
+/// A disk is nearly full when its free space is below its size divided by this, clamped to the bounds below.
 const NEARLY_FULL_DIVISOR: u64 = 20;
 const NEARLY_FULL_BYTES: (u64, u64) = (64 << 20, 1 << 30);
 
@@ -24,10 +25,10 @@ const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 const DELETED_SUFFIX: &str = "-delete";
 const STRAY_SUFFIX: &str = "-stray";
 const FUTURE_SUFFIX: &str = "-future";
-/// The longest name that file systems take.
+/// The maximum length of a file name on common file systems.
 const NAME_BYTES_MAX: usize = 255;
 
-/// What `meta.properties` says: whose directory this is (version 1, KIP-631 and KIP-858).
+/// The contents of `meta.properties`, which identifies the owner of a log directory (version 1, KIP-631 and KIP-858).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaProperties {
     /// `cluster.id`.
@@ -39,7 +40,7 @@ pub struct MetaProperties {
 }
 
 impl MetaProperties {
-    /// The file's contents.
+    /// Returns the contents of `meta.properties`.
     pub fn encode(&self) -> String {
         let Self { cluster_id, node_id, directory_id } = self;
         let mut text = format!("#\nversion=1\ncluster.id={cluster_id}\nnode.id={node_id}\n");
@@ -49,10 +50,10 @@ impl MetaProperties {
         text
     }
 
-    /// Reads the file's contents.
+    /// Parses the contents of `meta.properties`.
     ///
     /// # Errors
-    /// Says which property is missing or wrong.
+    /// Names the property that is missing or invalid.
     pub fn parse(text: &str) -> Result<Self, String> {
         let lines = text.lines().filter(|line| !line.starts_with(['#', '!']));
         let properties: Vec<(&str, String)> = lines
@@ -74,10 +75,10 @@ impl MetaProperties {
         Ok(Self { cluster_id, node_id: BrokerId(node_id), directory_id })
     }
 
-    /// Reads the file; nothing if the directory was never formatted.
+    /// Reads `meta.properties`. Returns `None` if the directory was never formatted.
     ///
     /// # Errors
-    /// When it cannot be read or is malformed.
+    /// If the file is unreadable or malformed.
     pub fn read(disk: &Disk) -> Result<Option<Self>, LogError> {
         match disk.read(META_PROPERTIES) {
             Ok(bytes) => Self::parse(&String::from_utf8_lossy(&bytes))
@@ -88,36 +89,36 @@ impl MetaProperties {
         }
     }
 
-    /// Writes the file, durably.
+    /// Writes `meta.properties` durably.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// On an I/O error.
     pub async fn write(&self, disk: &Disk) -> Result<(), LogError> {
         let written = disk.write_atomically(META_PROPERTIES, self.encode().as_bytes()).await;
         written.map_err(|error| LogError::io("write", META_PROPERTIES, error))
     }
 }
 
-/// Claims the directory for this process, until the lock is dropped or the process dies.
+/// Locks the log directory until the lock is dropped or the process exits.
 ///
 /// # Errors
-/// When another process holds it, or the disk refuses.
+/// If another process holds the lock, or on an I/O error.
 pub fn lock(disk: &Disk) -> Result<DirectoryLock, LogError> {
     disk.lock(LOCK).map_err(|error| LogError::io("lock", LOCK, error))
 }
 
-/// That a directory was left by a clean stop.
+/// The contents of the clean shutdown file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanShutdown {
-    /// In which registration the broker stopped, if the file says so (KIP-966): proof for the controller.
+    /// The broker epoch at shutdown, if the file has one. It proves the clean shutdown to the controller (KIP-966).
     pub broker_epoch: Option<BrokerEpoch>,
 }
 
-/// Reads the mark of a clean stop and removes it, durably: the first act of a start, before any log is opened. A crash from
-/// here on is no clean stop. Nothing if there is no mark.
+/// Reads the clean shutdown file and durably deletes it, so that a later crash counts as an unclean shutdown. Call it
+/// at startup, before any log is opened. Returns `None` if there is no such file.
 ///
 /// # Errors
-/// When the disk refuses: the directory must then not be used.
+/// On an I/O error, after which the directory must not be used.
 pub async fn take_clean_shutdown(disk: &Disk) -> Result<Option<CleanShutdown>, LogError> {
     let found = read_clean_shutdown(disk)?;
     if found.is_some() {
@@ -126,10 +127,10 @@ pub async fn take_clean_shutdown(disk: &Disk) -> Result<Option<CleanShutdown>, L
     Ok(found)
 }
 
-/// Reads the mark of a clean stop, and leaves it.
+/// Reads the clean shutdown file without deleting it.
 ///
 /// # Errors
-/// When the disk refuses.
+/// On an I/O error.
 pub fn read_clean_shutdown(disk: &Disk) -> Result<Option<CleanShutdown>, LogError> {
     match disk.read(CLEAN_SHUTDOWN) {
         Ok(bytes) => Ok(Some(CleanShutdown { broker_epoch: broker_epoch(&String::from_utf8_lossy(&bytes)) })),
@@ -138,10 +139,10 @@ pub fn read_clean_shutdown(disk: &Disk) -> Result<Option<CleanShutdown>, LogErro
     }
 }
 
-/// Removes the mark of a clean stop, durably.
+/// Durably deletes the clean shutdown file.
 ///
 /// # Errors
-/// When the disk refuses.
+/// On an I/O error.
 pub async fn remove_clean_shutdown(disk: &Disk) -> Result<(), LogError> {
     match disk.remove_file(CLEAN_SHUTDOWN) {
         Ok(()) => {}
@@ -151,17 +152,17 @@ pub async fn remove_clean_shutdown(disk: &Disk) -> Result<(), LogError> {
     disk.sync_directory("").await.map_err(|error| LogError::io("sync", disk.root(), error))
 }
 
-/// Marks a clean stop: the last act, after every log was closed and every checkpoint written.
+/// Writes the clean shutdown file. Call it last, after all logs are closed and all checkpoints are written.
 ///
 /// # Errors
-/// When the disk refuses; the next start is then not clean.
+/// On an I/O error, in which case the next start treats the shutdown as unclean.
 pub async fn write_clean_shutdown(disk: &Disk, broker_epoch: BrokerEpoch) -> Result<(), LogError> {
     let contents = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
     let written = disk.write_atomically(CLEAN_SHUTDOWN, contents.as_bytes()).await;
     written.map_err(|error| LogError::io("write", CLEAN_SHUTDOWN, error))
 }
 
-/// The number behind `"brokerEpoch":`. The file is one flat JSON object; an unreadable one proves nothing.
+/// Extracts `brokerEpoch` from the file, which is one flat JSON object. Returns `None` if it cannot be parsed.
 fn broker_epoch(json: &str) -> Option<BrokerEpoch> {
     let (_, rest) = json.split_once("\"brokerEpoch\"")?;
     let rest = rest.trim_start().strip_prefix(':')?.trim_start();
@@ -169,12 +170,13 @@ fn broker_epoch(json: &str) -> Option<BrokerEpoch> {
     rest[..digits].parse().ok().map(BrokerEpoch)
 }
 
-/// Whether little space is left: then what may be deleted is deleted at once. No, where that cannot be said.
+/// Whether the disk is nearly full, in which case deletions are not delayed. Returns `false` if the free space is
+/// unknown.
 pub fn is_nearly_full(disk: &Disk) -> bool {
     !has_room(disk, 0)
 }
 
-/// Whether a disk would not be nearly full with so many bytes more. Yes, where that cannot be said.
+/// Whether the disk can take `bytes` more without becoming nearly full. Returns `true` if the free space is unknown.
 pub(crate) fn has_room(disk: &Disk, bytes: u64) -> bool {
     let (least, most) = NEARLY_FULL_BYTES;
     disk.space().map_or(true, |space| {
@@ -183,20 +185,20 @@ pub(crate) fn has_room(disk: &Disk, bytes: u64) -> bool {
     })
 }
 
-/// Keeps some space back for a start on a full disk, where there is plenty and none is kept yet.
+/// Reserves space for a later start on a full disk, if there is ample free space and no reserve yet.
 pub fn create_reserve(disk: &Disk) {
     let has_plenty = disk.space().is_ok_and(|space| space.usable_bytes / RESERVE_MIN_FREE_FACTOR > RESERVE_BYTES);
     if has_plenty && !disk.exists(RESERVE) {
-        // Some file systems cannot: then there is no reserve.
+        // Some file systems cannot preallocate, and get no reserve.
         let _ = disk.reserve(RESERVE, RESERVE_BYTES);
     }
 }
 
-/// Gives back the space that was kept, so that a node can start on a full disk, and delete what its topics do not retain. Answers
-/// whether there was any.
+/// Releases the reserved space, so that a node can start on a full disk and apply retention. Returns whether there was
+/// a reserve.
 ///
 /// # Errors
-/// When the disk refuses.
+/// On an I/O error.
 pub fn release_reserve(disk: &Disk) -> Result<bool, LogError> {
     match disk.remove_file(RESERVE) {
         Ok(()) => Ok(true),
@@ -205,32 +207,32 @@ pub fn release_reserve(disk: &Disk) -> Result<bool, LogError> {
     }
 }
 
-/// What a directory at the root is.
+/// The type of a subdirectory of a log directory, derived from its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SubdirectoryKind {
     /// A partition's log.
     Log {
         /// The topic's name.
         topic: String,
-        /// Which of its partitions.
+        /// The partition index.
         partition: PartitionIndex,
     },
-    /// A deleted partition's log, to be removed.
+    /// The log of a deleted partition, pending removal.
     Deleted,
-    /// A log that did not belong here when it was found, set aside.
+    /// A quarantined log (`-stray`).
     Stray,
-    /// What was copied of a log that was moving here from another directory (KIP-113).
+    /// A future replica: the partial copy of a log that was moving here from another log directory (KIP-113).
     Future {
         /// The topic's name.
         topic: String,
-        /// Which of its partitions.
+        /// The partition index.
         partition: PartitionIndex,
     },
-    /// Something else.
+    /// A directory with an unrecognised name.
     Other,
 }
 
-/// The partition that a directory is named for.
+/// Parses a directory name of the form `<topic>-<partition>`.
 pub fn parse_name(name: &str) -> Option<(&str, PartitionIndex)> {
     let (topic, partition) = name.rsplit_once('-')?;
     let is_number = !partition.is_empty() && partition.bytes().all(|symbol| symbol.is_ascii_digit());
@@ -238,10 +240,10 @@ pub fn parse_name(name: &str) -> Option<(&str, PartitionIndex)> {
     Some((topic, PartitionIndex(partition)))
 }
 
-/// The directories at the root with what they are, sorted by name.
+/// Lists the subdirectories of the log directory with their types, sorted by name.
 ///
 /// # Errors
-/// When the disk refuses.
+/// On an I/O error.
 pub fn list(disk: &Disk) -> Result<Vec<(String, SubdirectoryKind)>, LogError> {
     let entries = disk.list("").map_err(|error| LogError::io("list", disk.root(), error))?;
     let kind = |name: &str| {
@@ -261,24 +263,25 @@ pub fn list(disk: &Disk) -> Result<Vec<(String, SubdirectoryKind)>, LogError> {
     Ok(directories.map(|entry| (entry.name.clone(), kind(&entry.name))).collect())
 }
 
-/// The name of a deleted partition's directory: `<topic>-<partition>.<32 hex digits>-delete`, the topic cut where a file
-/// system would not take the whole.
+/// Returns the name for a deleted partition's directory: `<topic>-<partition>.<32 hex digits>-delete`. The topic name
+/// is shortened if the result would be too long for the file system.
 pub fn deleted_name(directory: &str, unique: Uuid) -> String {
     renamed(directory, unique, DELETED_SUFFIX)
 }
 
-/// The name under which a log is copied that moves here from another directory.
+/// Returns the directory name for a future replica: the copy of a log that is moving here from another log directory.
 pub fn future_name(directory: &str, unique: Uuid) -> String {
     renamed(directory, unique, FUTURE_SUFFIX)
 }
 
-/// The partition that a directory is named for that is not all there yet.
+/// Parses the directory name of a future replica.
 fn parse_future_name(name: &str) -> Option<(&str, PartitionIndex)> {
     let (directory, _unique) = name.strip_suffix(FUTURE_SUFFIX)?.rsplit_once('.')?;
     parse_name(directory)
 }
 
-/// The name under which a log, or a part of it, is set aside now: its 32 hex digits are a UUID of version 7, which says when.
+/// Returns a new name for a quarantined log, or part of one. Its 32 hex digits are a version 7 UUID, which records the
+/// current time.
 pub fn stray_name(directory: &str) -> String {
     let (random, now) = (runtime::rand::uuid(), runtime::time::wall_now());
     let mut unique = [0; 10];
@@ -287,7 +290,7 @@ pub fn stray_name(directory: &str) -> String {
     renamed(directory, dated, STRAY_SUFFIX)
 }
 
-/// When a stray log was set aside, if its name says so: Kafka's do not.
+/// Returns when a stray log was quarantined, if its name records that. Names that Kafka chose do not.
 fn quarantined_at(name: &str) -> Option<WallMillis> {
     let (_, unique) = name.strip_suffix(STRAY_SUFFIX)?.rsplit_once('.')?;
     let (seconds, nanos) = Uuid::try_parse(unique).ok()?.get_timestamp()?.to_unix();
@@ -295,10 +298,10 @@ fn quarantined_at(name: &str) -> Option<WallMillis> {
     i64::try_from(millis).ok().map(WallMillis)
 }
 
-/// Removes the stray logs that were set aside before this moment, and returns how many are left. It waits for the disk.
+/// Deletes the stray logs that were quarantined before `before`, and returns the number that remain. Blocks on I/O.
 ///
 /// # Errors
-/// When the disk refuses.
+/// On an I/O error.
 pub fn remove_old_strays(disk: &Disk, before: WallMillis) -> Result<usize, LogError> {
     let mut left = 0;
     for (name, _) in list(disk)?.into_iter().filter(|(_, kind)| *kind == SubdirectoryKind::Stray) {
@@ -322,10 +325,10 @@ fn renamed(directory: &str, unique: Uuid, suffix: &str) -> String {
     format!("{topic}{tail}")
 }
 
-/// Sets a directory aside that does not belong here, durably, and returns its new name. Nothing of it is ever reused.
+/// Durably renames a partition directory to `-stray`, and returns the new name. Its contents are never reused.
 ///
 /// # Errors
-/// When the disk refuses.
+/// On an I/O error.
 pub async fn quarantine(disk: &Disk, directory: &str) -> Result<String, LogError> {
     let to = stray_name(directory);
     disk.rename(directory, &to).map_err(|error| LogError::io("rename", directory, error))?;
@@ -333,38 +336,38 @@ pub async fn quarantine(disk: &Disk, directory: &str) -> Result<String, LogError
     Ok(to)
 }
 
-/// Asks the next start to check the whole log in a directory.
+/// Marks the log in `directory` as corrupt, so that the next start validates all of it.
 ///
 /// # Errors
-/// When the disk refuses.
+/// On an I/O error.
 pub fn mark_corrupt(disk: &Disk, directory: &str) -> Result<(), LogError> {
     crate::recovery::mark_corrupt(disk, directory)
 }
 
-/// Notes that a log was not recovered after a crash: a clean shutdown says nothing of it before it is.
+/// Marks a log as not recovered after a crash. Until it is recovered, a clean shutdown does not apply to it.
 ///
 /// # Errors
-/// When the disk refuses.
+/// On an I/O error.
 pub fn mark_unrecovered(disk: &Disk, directory: &str) -> Result<(), LogError> {
     crate::recovery::mark_unrecovered(disk, directory)
 }
 
-/// Whether that was noted, and the log has not been opened since.
+/// Whether the log was marked as unrecovered and has not been opened since.
 pub fn is_unrecovered(disk: &Disk, directory: &str) -> bool {
     crate::recovery::is_unrecovered(disk, directory)
 }
 
-/// Of which topic a directory holds a log, if that can be read.
+/// Returns the topic id in the directory's `partition.metadata`, if it is readable.
 pub fn read_topic_id(disk: &Disk, directory: &str) -> Option<TopicId> {
     crate::recovery::read_partition_metadata(disk, directory).ok().map(|tp| tp.topic_id)
 }
 
-/// Whether a directory holds a log, be it a good one or not.
+/// Whether a directory holds a log, valid or not.
 pub fn has_log(disk: &Disk, directory: &str) -> bool {
     crate::recovery::exists(disk, directory).unwrap_or(false)
 }
 
-/// Whether a directory that is named for a partition has neither a log nor a part of one: a crash came before its first record.
+/// Whether a partition directory holds neither a log nor part of one, as after a crash before its first record.
 pub fn is_without_log(disk: &Disk, directory: &str) -> bool {
     let is_record = |name: &str| {
         let path = format!("{directory}/{name}");
@@ -375,10 +378,10 @@ pub fn is_without_log(disk: &Disk, directory: &str) -> bool {
         && disk.list(directory).is_ok_and(|entries| !entries.iter().any(|entry| is_record(&entry.name)))
 }
 
-/// Removes a stray directory if it is a copy that a crash interrupted. Answers whether it was.
+/// Deletes a stray directory if it is a copy that a crash interrupted, and returns whether it was.
 ///
 /// # Errors
-/// When the disk refuses.
+/// On an I/O error.
 pub fn remove_unfinished(disk: &Disk, directory: &str) -> Result<bool, LogError> {
     let is_unfinished = crate::stray::is_unfinished(disk, directory);
     if is_unfinished {
@@ -387,10 +390,10 @@ pub fn remove_unfinished(disk: &Disk, directory: &str) -> Result<bool, LogError>
     Ok(is_unfinished)
 }
 
-/// Removes a directory with everything in it, as after a deletion's delay.
+/// Deletes a directory recursively, for example after `file.delete.delay.ms`.
 ///
 /// # Errors
-/// When the disk refuses; one that is gone already is no error.
+/// On an I/O error. A missing directory is not an error.
 pub fn remove(disk: &Disk, directory: &str) -> Result<(), LogError> {
     match disk.remove_directory(directory) {
         Ok(()) => Ok(()),

@@ -1,7 +1,7 @@
-//! What of one log is on the device, and the tasks that bring it there.
+//! Flush state of one log: its recovery point, and the tasks that fsync it.
 //!
-//! A [`SyncTask`] is made under the partition's lock and awaited outside it; meanwhile the log goes on. What both sides must
-//! agree on lies here, behind a lock of its own that is held for a few instructions.
+//! A [`SyncTask`] is created under the partition's lock and awaited outside it, while appends continue. The state that
+//! the log and its tasks share is kept here, behind a separate, briefly held lock.
 
 use crate::{error::LogError, event::LogEvent, leader_epochs::LeaderEpochs};
 use protocol::ids::{Offset, TopicPartition, WallMillis};
@@ -22,15 +22,15 @@ use std::{
     task::{Context, Poll},
 };
 
-/// The file that holds a log's [`LeaderEpochs`].
+/// The checkpoint file that stores a log's [`LeaderEpochs`].
 pub(crate) const EPOCHS_FILE: &str = "leader-epoch-checkpoint";
 
-/// The rank of the lock below: a partition's lock may be held, nothing is taken inside.
+/// The rank of the state lock: it may be taken under a partition's lock, and no other lock is taken under it.
 const RANK: u8 = 200;
 
-/// Work that waits for the device. It owns what it needs. Nothing is durable before it is awaited; once it is, it runs in a task of
-/// its own, and comes to its end whether or not somebody still waits: the system tells of an error once, and whoever tries again
-/// would take what was dropped for written.
+/// A pending fsync that owns the files it needs. It starts when it is first awaited, and then runs to completion in its
+/// own task even if the caller stops waiting: the kernel reports a write error only once, so a retry could succeed
+/// although data was dropped.
 #[must_use = "nothing is durable until it is awaited"]
 pub struct SyncTask {
     shared: Option<Arc<Durability>>,
@@ -44,17 +44,17 @@ enum Work {
 }
 
 impl SyncTask {
-    /// Nothing to wait for.
+    /// Returns a task that is already complete.
     pub(crate) fn done() -> Self {
         Self { shared: None, work: Work::Done }
     }
 
-    /// Whether there is nothing to wait for.
+    /// Whether the task has no work to do.
     pub fn is_done(&self) -> bool {
         matches!(self.work, Work::Done)
     }
 
-    /// Begins, unless it has begun.
+    /// Spawns the work unless it is already running, and returns its handle.
     fn start(&mut self) -> Option<&mut JoinHandle<Result<(), LogError>>> {
         if let (Work::Waiting(_), Some(shared)) = (&self.work, &self.shared)
             && let Work::Waiting(work) = std::mem::replace(&mut self.work, Work::Done)
@@ -79,7 +79,7 @@ impl Future for SyncTask {
     type Output = Result<(), LogError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        // S43 of the bug zoo: whoever gives up waiting ends the sync, and nobody hears of its error.
+        // Mutant S43: dropping the future cancels the fsync, and its error is lost.
         if runtime::mutant!("S43")
             && let Work::Waiting(work) = &mut self.work
         {
@@ -97,48 +97,49 @@ impl fmt::Debug for SyncTask {
     }
 }
 
-/// What one task has to bring to the device.
+/// The data that one task must make durable.
 #[derive(Default)]
 pub(crate) struct SyncPlan {
-    /// These files' bytes.
+    /// The files to fsync.
     pub files: Vec<File>,
-    /// And those of the files that [`Durability::to_sync`] was told of.
+    /// Whether to fsync the auxiliary files registered with [`Durability::register_aux_file`] too.
     pub aux_files: bool,
-    /// The leader epochs, if they have changed.
+    /// Whether to write the leader epoch checkpoint, if it has changed.
     pub epochs: bool,
-    /// The directory's names, if they have changed.
+    /// Whether to fsync the directory, if its entries have changed.
     pub dir: bool,
-    /// Then everything below this offset is durable.
+    /// The recovery point once the task has succeeded.
     pub target: Option<Offset>,
-    /// Whether nothing is written afterwards: then it ends after all others, and fails if one of them did.
+    /// Whether this is the log's final task, which waits for all others and fails if any of them failed.
     pub is_last: bool,
-    /// Whether the log stays online if there is no space for the leader epochs: their old file is intact, and they stay pending.
+    /// Whether the log stays online if there is no space for the leader epochs: their old file is intact, and they stay
+    /// pending.
     pub tolerates_full_disk: bool,
 }
 
-/// Shared by a log and its tasks.
+/// The flush state that a log shares with its sync tasks.
 pub(crate) struct Durability {
     disk: Disk,
     directory: String,
     partition: TopicPartition,
     offline: AtomicBool,
-    /// Whether it is so because a write or a sync failed.
+    /// Whether the log is offline because a write or an fsync failed.
     failed: AtomicBool,
-    /// Whether a removal of files, or a cut that waits for it, is not durable.
+    /// Whether appends are blocked until a file deletion is durable and the truncations that depend on it are applied.
     sync_pending: AtomicBool,
     state: Lock<FlushState>,
-    /// Held while the epochs' file is replaced: two at once would share one temporary file.
+    /// Held while the leader epoch checkpoint is replaced, because concurrent writers would share one temporary file.
     writing_epochs: AsyncMutex<()>,
     task_ended: Notify,
 }
 
 struct FlushState {
-    /// How many tasks are being carried out.
+    /// The number of tasks that are running.
     running_tasks: usize,
     recovery_point: Offset,
-    /// The highest recovery point that a checkpoint file may hold.
+    /// The highest recovery point that the checkpoint file may contain.
     recovery_point_max: Offset,
-    /// The targets of tasks that are under way, lowered by truncations.
+    /// The target offsets of the tasks in flight. A truncation lowers them.
     running: BTreeMap<u64, Offset>,
     last_task_id: u64,
     epochs: String,
@@ -146,29 +147,29 @@ struct FlushState {
     epochs_durable: u64,
     dir_changed: u64,
     dir_durable: u64,
-    /// The change of names that must be durable before anything is appended.
+    /// The directory change that must be durable before the next append.
     barrier: u64,
-    /// Files to be cut, each when a change of names is durable.
+    /// Deferred file truncations: the directory change that must be durable first, the file, and its new length.
     truncations: Vec<(u64, File, u64)>,
-    /// Files other than the segments' that are to be synced, until they are.
+    /// The auxiliary files that have not been fsynced yet.
     aux_files: Vec<AuxFile>,
     aux_registered: u64,
-    /// When a task with a target was last begun.
+    /// The time at which the last task with a target offset was created.
     flushed_at: WallMillis,
 }
 
-/// A file beside the segments that was written once: an index of a closed segment, a snapshot of the producers.
+/// An auxiliary file that is written once: an index of a closed segment, or a producer snapshot.
 struct AuxFile {
-    /// Which of those that were ever noted, counted from one.
+    /// The file's registration number, counted from one.
     number: u64,
-    /// The offset below which the log must reach for it to be of use.
+    /// The file is needed only while the log end offset is at least this.
     min_end_offset: Offset,
     file: File,
 }
 
 impl Durability {
-    /// For a log that was just opened: `recovery_point` is what the checkpoint file may hold, and `epochs` is what the
-    /// epochs' file holds.
+    /// Creates the state of a newly opened log. `recovery_point` is the value that the checkpoint file may contain, and
+    /// `epochs` is the content of the leader epoch checkpoint.
     pub fn new(
         disk: &Disk,
         directory: &str,
@@ -207,9 +208,9 @@ impl Durability {
         })
     }
 
-    /// Fails once a write or a sync has failed.
+    /// Fails with `Offline` once a write or an fsync has failed.
     pub fn check_online(&self) -> Result<(), LogError> {
-        // S14 of the bug zoo writes on after a failure.
+        // Mutant S14: writes continue after an I/O error.
         if runtime::mutant!("S14") {
             if self.is_offline() {
                 runtime::mutant_diverged!("S14");
@@ -223,8 +224,8 @@ impl Durability {
         self.offline.load(Ordering::Acquire)
     }
 
-    /// A write or a sync failed: what the device holds is not known any more, and trying again would not tell. Of what was
-    /// being written, up to `writing`, a part may be in the log when it is opened again.
+    /// Takes the log offline after a failed write or fsync: the on-disk state is unknown, and a retry would not reveal
+    /// it. Some of the records in flight, up to `writing`, may be in the log when it is reopened.
     pub fn fail(&self, error: &LogError, writing: Offset) {
         self.failed.store(true, Ordering::Release);
         if self.offline.swap(true, Ordering::AcqRel) {
@@ -235,12 +236,12 @@ impl Durability {
         runtime::observe::emit(|| LogEvent::Failed { partition, writing });
     }
 
-    /// Nothing is written any more, for the log is not wanted.
+    /// Takes the log offline without an error, because it is being discarded.
     pub fn go_offline(&self) {
         self.offline.store(true, Ordering::Release);
     }
 
-    /// Fails while a removal of segments is not durable.
+    /// Fails while a segment deletion is not yet durable.
     pub fn check_no_sync_pending(&self) -> Result<(), LogError> {
         if self.sync_pending.load(Ordering::Acquire) {
             Err(LogError::SyncPending { directory: self.directory.clone() })
@@ -249,7 +250,8 @@ impl Durability {
         }
     }
 
-    /// Below this everything is durable; one below the log's start after a cut to its start.
+    /// Returns the offset below which the log is durable. After a truncation to the log start, it is one below that
+    /// offset.
     pub fn recovery_point(&self) -> Offset {
         self.state.lock().recovery_point
     }
@@ -262,22 +264,22 @@ impl Durability {
         self.state.lock().flushed_at
     }
 
-    /// The checkpoint file now holds this recovery point.
+    /// Records that the checkpoint file now contains the recovery point `stored`.
     pub fn recovery_point_stored(&self, stored: Offset) {
         let state = &mut *self.state.lock();
         state.recovery_point_max = stored.max(state.recovery_point);
     }
 
-    /// The log was cut: what lies above is not there to be durable. Nor is the cut itself, before the file that was cut is
-    /// synced: the offset before it does not count as durable either, so that the next flush includes that file.
+    /// Lowers the recovery point after a truncation. The truncation itself is not durable until the file is fsynced, so
+    /// the recovery point drops to one below `to`, which makes the next flush include that file.
     pub fn truncated(&self, to: Offset) {
         let state = &mut *self.state.lock();
         state.recovery_point = state.recovery_point.min(to.plus(-1));
-        // A sync that is under way began before the cut.
+        // The tasks in flight started before the truncation.
         state.running.values_mut().for_each(|target| *target = (*target).min(to.plus(-1)));
     }
 
-    /// The log was emptied, and begins anew at an offset that need not be lower.
+    /// Resets the state after a full truncation. The new start offset `at` may be higher than the old end.
     pub fn truncated_fully(&self, at: Offset) {
         let state = &mut *self.state.lock();
         state.running.clear();
@@ -287,39 +289,40 @@ impl Durability {
         state.recovery_point_max = state.recovery_point_max.max(at);
     }
 
-    /// The epochs have changed.
+    /// Schedules the changed leader epochs to be checkpointed.
     pub fn set_epochs(&self, epochs: &LeaderEpochs) {
         let state = &mut *self.state.lock();
         state.epochs = epochs.encode();
         state.epochs_changed += 1;
     }
 
-    /// A file beside the segments was written and is not touched any more: the next flush syncs it, and once one has, none
-    /// does again. It is of no use to a log that ends below `useful_from`.
+    /// Registers a completely written auxiliary file. Flushes include it until one succeeds. A log that ends below
+    /// `min_end_offset` does not need it.
     pub fn register_aux_file(&self, min_end_offset: Offset, file: File) {
         let state = &mut *self.state.lock();
         state.aux_registered += 1;
         state.aux_files.push(AuxFile { number: state.aux_registered, min_end_offset, file });
     }
 
-    /// The log ends at `end`: files that are of use only above need no sync.
+    /// Drops the auxiliary files that a log ending at `end` does not need.
     pub fn drop_aux_files_above(&self, end: Offset) {
         self.state.lock().aux_files.retain(|aux| aux.min_end_offset <= end);
     }
 
-    /// How many files beside the segments the next flush will sync.
+    /// Returns the number of auxiliary files that the next flush will fsync.
     #[cfg(test)]
     pub fn aux_files(&self) -> usize {
         self.state.lock().aux_files.len()
     }
 
-    /// Files were created or removed.
+    /// Records that files were created or deleted, so the directory needs an fsync.
     pub fn dir_changed(&self) {
         self.state.lock().dir_changed += 1;
     }
 
-    /// Files were removed that must not come back: nothing may be appended until that is durable, and then `cut`, a file
-    /// and its new length, is to be carried out. A cut before would be seen, after a crash, beside what was removed.
+    /// Records a deletion that a crash must not undo, and blocks appends until it is durable. Only then is
+    /// `truncation`, a file and its new length, applied: otherwise a crash could leave the truncated file followed by
+    /// the deleted segments.
     pub fn block_until_dir_synced(&self, truncation: Option<(File, u64)>) {
         let state = &mut *self.state.lock();
         state.dir_changed += 1;
@@ -329,7 +332,7 @@ impl Durability {
         state.truncations.extend(truncation.map(|(file, length)| (barrier, file, length)));
     }
 
-    /// Begins a task. The syncs of its files cover what was written until now.
+    /// Creates a task for `plan`. Its fsyncs cover all data written so far.
     pub fn task(self: &Arc<Self>, plan: SyncPlan) -> SyncTask {
         let SyncPlan { mut files, aux_files, epochs, dir, target, is_last, tolerates_full_disk } = plan;
         let (epochs, dir, running, aux_files) = {
@@ -371,12 +374,12 @@ impl Durability {
         SyncTask { shared: Some(self.clone()), work: Work::Waiting(Box::pin(work)) }
     }
 
-    /// Whether anything is being brought to the device.
+    /// Whether a sync task is running.
     pub fn is_busy(&self) -> bool {
         self.state.lock().running_tasks > 0
     }
 
-    /// Waits until no more than so many tasks are being carried out.
+    /// Waits until at most `max_running` tasks are running.
     pub async fn wait_for_tasks(&self, max_running: usize) {
         loop {
             let ended = self.task_ended.notified();
@@ -394,7 +397,7 @@ impl Durability {
         dir_version: Option<u64>,
     ) -> Result<(), LogError> {
         self.check_online()?;
-        // The epochs come first: below a recovery point they are not found again by reading the log.
+        // Write the leader epochs first, because recovery does not rebuild them below the recovery point.
         if epochs {
             self.write_epochs().await?;
         }
@@ -414,7 +417,7 @@ impl Durability {
             (state.epochs.clone(), state.epochs_changed, state.epochs_durable, state.dir_changed)
         };
         if durable >= changed {
-            return Ok(()); // another task wrote these meanwhile
+            return Ok(()); // a concurrent task has written them
         }
         let path = format!("{}/{EPOCHS_FILE}", self.directory);
         let written = self.disk.write_atomically(&path, contents.as_bytes()).await;
@@ -423,7 +426,7 @@ impl Durability {
             let state = &mut *self.state.lock();
             state.epochs_durable = state.epochs_durable.max(changed);
         }
-        // The directory was synced along with it.
+        // The atomic write also fsynced the directory.
         self.on_dir_synced(dir_version).await
     }
 
@@ -436,7 +439,8 @@ impl Durability {
         self.on_dir_synced(dir_version).await
     }
 
-    /// The changes of names up to this one are durable: carries out the cuts that waited for it, and brings them to the device.
+    /// Records that the directory is durable up to this change, then applies and fsyncs the truncations that waited for
+    /// it.
     async fn on_dir_synced(&self, dir_version: u64) -> Result<(), LogError> {
         for file in self.apply_truncations(dir_version)? {
             file.sync().await.map_err(|error| LogError::io("sync", &self.directory, error))?;
@@ -444,7 +448,7 @@ impl Durability {
         Ok(())
     }
 
-    /// Answers which files were cut.
+    /// Applies the deferred truncations that are due, and returns the truncated files.
     fn apply_truncations(&self, dir_version: u64) -> Result<Vec<File>, LogError> {
         let state = &mut *self.state.lock();
         let mut truncated = Vec::new();
@@ -462,11 +466,12 @@ impl Durability {
         Ok(truncated)
     }
 
-    /// A task is over, which synced the first `others` of the files beside the segments too. One that succeeded beside one
-    /// that failed has not: the system tells of an error once, to whoever asks first, and what it dropped may be this one's.
+    /// Completes a task that also fsynced the auxiliary files numbered up to `aux_count`. The task fails if a
+    /// concurrent one failed: the kernel reports a write error only to the first caller, and the dropped pages may have
+    /// been this task's.
     fn end(&self, running: Option<u64>, aux_count: u64, done: Result<(), LogError>) -> Result<(), LogError> {
         let has_failed = self.failed.load(Ordering::Acquire);
-        // Whatever becomes of a log that is not wanted any more is no failure: its directory may have another name by now.
+        // Errors on a discarded log are ignored, because its directory may have been renamed.
         let done = if self.is_offline() && !has_failed { Ok(()) } else { done };
         let done = ignored_if_mutant(done).and_then(|()| match has_failed {
             true => Err(LogError::Offline { directory: self.directory.clone() }),
@@ -496,7 +501,7 @@ impl Durability {
     }
 }
 
-/// S13 of the bug zoo: a sync that failed is taken for one that will succeed the next time, and so for no matter.
+/// Mutant S13: a failed fsync is ignored, on the assumption that the next one will succeed.
 fn ignored_if_mutant(done: Result<(), LogError>) -> Result<(), LogError> {
     if !runtime::mutant!("S13") || done.is_ok() {
         return done;
@@ -505,7 +510,7 @@ fn ignored_if_mutant(done: Result<(), LogError>) -> Result<(), LogError> {
     Ok(())
 }
 
-/// A task's entry among those that are under way; gone with the task.
+/// A guard that removes a task's target offset from the state when the task is dropped.
 struct TaskGuard {
     shared: Arc<Durability>,
     running: Option<u64>,

@@ -1,4 +1,4 @@
-//! What can go wrong with a log, each with the values that say why.
+//! The errors of log operations, and their Kafka error codes.
 
 use crate::producer_state::ProducerError;
 use protocol::{
@@ -8,56 +8,56 @@ use protocol::{
 };
 use std::{io, sync::Arc};
 
-/// A log that cannot go on.
+/// A storage failure that prevents an operation on a log.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum LogError {
-    /// The disk refused.
+    /// An I/O operation failed.
     #[error("cannot {action} {path}: {source}")]
     Io {
-        /// What was tried, as a verb.
+        /// The operation, as a verb.
         action: &'static str,
-        /// On which file or directory.
+        /// The file or directory.
         path: String,
-        /// What the system said.
+        /// The operating system's error.
         source: Arc<io::Error>,
     },
-    /// An earlier write or sync failed; nothing is written to this log any more until it is opened again.
+    /// An earlier write or fsync failed. The log rejects all writes until it is reopened.
     #[error("the log in {directory} is offline after an earlier failure")]
     Offline {
         /// The partition's directory.
         directory: String,
     },
-    /// Segments were removed, and their removal is not durable yet: await the task that the truncation returned.
+    /// Segments were deleted and the deletion is not durable yet. Await the task that the truncation returned.
     #[error("the log in {directory} waits for its truncation to be durable")]
     SyncPending {
         /// The partition's directory.
         directory: String,
     },
-    /// Stored bytes are not what was written, at a place that recovery must not cut away.
+    /// Stored data is corrupt at a position that recovery must not truncate.
     #[error("{path} is corrupt at byte {position}: {reason}")]
     Corrupt {
-        /// Which file.
+        /// The corrupt file.
         path: String,
-        /// Where in it.
+        /// The byte position in the file.
         position: u64,
-        /// What is wrong there.
+        /// A description of the corruption.
         reason: String,
     },
-    /// A small file of the directory (metadata, checkpoint) cannot be read as what it should be.
+    /// A metadata or checkpoint file cannot be parsed.
     #[error("{path} is malformed: {reason}")]
     Malformed {
-        /// Which file.
+        /// The malformed file.
         path: String,
-        /// What is wrong with it.
+        /// A description of the defect.
         reason: String,
     },
-    /// Stored bytes are not what was written, and the disk is too full to repair the log: it can be opened once there is space.
+    /// The log is corrupt and the disk is too full to repair it. It can be opened once there is space.
     #[error("{path} is damaged, and there is no space to repair it")]
     NoSpaceToRepair {
-        /// Which file.
+        /// The corrupt file.
         path: String,
     },
-    /// A log is already there.
+    /// The directory for a new log already holds one.
     #[error("{directory} already holds a log")]
     AlreadyExists {
         /// The partition's directory.
@@ -66,13 +66,13 @@ pub enum LogError {
 }
 
 impl LogError {
-    /// The error of an operation on a file; `action` is a verb, such as "write".
+    /// Wraps the I/O error of a file operation. `action` is a verb, such as "write".
     pub fn io(action: &'static str, path: impl Into<String>, source: io::Error) -> Self {
         Self::Io { action, path: path.into(), source: Arc::new(source) }
     }
 
-    /// Whether the disk itself refused, rather than that a file is not there or holds something else: the whole log directory
-    /// is then out of order (`LogManager.loadLogs`: an `IOException` takes the directory offline).
+    /// Whether the disk itself failed, as opposed to one file being missing or invalid. A disk failure takes the whole
+    /// log directory offline (as an `IOException` does in `LogManager.loadLogs`).
     pub fn is_disk_failure(&self) -> bool {
         use io::ErrorKind::{AlreadyExists, IsADirectory, NotADirectory, NotFound, UnexpectedEof, WouldBlock};
         let is_file_error =
@@ -80,12 +80,12 @@ impl LogError {
         matches!(self, Self::Io { source, .. } if !is_file_error(source.kind()))
     }
 
-    /// Whether a file could not be read because this process has removed it.
+    /// Whether a read failed because this process has deleted the file.
     pub fn is_removed_file(&self) -> bool {
         matches!(self, Self::Io { source, .. } if runtime::descriptors::is_removed_file(source))
     }
 
-    /// Whether the disk is full.
+    /// Whether the disk is full or a quota is exceeded.
     pub fn is_disk_full(&self) -> bool {
         match self {
             Self::Io { source, .. } => {
@@ -96,50 +96,50 @@ impl LogError {
         }
     }
 
-    /// Whether what is stored is not what was written, and it is not the disk that refuses: the log is of no use any more,
-    /// and the others in its directory are.
+    /// Whether stored data is corrupt although the disk works. This log is unusable, but the others in its log
+    /// directory are not affected.
     pub fn is_corruption(&self) -> bool {
         matches!(self, Self::Corrupt { .. } | Self::Malformed { .. })
     }
 
-    /// What a client or a follower is told: the disk's trouble is always `KAFKA_STORAGE_ERROR`.
+    /// Returns the error code for clients and followers, which is always `KAFKA_STORAGE_ERROR`.
     pub fn error_code(&self) -> ErrorCode {
         ErrorCode::KafkaStorageError
     }
 }
 
-/// An append that did not happen. Whatever the variant but `Log`, the log is as it was before.
+/// A failed append. The log is unchanged for every variant except `Log`.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum AppendError {
-    /// The producer's batch does not follow what this partition knows of it.
+    /// The batch conflicts with the partition's producer state.
     #[error(transparent)]
     Producer(#[from] ProducerError),
-    /// All batches of one append lie in one segment, and these do not fit (`segment.bytes`).
+    /// The batches of one append must go into one segment, and these exceed `segment.bytes`.
     #[error("{size} bytes do not fit a segment of {limit}")]
     TooLarge {
-        /// Bytes to append.
+        /// The size of the append, in bytes.
         size: usize,
         /// `segment.bytes`.
         limit: u64,
     },
-    /// A batch from the leader is not sound, or does not begin where the log ends.
+    /// A batch from the leader is corrupt, or does not start at the log end offset.
     #[error(transparent)]
     Invalid(#[from] BatchError),
-    /// A batch from the leader is stamped with an older epoch than the batch before it.
+    /// A batch from the leader has a lower leader epoch than the previous batch.
     #[error("a batch of leader epoch {got} follows one of {last}")]
     LeaderEpochDecreased {
-        /// Of the last batch in the log.
+        /// The leader epoch of the previous batch.
         last: LeaderEpoch,
-        /// Of the refused batch.
+        /// The leader epoch of the rejected batch.
         got: LeaderEpoch,
     },
-    /// The log cannot be written to.
+    /// The log is not writable.
     #[error(transparent)]
     Log(#[from] LogError),
 }
 
 impl AppendError {
-    /// What a client is told.
+    /// Returns the error code for the produce response.
     pub fn error_code(&self) -> ErrorCode {
         match self {
             Self::Producer(error) => error.error_code(),
@@ -151,17 +151,17 @@ impl AppendError {
     }
 }
 
-/// A read that has no answer.
+/// A failed read.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The offset is not in the log.
+    /// The offset is outside the log's range.
     #[error("offset {offset} is outside {log_start_offset}..={log_end_offset}")]
     OutOfRange {
-        /// As asked.
+        /// The requested offset.
         offset: Offset,
-        /// The first offset there is.
+        /// The first readable offset.
         log_start_offset: Offset,
-        /// One past the last there is.
+        /// The offset after the last record.
         log_end_offset: Offset,
     },
     /// The log cannot be read.
@@ -170,7 +170,7 @@ pub enum ReadError {
 }
 
 impl ReadError {
-    /// What a client is told.
+    /// Returns the error code for the fetch response.
     pub fn error_code(&self) -> ErrorCode {
         match self {
             Self::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,

@@ -1,4 +1,4 @@
-//! What a log says about itself, for whoever observes: the trace, invariants, metrics.
+//! The events that a log emits to observers, such as the simulator's trace and invariants.
 
 use crate::leader_epochs::EpochEntry;
 use protocol::{
@@ -7,168 +7,168 @@ use protocol::{
 };
 use runtime::observe::{Digest, Event};
 
-/// Who caused an append.
+/// The source of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOrigin {
-    /// A producer, through the partition's leader.
+    /// A leader append, on behalf of a producer.
     Leader,
-    /// The leader, through this follower's fetch.
+    /// A follower append of batches fetched from the leader.
     Follower,
 }
 
-/// A batch that a cleaning changed.
+/// A batch that compaction rewrote or removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CleanedBatch {
-    /// Its first offset, which stays.
+    /// The base offset, which compaction preserves.
     pub base_offset: Offset,
-    /// Its last offset, which stays.
+    /// The last offset, which compaction preserves.
     pub last_offset: Offset,
-    /// Its CRC-32C now; nothing if it is gone.
+    /// The new CRC-32C, or `None` if the batch was removed.
     pub crc: Option<u32>,
-    /// The offsets of its records that are gone.
+    /// The offsets of the removed records.
     pub removed: Vec<Offset>,
 }
 
 impl CleanedBatch {
-    /// `kept` is what it has become, empty if it is gone.
+    /// `kept` is the rewritten batch, or empty if the batch was removed.
     pub(crate) fn of(header: &BatchHeader, kept: &[u8], removed: Vec<Offset>) -> Self {
         let crc = BatchHeader::parse(kept).ok().map(|kept| kept.crc);
         Self { base_offset: header.base_offset, last_offset: header.last_offset(), crc, removed }
     }
 }
 
-/// Something that happened to one log of one node.
+/// A change to one log on one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogEvent {
-    /// The log was opened, and whatever recovery it needed is done.
+    /// The log was opened, and any recovery is complete.
     Opened {
-        /// Whose log.
+        /// The log's partition.
         partition: TopicPartition,
-        /// First offset kept.
+        /// The first readable offset.
         log_start_offset: Offset,
-        /// One past the last record.
+        /// The offset after the last record.
         log_end_offset: Offset,
-        /// Bytes cut off because they were torn or broken.
+        /// The number of torn or corrupt bytes that recovery truncated.
         truncated_bytes: u64,
     },
-    /// Records are missing that were in the log which is about to be opened.
+    /// The log that is being opened has lost a range of records.
     Missing {
-        /// Whose log.
+        /// The log's partition.
         partition: TopicPartition,
         /// The first offset of the gap.
         from: Offset,
-        /// The offset after it.
+        /// The offset after the gap.
         to: Offset,
     },
-    /// One batch was found sound by a recovery, which goes through the end of the log in order and then opens it.
+    /// Recovery validated one batch. It scans the tail of the log in order before it opens the log.
     Recovered {
-        /// Whose log.
+        /// The log's partition.
         partition: TopicPartition,
         /// First offset of the batch.
         base_offset: Offset,
         /// Last offset of the batch.
         last_offset: Offset,
-        /// The epoch stamped into the batch.
+        /// The batch's leader epoch.
         leader_epoch: LeaderEpoch,
         /// The batch's CRC-32C.
         crc: u32,
-        /// Who produced it, or [`ProducerId::NONE`].
+        /// The batch's producer id, or [`ProducerId::NONE`].
         producer_id: ProducerId,
-        /// In which epoch of the producer.
+        /// The batch's producer epoch.
         producer_epoch: ProducerEpoch,
         /// Sequence of the first record.
         base_sequence: Sequence,
     },
     /// One batch was written to the log.
     Appended {
-        /// Whose log.
+        /// The log's partition.
         partition: TopicPartition,
         /// First offset of the batch.
         base_offset: Offset,
         /// Last offset of the batch.
         last_offset: Offset,
-        /// The epoch stamped into the batch.
+        /// The batch's leader epoch.
         leader_epoch: LeaderEpoch,
-        /// The batch's CRC-32C: its identity for comparisons between replicas.
+        /// The batch's CRC-32C, which identifies it in comparisons between replicas.
         crc: u32,
-        /// Who produced it, or [`ProducerId::NONE`].
+        /// The batch's producer id, or [`ProducerId::NONE`].
         producer_id: ProducerId,
-        /// In which epoch of the producer.
+        /// The batch's producer epoch.
         producer_epoch: ProducerEpoch,
         /// Sequence of the first record.
         base_sequence: Sequence,
         /// Leader or follower append.
         origin: AppendOrigin,
     },
-    /// Everything from `to` on was removed.
+    /// The log was truncated: all records from `to` on were removed.
     Truncated {
-        /// Whose log.
+        /// The log's partition.
         partition: TopicPartition,
         /// The new log end offset.
         to: Offset,
-        /// The log end offset before.
+        /// The previous log end offset.
         from: Offset,
     },
-    /// The log is about to be emptied, to begin anew at an offset: where that fails half-way, any beginning of it may be left.
+    /// A full truncation is about to start. If it fails partway, any prefix of the log may remain.
     Emptying {
-        /// Whose log.
+        /// The log's partition.
         partition: TopicPartition,
-        /// The first and next offset that it is to have.
+        /// The intended log start and end offset.
         at: Offset,
     },
-    /// The log was emptied and begins anew at an offset.
+    /// A full truncation completed: the log is empty and starts at a new offset.
     Restarted {
-        /// Whose log.
+        /// The log's partition.
         partition: TopicPartition,
-        /// The new first and next offset.
+        /// The new log start and end offset.
         at: Offset,
     },
-    /// Everything below this offset is on the device.
+    /// A flush made all records below `up_to` durable.
     Synced {
-        /// Whose log.
+        /// The log's partition.
         partition: TopicPartition,
-        /// One past the last durable record.
+        /// The offset after the last durable record.
         up_to: Offset,
     },
-    /// A write or a sync failed: nothing may be written to the log any more before it is opened again.
+    /// A write or an fsync failed. The log must not be written again until it is reopened.
     Failed {
-        /// Whose log.
+        /// The log's partition.
         partition: TopicPartition,
-        /// One past what was being written, of which a part may be found when the log is opened again.
+        /// The offset after the records in flight, some of which may be present when the log is reopened.
         writing: Offset,
     },
-    /// The first kept offset moved up.
+    /// The log start offset advanced.
     StartAdvanced {
-        /// Whose log.
+        /// The log's partition.
         partition: TopicPartition,
         /// The new log start offset.
         to: Offset,
-        /// The size of the segments that hold records from there on, in bytes.
+        /// The size in bytes of the segments with records at or above the new log start offset.
         kept_bytes: u64,
     },
-    /// Some records of closed segments were removed, for others have their keys or their time is over; the log's beginning
-    /// and end stay. Told when the new files are about to take the place of the old ones: what fails in the middle is finished
-    /// by the next start, and until this is durable a crash may undo it.
+    /// Compaction removed superseded or expired records from closed segments. The log start and end offsets are
+    /// unchanged. Emitted just before the swap: the next start completes an interrupted swap, and a crash may undo one
+    /// that is not yet durable.
     Cleaned {
-        /// Whose log.
+        /// The log's partition.
         partition: TopicPartition,
-        /// The first offset of the segments that were cleaned.
+        /// The base offset of the first compacted segment.
         from: Offset,
-        /// Up to where their records were looked at.
+        /// The offset up to which records were filtered.
         to: Offset,
-        /// The batches that are gone or have another CRC now, in order.
+        /// The batches that were removed or rewritten, in order.
         batches: Vec<CleanedBatch>,
     },
-    /// The log is no longer there: its directory has a name under which it waits to be removed.
+    /// The log was deleted: its directory is renamed and pending removal.
     Deleted {
-        /// Whose log.
+        /// The log's partition.
         partition: TopicPartition,
     },
-    /// The leader epochs that the log knows, after they changed or may have.
+    /// The log's leader epoch cache, after a possible change.
     Epochs {
-        /// Whose log.
+        /// The log's partition.
         partition: TopicPartition,
-        /// Oldest first.
+        /// The entries, oldest first.
         entries: Vec<EpochEntry>,
     },
 }

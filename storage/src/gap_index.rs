@@ -1,12 +1,14 @@
-//! `<base offset>.gapindex`: the base offsets of the batches that lie next to a gap in a segment's offsets.
+//! `<base offset>.gapindex`: the base offsets of the batches that are adjacent to an offset gap in a segment.
 //!
-//! No CRC covers a base offset. Between two contiguous neighbours a flipped bit shows as an overlap, but next to a gap the batch can
-//! move and still be in order. Kafka's offset index cannot settle that: it has no checksum, so a mismatch may be its own corruption.
+//! No CRC covers a base offset. Between two contiguous neighbours a flipped bit shows as an overlap, but next to a gap
+//! the batch can move and still be in order. Kafka's offset index cannot detect that: it has no checksum, so a mismatch
+//! may be its own corruption.
 //!
-//! An entry of 24 bytes has a batch's position (`u32`), its base offset (`i64`), a CRC-32C of those two and of the batch's leader
-//! epoch and CRC, and the next batch's base offset (`i64`). An entry that is corrupt, or stale because the segment was rewritten, is
-//! ignored: it matches no batch, or an identical later one, whose offset is at least the next batch's. A lost file
-//! loses only this check. The file is gregor's own, Kafka ignores it, and a segment without gaps has none.
+//! An entry of 24 bytes has a batch's position (`u32`), its base offset (`i64`), a CRC-32C of those two and of the
+//! batch's leader epoch and CRC, and the next batch's base offset (`i64`). An entry that is corrupt, or stale because
+//! the segment was rewritten, is ignored: it matches no batch, or an identical later one, whose offset is at least the
+//! next batch's. A lost file loses only this check. The file is specific to gregor, Kafka ignores it, and a segment
+//! without gaps has none.
 
 use crate::{error::LogError, recovery::remove_if_present};
 use protocol::{
@@ -16,12 +18,12 @@ use protocol::{
 use runtime::disk::{Disk, File, OpenMode};
 use std::{io, ops::Range, sync::Arc};
 
-/// The suffix of the file's name.
+/// The file name suffix of a gap index.
 pub(crate) const GAP_INDEX: &str = "gapindex";
 const ENTRY_BYTES: usize = 24;
-/// How many entries are read from a file at once.
+/// The number of entries per read.
 const BLOCK_ENTRIES: usize = 512;
-/// In place of the next batch's base offset, where no next batch is known.
+/// The `successor` of an entry whose next batch is unknown.
 const NO_SUCCESSOR: Offset = Offset(i64::MAX);
 
 #[derive(Clone, Copy, Debug)]
@@ -51,7 +53,7 @@ impl GapEntry {
     }
 }
 
-/// What an entry's checksum covers.
+/// The fields that an entry's checksum covers.
 #[derive(Clone, Copy, Debug)]
 struct PlacedBatch {
     position: u64,
@@ -75,14 +77,15 @@ impl PlacedBatch {
     }
 }
 
-/// The entries for a part of a segment, in memory.
+/// The entries for a byte range of a segment, in memory.
 #[derive(Debug, Default)]
 pub(crate) struct GapEntries(Vec<GapEntry>);
 
 impl GapEntries {
-    /// Fails where this batch was written at this position with a base offset that differs in one bit. Any other difference more
-    /// likely means that another program has compacted the segment, and that an identical batch has taken this position.
-    /// So does an offset that reaches the next batch's: if a flip caused that, the two batches overlap, which the caller detects.
+    /// Fails if this batch was written at this position with a base offset that differs in exactly one bit. Any other
+    /// difference more likely means that another program compacted the segment and an identical batch took this
+    /// position. The same holds for an offset at or above the next batch's: if a bit flip caused that, the batches
+    /// overlap, which the caller detects.
     pub fn check(&self, header: &BatchHeader, position: u64) -> Result<(), String> {
         let Ok(at) = self.0.binary_search_by_key(&position, |entry| u64::from(entry.position)) else { return Ok(()) };
         let GapEntry { base_offset, checksum, successor, .. } = self.0[at];
@@ -97,19 +100,19 @@ impl GapEntries {
     }
 }
 
-/// The gap index of one segment. A clone is cheap, and is read without the log's lock.
+/// The gap index of one segment. A clone is cheap, and can be read without the log's lock.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GapIndex {
-    /// The entries while the segment is written.
+    /// The in-memory entries of a segment that is being written.
     entries: Arc<Vec<GapEntry>>,
-    /// The file of a closed segment, and how many entries it has.
+    /// The index file of a closed segment, and its entry count.
     stored: Option<(File, usize)>,
-    /// The segment's last batch: it gets an entry if a gap follows.
+    /// The segment's last batch, which gets an entry if a gap follows.
     last: Option<PlacedBatch>,
 }
 
 impl GapIndex {
-    /// The index in the file of the segment with this stem; an empty one if there is no file.
+    /// Opens the index file of the segment with this path stem. Returns an empty index if there is no file.
     pub fn open(disk: &Disk, stem: &str) -> Result<Self, LogError> {
         let path = format!("{stem}.{GAP_INDEX}");
         let file = match disk.open(&path, OpenMode::Existing) {
@@ -121,7 +124,8 @@ impl GapIndex {
         Ok(Self { stored: Some((file, length as usize / ENTRY_BYTES)), ..Self::default() })
     }
 
-    /// As [`Self::open`], in memory, for a segment of so many bytes that is written again.
+    /// Like [`Self::open`], but loads the entries into memory, for a segment of `segment_size` bytes that becomes
+    /// writable again.
     pub fn load(disk: &Disk, stem: &str, segment_size: u64) -> Result<Self, LogError> {
         let GapEntries(mut entries) = Self::open(disk, stem)?.entries(stem, 0..segment_size)?;
         // The file may be corrupt.
@@ -130,17 +134,18 @@ impl GapIndex {
         Ok(Self { entries: Arc::new(entries), ..Self::default() })
     }
 
-    /// Whether it has a file that is searched.
+    /// Whether lookups read the index file.
     pub fn is_stored(&self) -> bool {
         self.stored.is_some()
     }
 
-    /// Bytes of the entries that are in memory.
+    /// Returns the size of the in-memory entries, in bytes.
     pub fn bytes_in_memory(&self) -> u64 {
         (self.entries.len() * ENTRY_BYTES) as u64
     }
 
-    /// A copy for reading these positions. It shares no entries, so an append need not copy them all.
+    /// Returns a copy for reading the given byte range. It shares no entries with the original, so an append need not
+    /// clone them all.
     pub fn slice(&self, positions: Range<u64>) -> Self {
         Self { entries: Arc::new(self.in_memory(positions)), stored: self.stored.clone(), last: None }
     }
@@ -150,7 +155,7 @@ impl GapIndex {
         self.entries.get(below(positions.start)..below(positions.end)).unwrap_or_default().to_vec()
     }
 
-    /// The entries of the batches that begin within these positions.
+    /// Returns the entries of the batches that start within `positions`.
     pub fn entries(&self, stem: &str, positions: Range<u64>) -> Result<GapEntries, LogError> {
         let Some((file, count)) = &self.stored else { return Ok(GapEntries(self.in_memory(positions))) };
         match read_entries(file, *count, positions) {
@@ -160,7 +165,7 @@ impl GapIndex {
         }
     }
 
-    /// Notes the batch that is appended; after a gap, it and the one before get entries.
+    /// Records an appended batch. If it follows a gap, both it and the previous batch get entries.
     pub fn on_append(&mut self, header: &BatchHeader, position: u64, follows_gap: bool) {
         if follows_gap {
             self.index_last();
@@ -181,7 +186,7 @@ impl GapIndex {
         }
     }
 
-    /// Gives the last batch an entry, unless it has one.
+    /// Adds an entry for the last batch, unless it has one.
     pub fn index_last(&mut self) {
         let Some(last) = self.last else { return };
         let Ok(position) = u32::try_from(last.position) else { return };
@@ -196,14 +201,14 @@ impl GapIndex {
         }
     }
 
-    /// Removes the entries of batches that begin at `position` or later. The index must be in memory.
+    /// Removes the entries of batches that start at or after `position`. The index must be in memory.
     pub fn truncate(&mut self, position: u64) {
         Arc::make_mut(&mut self.entries).retain(|entry| u64::from(entry.position) < position);
         self.set_successor(NO_SUCCESSOR);
         self.last = None;
     }
 
-    /// Writes the file and returns it, to be synced; without entries, removes it. The index stays in memory.
+    /// Writes the file and returns it for syncing, or deletes it if there are no entries. The index stays in memory.
     pub fn write(&self, disk: &Disk, path: &str) -> Result<Option<File>, LogError> {
         if self.entries.is_empty() {
             if !self.is_stored() && disk.exists(path) {
@@ -215,7 +220,7 @@ impl GapIndex {
         self.entries.iter().for_each(|entry| entry.encode(&mut bytes));
         let failed = |error: io::Error| LogError::io("write", path, error);
         let file = disk.open(path, OpenMode::Create).map_err(failed)?;
-        // In place, so that a power loss keeps the entries that were durable before.
+        // Overwrite in place, so that a power loss preserves the entries that were already durable.
         file.write_at(&bytes, 0).map_err(failed)?;
         if file.len().map_err(failed)? > bytes.len() as u64 {
             file.truncate(bytes.len() as u64).map_err(failed)?;
@@ -223,7 +228,7 @@ impl GapIndex {
         Ok(Some(file))
     }
 
-    /// As [`Self::write`], and searches the file from now on.
+    /// Like [`Self::write`], but later lookups read the file.
     pub fn store(&mut self, disk: &Disk, path: &str) -> Result<Option<File>, LogError> {
         let file = self.write(disk, path)?;
         let count = self.entries.len();
@@ -232,7 +237,8 @@ impl GapIndex {
     }
 }
 
-/// Whether the file was shortened or deleted. A deletion shows when its descriptor is opened again.
+/// Whether the error means that the file was truncated or deleted. A deletion is detected when the descriptor is
+/// reopened.
 fn is_lost(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::NotFound)
         || runtime::descriptors::is_removed_file(error)
@@ -255,7 +261,7 @@ fn read_entries(file: &File, count: usize, positions: Range<u64>) -> io::Result<
     Ok(entries)
 }
 
-/// The first of these entries of a file whose batch begins at `position` or later.
+/// Binary-searches the file's `entries` for the first one whose batch starts at or after `position`.
 fn first_not_below(file: &File, entries: Range<usize>, position: u64) -> io::Result<usize> {
     let (mut low, mut high) = (entries.start, entries.end);
     while low < high {

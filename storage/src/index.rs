@@ -1,27 +1,28 @@
-//! A sorted list of fixed-size entries: in memory while its segment is written, in a file once the segment is closed.
+//! The storage of segment indexes: a sorted list of fixed-size entries, in memory for the active segment and in a file
+//! for a closed one.
 //!
-//! A closed segment's index is searched where it lies, a few small reads a search, so that old segments cost no memory.
-//! Nothing here is trusted: whoever looks something up checks it against the log, and can do without.
+//! A lookup in a closed segment is a binary search of the file with a few small reads, so old segments use no memory.
+//! An index is only a hint: callers verify the result against the log, and can work without it.
 
 use runtime::disk::{Disk, File, OpenMode};
 use std::{io, sync::OnceLock};
 
 /// One entry of an index file.
 pub(crate) trait IndexEntry: Copy {
-    /// Its bytes in the file.
+    /// The encoded size of an entry, in bytes.
     const BYTES: usize;
-    /// Reads it from exactly that many bytes.
+    /// Decodes an entry from exactly `BYTES` bytes.
     fn decode(bytes: &[u8]) -> Self;
-    /// Writes it.
+    /// Appends the encoded entry to `into`.
     fn encode(self, into: &mut Vec<u8>);
 }
 
-/// The entries of one segment.
+/// The index entries of one segment.
 #[derive(Debug)]
 pub(crate) enum Index<E> {
-    /// Of the active segment.
+    /// The index of the active segment.
     Memory(Vec<E>),
-    /// Of a closed one. Its file is opened when it is first searched.
+    /// The index of a closed segment. Its file is opened on the first lookup.
     Stored { disk: Disk, path: String, count: usize, file: OnceLock<File> },
 }
 
@@ -30,7 +31,7 @@ impl<E: IndexEntry> Index<E> {
         Self::Memory(Vec::new())
     }
 
-    /// The file's entries, to be searched where they lie; nothing if its length is not a whole number of entries.
+    /// Returns an index backed by the file at `path`, or `None` if its length is not a multiple of the entry size.
     pub fn stored(disk: &Disk, path: String) -> io::Result<Option<Self>> {
         let length = disk.open(&path, OpenMode::Existing)?.len()?;
         let count = length / E::BYTES as u64;
@@ -46,7 +47,7 @@ impl<E: IndexEntry> Index<E> {
         }
     }
 
-    /// The entries, to be read one by one.
+    /// Returns a reader for the entries, opening the file if necessary.
     fn open(&self) -> io::Result<Reader<'_, E>> {
         Ok(match self {
             Self::Memory(entries) => Reader::Memory(entries),
@@ -67,7 +68,8 @@ impl<E: IndexEntry> Index<E> {
         }
     }
 
-    /// The last entry for which `holds` is true, in an index where it is true for a first part and false for the rest.
+    /// Returns the last entry that satisfies `predicate`, which must be true for a prefix of the index and false for
+    /// the rest.
     pub fn last_where(&self, predicate: impl Fn(&E) -> bool) -> io::Result<Option<E>> {
         let (mut low, mut high) = (0, self.len());
         if high == 0 {
@@ -87,7 +89,7 @@ impl<E: IndexEntry> Index<E> {
         Ok(found)
     }
 
-    /// The entries of an index that is in memory.
+    /// Returns the entries. The index must be in memory.
     pub fn entries_mut(&mut self) -> &mut Vec<E> {
         match self {
             Self::Memory(entries) => entries,
@@ -95,7 +97,8 @@ impl<E: IndexEntry> Index<E> {
         }
     }
 
-    /// Every entry of a stored index, if each follows the one before as `rises` says.
+    /// Reads all entries of an index file. Returns `None` if the last one is partial, or they are not ordered according
+    /// to `is_ordered`.
     pub fn load(disk: &Disk, path: &str, is_ordered: impl Fn(&E, &E) -> bool) -> io::Result<Option<Vec<E>>> {
         let bytes = disk.read(path)?;
         if !bytes.len().is_multiple_of(E::BYTES) {
@@ -105,21 +108,21 @@ impl<E: IndexEntry> Index<E> {
         Ok(entries.is_sorted_by(is_ordered).then_some(entries))
     }
 
-    /// Writes an index that is in memory to its file, and goes on searching it there. Returns the file, to be synced.
+    /// Writes an in-memory index to its file, which later lookups read. Returns the file for syncing.
     pub fn store(&mut self, disk: &Disk, path: String) -> io::Result<File> {
         let file = self.write(disk, &path)?;
         *self = Self::Stored { disk: disk.clone(), path, count: self.len(), file: OnceLock::new() };
         Ok(file)
     }
 
-    /// The file of a stored index has another name now.
+    /// Updates the path of a stored index after its file was renamed.
     pub fn set_path(&mut self, to: String) {
         if let Self::Stored { path, .. } = self {
             *path = to;
         }
     }
 
-    /// Writes an index that is in memory to its file, and keeps it in memory.
+    /// Writes an in-memory index to its file, and keeps it in memory.
     pub fn write(&mut self, disk: &Disk, path: &str) -> io::Result<File> {
         let entries = self.entries_mut();
         let mut bytes = Vec::with_capacity(entries.len() * E::BYTES);

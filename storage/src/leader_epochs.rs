@@ -1,57 +1,57 @@
-//! Pure. Which leader epoch begins at which offset of a partition's log.
+//! Pure. The leader epoch cache: the start offset of each leader epoch in a partition's log.
 //!
-//! The rules are those of Kafka's `LeaderEpochFileCache`: entries rise strictly in both columns. The file is
-//! `leader-epoch-checkpoint`: a version, a count, and a line `<epoch> <start offset>` for each entry.
+//! The rules are those of Kafka's `LeaderEpochFileCache`: both epochs and start offsets increase strictly. The file is
+//! `leader-epoch-checkpoint`, with a version, a count, and a line `<epoch> <start offset>` for each entry.
 
 use protocol::ids::{LeaderEpoch, Offset};
 use std::fmt::Write;
 
-/// One leader's reign.
+/// A leader epoch and its start offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EpochEntry {
-    /// Which epoch.
+    /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The first offset written in it.
+    /// The first offset written in the epoch.
     pub start_offset: Offset,
 }
 
-/// Where an epoch ended, as `OffsetsForLeaderEpoch` and diverging fetches tell it.
+/// The end of a leader epoch, as returned by `OffsetsForLeaderEpoch` and in a fetch response's diverging epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEndOffset {
-    /// The asked epoch, or the largest smaller one that is known.
+    /// The requested epoch, or the largest known epoch below it.
     pub leader_epoch: LeaderEpoch,
-    /// One past the last offset written in it.
+    /// The offset after the last record of the epoch.
     pub end_offset: Offset,
 }
 
-/// The epochs of one log, in order.
+/// The leader epoch cache of one log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaderEpochs {
     entries: Vec<EpochEntry>,
 }
 
 impl LeaderEpochs {
-    /// All entries, oldest first.
+    /// Returns all entries, oldest first.
     pub fn entries(&self) -> &[EpochEntry] {
         &self.entries
     }
 
-    /// The newest entry.
+    /// Returns the entry with the highest epoch.
     pub fn latest(&self) -> Option<EpochEntry> {
         self.entries.last().copied()
     }
 
-    /// The oldest entry.
+    /// Returns the entry with the lowest epoch.
     pub fn earliest(&self) -> Option<EpochEntry> {
         self.entries.first().copied()
     }
 
-    /// Notes that `leader_epoch` begins at `start_offset`, after removing every entry that the new one contradicts: those
-    /// of the same or a later epoch, and those that begin there or later. Nothing happens when the newest entry is of this
-    /// epoch and does not begin later (`LeaderEpochFileCache.assign`). Answers whether something changed.
+    /// Records that `leader_epoch` starts at `start_offset`, after removing conflicting entries: those with the same or
+    /// a higher epoch, or the same or a higher start offset. Does nothing if the latest entry has this epoch and does
+    /// not start later (`LeaderEpochFileCache.assign`). Returns whether the cache changed.
     ///
     /// # Panics
-    /// If either is negative.
+    /// If either argument is negative.
     pub fn assign(&mut self, leader_epoch: LeaderEpoch, start_offset: Offset) -> bool {
         assert!(leader_epoch.0 >= 0, "leader epoch {leader_epoch} >= 0");
         assert!(start_offset.0 >= 0, "start offset {start_offset} >= 0");
@@ -66,13 +66,13 @@ impl LeaderEpochs {
         true
     }
 
-    /// Where `leader_epoch` ended in a log that ends at `log_end_offset`, or nothing when that cannot be said
+    /// Returns the end offset of `leader_epoch` in a log that ends at `log_end_offset`
     /// (`LeaderEpochFileCache.endOffsetFor`):
     ///
-    /// - the newest epoch ends at the log's end;
-    /// - a later epoch than any known has no answer, nor has "no epoch";
-    /// - an epoch before the first known one ends where that one begins;
-    /// - any other: the largest known epoch not above it, which ends where the next one begins.
+    /// - the latest epoch ends at the log end offset;
+    /// - an epoch above the latest, or the undefined epoch, returns `None`;
+    /// - an epoch below the earliest ends at the earliest epoch's start offset;
+    /// - any other resolves to the largest known epoch not above it, which ends at the next epoch's start offset.
     pub fn end_offset_for(&self, leader_epoch: LeaderEpoch, log_end_offset: Offset) -> Option<EpochEndOffset> {
         if leader_epoch.0 < 0 {
             return None;
@@ -86,19 +86,20 @@ impl LeaderEpochs {
         Some(EpochEndOffset { leader_epoch: floor, end_offset })
     }
 
-    /// The epoch in which `offset` was written, if an entry begins at or before it.
+    /// Returns the epoch in which `offset` was written, if an entry starts at or before it.
     pub fn epoch_for(&self, offset: Offset) -> Option<LeaderEpoch> {
         let after = self.entries.partition_point(|entry| entry.start_offset <= offset);
         Some(self.entries[after.checked_sub(1)?].leader_epoch)
     }
 
-    /// Whether an epoch other than 0 starts at `offset`: another replica can have records of an older one from there on.
+    /// Whether an epoch other than 0 starts at `offset`. Another replica may have records of an older epoch from that
+    /// offset on.
     pub fn starts_epoch(&self, offset: Offset) -> bool {
         let found = self.entries.binary_search_by_key(&offset, |entry| entry.start_offset);
         found.is_ok_and(|at| self.entries[at].leader_epoch.0 > 0)
     }
 
-    /// Removes the entries that begin at `end_offset` or later. Answers whether there were any.
+    /// Removes the entries that start at or after `end_offset`, and returns whether there were any.
     pub fn truncate_from_end(&mut self, end_offset: Offset) -> bool {
         let kept = self.entries.partition_point(|entry| entry.start_offset < end_offset);
         let changed = kept < self.entries.len();
@@ -106,8 +107,8 @@ impl LeaderEpochs {
         changed
     }
 
-    /// Removes what lies wholly before `start_offset`: of the entries that begin at or before it only the newest is kept,
-    /// and begins there. Answers whether something changed.
+    /// Removes the epochs that end at or before `start_offset`, and moves the start of the epoch that contains it up to
+    /// that offset. Returns whether the cache changed.
     pub fn truncate_from_start(&mut self, start_offset: Offset) -> bool {
         let started = self.entries.partition_point(|entry| entry.start_offset <= start_offset);
         let Some(newest) = started.checked_sub(1) else { return false };
@@ -117,12 +118,12 @@ impl LeaderEpochs {
         changed
     }
 
-    /// Forgets every epoch.
+    /// Removes all entries.
     pub fn clear(&mut self) {
         self.entries.clear();
     }
 
-    /// The contents of `leader-epoch-checkpoint`.
+    /// Returns the contents of `leader-epoch-checkpoint`.
     pub fn encode(&self) -> String {
         let mut text = format!("0\n{}\n", self.entries.len());
         for EpochEntry { leader_epoch, start_offset } in &self.entries {
@@ -131,11 +132,11 @@ impl LeaderEpochs {
         text
     }
 
-    /// Reads the contents of `leader-epoch-checkpoint`; entries that contradict later ones are dropped as
-    /// [`Self::assign`] drops them. An empty file holds no entries.
+    /// Parses the contents of `leader-epoch-checkpoint`. Entries that conflict with later ones are dropped, as in
+    /// [`Self::assign`]. An empty file has no entries.
     ///
     /// # Errors
-    /// Says what is wrong: another version, a line that is not two numbers, fewer or more lines than announced.
+    /// Describes an unsupported version, a malformed line, or an entry count that does not match the header.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut epochs = Self::default();
         let mut lines = text.lines();
@@ -238,7 +239,7 @@ mod tests {
         assert!(LeaderEpochs::parse("0\n1\n0 zero\n").is_err());
     }
 
-    /// What a log of batches says by itself: epoch for each offset.
+    /// The reference model: computes an epoch's end offset from the epoch of every offset in the log.
     fn model_end(history: &BTreeMap<i64, i32>, requested: i32, end: i64) -> Option<(i32, i64)> {
         let newest = history.values().max()?;
         if requested == *newest {

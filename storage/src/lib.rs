@@ -1,9 +1,9 @@
-//! One partition's log on a disk, in Kafka's exact files.
+//! Log storage: one partition's log on disk, in Kafka's file formats.
 //!
-//! A [`log::Log`] appends, reads, truncates, rolls and recovers one partition's records. It never decodes them: a batch is
-//! its 61-byte header and bytes. Only where a topic is compacted does [`cleaner`] look into them, off the log's lock. It decides nothing about replication (who leads, what is committed): the broker does, and
-//! drives it under the partition's lock. What waits for the device is returned as a future, made under that lock and
-//! awaited outside it.
+//! A [`log::Log`] appends, reads, truncates, rolls and recovers one partition's records. It treats a batch as a 61-byte
+//! header and opaque bytes. Only the [`cleaner`] and lookups by timestamp decode records, without the log's lock. The
+//! log makes no replication decisions (leadership, high watermark): the broker does, and calls it under the partition's
+//! lock. An fsync is returned as a future, which is created under that lock and awaited outside it.
 
 mod batch_reader;
 mod durability;

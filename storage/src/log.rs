@@ -1,14 +1,14 @@
 //! One partition's log: append, read, truncate, roll.
 //!
-//! It never decodes records, never waits for the device (what does is returned as a [`SyncTask`]), and knows nothing of
-//! replication beyond what it is told. The broker drives it under the partition's lock.
+//! The log does not decode records, returns each fsync as a [`SyncTask`] instead of waiting for it, and has no
+//! replication logic. The broker calls it under the partition's lock.
 //!
-//! **Failure.** When a write or a sync fails, what the device holds is not known any more: the log goes offline at once, and
-//! every later change is refused until it is opened again.
+//! **Failure.** After a failed write or fsync the on-disk state is unknown. The log goes offline immediately, and
+//! rejects all changes until it is reopened.
 //!
-//! **Durability.** Below [`Log::recovery_point`] everything is on the device. After a crash recovery re-reads from the
-//! segment that holds the recovery point, as its checkpoint file had it, and takes what lies below it in a closed segment for
-//! durable; so a segment is closed only once that is true, which matters after a truncation.
+//! **Durability.** All records below [`Log::recovery_point`] are durable. After a crash, recovery rescans from the
+//! segment that contains the checkpointed recovery point, and assumes that closed segments are durable below that
+//! offset. A segment is therefore rolled only once that assumption holds, which matters after a truncation.
 
 mod compaction;
 mod deletion;
@@ -47,41 +47,42 @@ pub(crate) use reading::read;
 pub use reading::{InvalidSlice, LogSlice};
 pub use timestamps::{TimestampAndOffset, TimestampLookup};
 
-/// How the log was left.
+/// How the log was last shut down, which determines the recovery that it needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecoveryMode {
-    /// By a clean stop, with nothing after it: the files are taken as they are.
+    /// A clean shutdown with no later writes: the files are trusted.
     Clean,
-    /// Perhaps in the middle of something.
+    /// An unclean shutdown, which may have interrupted a write.
     Unclean {
-        /// What the checkpoint file says is on the device; zero when it does not say.
+        /// The checkpointed recovery point, or zero if there is none.
         recovery_point: Offset,
     },
 }
 
-/// What an append did.
+/// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogAppendInfo {
     /// First offset of the first batch.
     pub base_offset: Offset,
-    /// Last offset of the last batch; before `base_offset` when there was no batch.
+    /// Last offset of the last batch; below `base_offset` if there was no batch.
     pub last_offset: Offset,
-    /// The timestamp that the leader gave the records, if the topic is so configured; of a retry, the first time's.
+    /// The timestamp that the leader assigned, if the topic uses `LogAppendTime`. For a duplicate, that of the original
+    /// append.
     pub log_append_time: Option<WallMillis>,
-    /// The first offset of the log.
+    /// The log start offset at the time of the append.
     pub log_start_offset: Offset,
-    /// The batch had been appended before: these are its offsets then, and nothing was written.
+    /// Whether the batch is a duplicate. If so, nothing was written and the offsets are those of the original append.
     pub duplicate: bool,
 }
 
-/// One replica's log. See the module's page.
+/// The log of one replica: its segments, leader epoch cache and producer state.
 #[derive(Debug)]
 pub struct Log {
     pub(crate) disk: Disk,
     pub(crate) directory: String,
     pub(crate) partition: TopicPartition,
     pub(crate) config: LogConfig,
-    /// In order; never empty. The last one is active.
+    /// Ordered by base offset and never empty. The last segment is the active one.
     pub(crate) segments: Vec<Segment>,
     pub(crate) log_start_offset: Offset,
     pub(crate) epochs: LeaderEpochs,
@@ -89,32 +90,33 @@ pub struct Log {
     /// The offsets of the producer snapshots in the directory.
     pub(crate) snapshots: BTreeSet<Offset>,
     pub(crate) durability: Arc<Durability>,
-    /// Whether offsets may be missing between batches, and the directory says so.
+    /// Whether offset gaps between batches are allowed. A marker file in the directory records this.
     pub(crate) gaps: bool,
-    /// Which records are missing that were in it, as its directory says.
+    /// The ranges of lost records, as recorded by marker files in the directory.
     pub(crate) missing: Vec<Gap>,
-    /// Whether the directory says that the log was truncated since its recovery point was checkpointed.
+    /// Whether the directory has the marker file for a truncation since the recovery point was checkpointed.
     pub(crate) is_truncated: bool,
-    /// The base offset of the segment that was truncated last. Its new length is durable once the recovery point is there again.
+    /// The base offset of the most recently truncated segment. Its new length is durable once the recovery point
+    /// reaches this offset.
     pub(crate) truncated_segment: Option<Offset>,
-    /// Below it the log was cleaned, as far as is known.
+    /// The offset below which the log is known to be compacted.
     pub(crate) first_dirty_offset: Offset,
-    /// How often something was cut off its end: whoever cleans it meanwhile begins anew.
+    /// Incremented by each truncation and on close. A change aborts a running compaction.
     pub(crate) truncations: Arc<AtomicU64>,
     /// The highest offset of an undecodable batch that a lookup has logged, or -1.
     pub(crate) undecodable_logged: Arc<AtomicI64>,
 }
 
 impl Log {
-    /// The name of a partition's directory: `<topic>-<partition>`.
+    /// Returns the name of a partition's directory: `<topic>-<partition>`.
     pub fn directory_name(topic: &str, partition: PartitionIndex) -> String {
         format!("{topic}-{partition}")
     }
 
-    /// Makes an empty log. When this returns, the directory and its `partition.metadata` are durable.
+    /// Creates an empty log. On return, the directory and its `partition.metadata` are durable.
     ///
     /// # Errors
-    /// `AlreadyExists` when the directory holds a log; otherwise when the disk refuses.
+    /// `AlreadyExists` if the directory holds a log, or an I/O error.
     pub async fn create(
         disk: &Disk,
         directory: &str,
@@ -126,13 +128,13 @@ impl Log {
         recovery::create(disk, directory, TopicPartition { topic_id, partition }, config, now).await
     }
 
-    /// Opens a log, and recovers it where it was not left cleanly: from the recovery point on every batch is checked, the
-    /// first bad one and what follows it is cut off, and indexes, epochs and producers are rebuilt. Done twice, it changes
-    /// nothing more. Cuts are durable when this returns.
+    /// Opens a log, and recovers it after an unclean shutdown. Recovery validates every batch from the recovery point
+    /// on, truncates a torn tail, and rebuilds the indexes, leader epochs and producer state. It is idempotent, and its
+    /// truncations are durable on return.
     ///
     /// # Errors
-    /// `Malformed` without a usable `partition.metadata`; `Corrupt` where a closed segment below the recovery point is not
-    /// what it should be (never cut away: another replica has the data); otherwise when the disk refuses.
+    /// `Malformed` without a valid `partition.metadata`; `Corrupt` for corruption that recovery cannot repair; or an
+    /// I/O error.
     pub async fn open(
         disk: &Disk,
         directory: &str,
@@ -143,9 +145,9 @@ impl Log {
         recovery::open(disk, directory, config, (recovery, Offset::ZERO), now).await
     }
 
-    /// As [`Self::open`], of a log whose first offset was written down. Segments below it are removed before anything else:
-    /// a crash while they were being deleted may have left any of them. If the log ends before that offset, it begins anew
-    /// there (`LogLoader.deleteSegmentsIfLogStartGreaterThanLogEnd`).
+    /// Like [`Self::open`], with a checkpointed log start offset. Segments below it are deleted first, because a crash
+    /// during their deletion may have left any subset. If the log ends below that offset, it is fully truncated and
+    /// starts there (`LogLoader.deleteSegmentsIfLogStartGreaterThanLogEnd`).
     ///
     /// # Errors
     /// As [`Self::open`].
@@ -161,98 +163,98 @@ impl Log {
         Ok(log)
     }
 
-    /// The topic's identity, from `partition.metadata`.
+    /// Returns the topic id from `partition.metadata`.
     pub fn topic_id(&self) -> TopicId {
         self.partition.topic_id
     }
 
-    /// Which of the topic's partitions.
+    /// Returns the partition index.
     pub fn partition(&self) -> PartitionIndex {
         self.partition.partition
     }
 
-    /// The partition, by its topic's identity.
+    /// Returns the topic id and partition index.
     pub fn topic_partition(&self) -> TopicPartition {
         self.partition
     }
 
-    /// The disk that holds it.
+    /// Returns the disk that stores the log.
     pub fn disk(&self) -> &Disk {
         &self.disk
     }
 
-    /// The directory on its disk.
+    /// Returns the log's directory, relative to the disk's root.
     pub fn directory(&self) -> &str {
         &self.directory
     }
 
-    /// The first offset that may be read.
+    /// Returns the first readable offset.
     pub fn log_start_offset(&self) -> Offset {
         self.log_start_offset
     }
 
-    /// One past the last record.
+    /// Returns the offset that the next appended record will get.
     pub fn log_end_offset(&self) -> Offset {
         self.active().end_offset
     }
 
-    /// The newest leader epoch that is known here, whether or not a batch was written in it.
+    /// Returns the latest leader epoch in the cache, even if no batch was written in it.
     pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
         self.epochs.latest().map(|entry| entry.leader_epoch)
     }
 
-    /// The leader epochs of the log, oldest first.
+    /// Returns the entries of the leader epoch cache, oldest first.
     pub fn epochs(&self) -> &[EpochEntry] {
         self.epochs.entries()
     }
 
-    /// Where a leader epoch ended: see [`LeaderEpochs::end_offset_for`].
+    /// Returns the end offset of a leader epoch: see [`LeaderEpochs::end_offset_for`].
     pub fn end_offset_for(&self, leader_epoch: LeaderEpoch) -> Option<EpochEndOffset> {
         self.epochs.end_offset_for(leader_epoch, self.log_end_offset())
     }
 
-    /// The epoch in which the record at an offset was written.
+    /// Returns the leader epoch in which the record at `offset` was written.
     pub fn epoch_for(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.epochs.epoch_for(offset)
     }
 
-    /// Bytes of all segments.
+    /// Returns the total size of all segments, in bytes.
     pub fn size(&self) -> u64 {
         self.segments.iter().map(|segment| segment.size).sum()
     }
 
-    /// How many segments there are.
+    /// Returns the number of segments, including the active one.
     pub fn segment_count(&self) -> usize {
         self.segments.len()
     }
 
-    /// Up to where a read_committed consumer may read: the high watermark, or the first offset of a transaction that is
-    /// undecided or was decided above it.
+    /// Returns the read limit for read_committed consumers: the high watermark, or the first offset of the earliest
+    /// transaction that is open or whose marker is not below the high watermark.
     pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
         self.producers.last_stable_offset(high_watermark)
     }
 
-    /// What is known of producers, as of the log's end.
+    /// Returns the producer state as of the log end offset.
     pub fn producers(&self) -> &ProducerState {
         &self.producers
     }
 
-    /// Forgets producers that were silent for `producer.id.expiration.ms`.
+    /// Removes the producers that have been idle for `producer.id.expiration.ms`.
     pub fn expire_producers(&mut self, now: WallMillis) {
         self.producers.expire(now, self.config.producer_id_expiration_ms);
     }
 
-    /// The configuration it obeys.
+    /// Returns the current topic configuration.
     pub fn config(&self) -> &LogConfig {
         &self.config
     }
 
-    /// Obeys another configuration from now on.
+    /// Replaces the topic configuration for all later operations.
     pub fn set_config(&mut self, config: LogConfig) {
         self.config = config;
     }
 
-    /// Whether a write or a sync has failed: nothing is written any more.
+    /// Whether the log rejects writes, because a write or an fsync failed or the log was discarded.
     pub fn is_offline(&self) -> bool {
         self.durability.is_offline()
     }
@@ -269,7 +271,7 @@ impl Log {
         self.segments.last_mut().expect("a log has a segment")
     }
 
-    /// Takes the log offline when a change failed.
+    /// Takes the log offline if `result` is an error.
     pub(crate) fn offline_on_error<T>(&self, result: Result<T, LogError>) -> Result<T, LogError> {
         if let Err(error) = &result {
             self.durability.fail(error, self.log_end_offset());
@@ -277,17 +279,17 @@ impl Log {
         result
     }
 
-    /// Appends batches that a client sent and that were validated: gives them offsets and the leader's epoch, in place, and
-    /// writes them at once. A retry of a batch that is in the log appends nothing.
+    /// Appends validated batches from a producer: assigns offsets and the leader epoch in place, and writes them in one
+    /// call. A duplicate of a batch in the log appends nothing.
     ///
-    /// `headers` are those of `batches`, in order; without a gap their sizes add up to its length.
+    /// `headers` are the headers of `batches`, in order, and their sizes must add up to its length.
     ///
     /// # Errors
-    /// `Producer` when an idempotent producer is fenced or out of order; `TooLarge`; `Log` when the disk refuses, after
-    /// which the log is offline. In every case nothing of the call is in the log.
+    /// `Producer` if an idempotent producer is fenced or out of sequence; `TooLarge`; `Log` on an I/O error, which
+    /// takes the log offline. In every case no batch is appended.
     ///
     /// # Panics
-    /// If an older leader epoch appends than the newest that is known: it may not lead.
+    /// If `leader_epoch` is lower than the log's latest epoch: a stale leader must not append.
     pub fn append_as_leader(
         &mut self,
         batches: &mut [u8],
@@ -348,12 +350,12 @@ impl Log {
         })
     }
 
-    /// Appends what the leader sent: checks each batch, and adopts its offsets and epoch as they are. A last batch that is
-    /// cut off is left out.
+    /// Appends batches fetched from the leader: validates each, and keeps its offsets and leader epoch. A partial last
+    /// batch is ignored.
     ///
     /// # Errors
-    /// `Invalid` when a batch is not sound or does not begin where the log ends, `LeaderEpochWentBack`, `TooLarge`: then
-    /// nothing is appended. `Log` when the disk refuses, after which the log is offline.
+    /// `Invalid` if a batch is corrupt or does not start at the log end offset, `LeaderEpochDecreased` or `TooLarge`,
+    /// in which cases nothing is appended. `Log` on an I/O error, which takes the log offline.
     pub fn append_as_follower(&mut self, batches: &[u8]) -> Result<LogAppendInfo, AppendError> {
         self.check_writable()?;
         let now = WallMillis(runtime::time::wall_now());
@@ -371,7 +373,7 @@ impl Log {
         let mut end = self.log_end_offset();
         while let Some(first) = rest.first() {
             match self.roll_if_full(first.size(), first.last_offset(), first.max_timestamp, now) {
-                // The rest comes with the next fetch.
+                // The next fetch returns the remaining batches.
                 Err(LogError::SyncPending { .. }) if at > 0 => break,
                 rolled => rolled?,
             }
@@ -379,8 +381,8 @@ impl Log {
             let (count, size) = batches_that_fit(rest, room);
             let written = &batches[at..at + size];
             for header in &rest[..count] {
-                // Where the leader has lost records, nobody knows in which epoch they were written: whoever follows this log is not
-                // to keep what it has there of an earlier one.
+                // If the leader lost records, their epoch is unknown. The new epoch starts at the beginning of the gap,
+                // so that a follower of this log truncates any records of an earlier epoch that it has there.
                 let start = if self.config.compacts { header.base_offset } else { end };
                 adopted |= self.adopt_epoch(header.leader_epoch, start);
                 end = header.next_offset();
@@ -423,7 +425,7 @@ impl Log {
         }
     }
 
-    /// Answers whether the epoch is new: then [`Self::emit_epochs`] once its batches are noted.
+    /// Returns whether the epoch is new. If so, call [`Self::emit_epochs`] once its batches are recorded.
     fn adopt_epoch(&mut self, leader_epoch: LeaderEpoch, start_offset: Offset) -> bool {
         let is_new = leader_epoch.0 >= 0 && self.epochs.assign(leader_epoch, start_offset);
         if is_new {
@@ -437,7 +439,7 @@ impl Log {
         runtime::observe::emit(|| LogEvent::Epochs { partition, entries: self.epochs.entries().to_vec() });
     }
 
-    /// Writes batches, which end at `end`, behind the active segment's last one; any failure takes the log offline.
+    /// Writes batches that end at offset `end` to the active segment. Any failure takes the log offline.
     fn write(&self, bytes: &[u8], end: Offset) -> Result<(), LogError> {
         let active = self.active();
         let position = active.file.append(bytes).map_err(|error| LogError::io("append to", active.path("log"), error));
@@ -446,7 +448,7 @@ impl Log {
         Ok(())
     }
 
-    /// Notes a batch that was written: indexes it, and lets the producers' table know.
+    /// Updates the indexes and the producer state for a batch that was written.
     fn on_batch_written(&mut self, header: &BatchHeader, batch: &[u8], origin: AppendOrigin) {
         let interval_bytes = self.config.index_interval_bytes;
         self.active_mut().index_batch(header, interval_bytes);
@@ -483,16 +485,20 @@ impl Log {
         Ok(())
     }
 
-    /// Begins a new segment at the log's end, and keeps a snapshot of the producers with it. Does nothing while the active
-    /// segment is empty, or the checkpointed recovery point may say of some of it that it is on the device, and it is not
-    /// (after a truncation): recovery would not look there, or take what it finds for damage. Nor while a power loss could undo a
-    /// truncation of it: the truncated records would return in the middle of the log, where no leader epoch shows the divergence.
-    /// Answers whether it did.
+    /// Rolls a new segment at the log end offset, writes a producer snapshot, and returns whether it rolled. It does
+    /// not roll:
     ///
-    /// A segment that cannot be closed grows to twice `segment.bytes`, or 32 MiB; then appends are refused until a flush has ended.
+    /// - if the active segment is empty;
+    /// - if, after a truncation, the checkpointed recovery point may cover data that is not durable: recovery would
+    ///   skip that data, or treat it as corrupt;
+    /// - if a power loss could undo a truncation: the truncated records would reappear in the middle of the log, where
+    ///   no leader epoch reveals the divergence.
+    ///
+    /// A segment that cannot roll grows to twice `segment.bytes`, or 32 MiB if that is more. Appends are then rejected
+    /// until a flush completes.
     ///
     /// # Errors
-    /// When the disk refuses; the log is then offline.
+    /// On an I/O error, which takes the log offline.
     pub fn roll(&mut self, now: WallMillis) -> Result<bool, LogError> {
         self.check_online()?;
         if self.active().size == 0 || self.is_checkpoint_ahead() || self.has_unsynced_truncation() {
@@ -502,7 +508,7 @@ impl Log {
         self.offline_on_error(rolled).map(|()| true)
     }
 
-    /// Whether the checkpoint file may say of something that it is on the device, and it is not.
+    /// Whether the checkpointed recovery point may cover data that is not durable.
     fn is_checkpoint_ahead(&self) -> bool {
         self.durability.recovery_point() < self.durability.recovery_point_max().min(self.log_end_offset())
     }
@@ -519,7 +525,7 @@ impl Log {
         Ok(())
     }
 
-    /// Writes the producers' table as of the log's end, unless it is there already.
+    /// Writes a producer snapshot at the log end offset, unless one exists.
     pub(crate) fn write_snapshot(&mut self) -> Result<(), LogError> {
         let end_offset = self.log_end_offset();
         self.producers.advance_to(end_offset);
@@ -539,11 +545,11 @@ impl Log {
         Ok(())
     }
 
-    /// Notes that this replica leads in `leader_epoch` from `start` on, its log's end. The task makes that durable: nothing
-    /// may be served before it is done.
+    /// Records that this replica leads in `leader_epoch` from offset `start`. The task checkpoints the epoch, and the
+    /// partition must not serve requests until it completes.
     ///
     /// # Panics
-    /// If `start` is not the log's end.
+    /// If `start` is not the log end offset.
     pub fn assign_epoch(&mut self, leader_epoch: LeaderEpoch, start: Offset) -> SyncTask {
         assert_eq!(start, self.log_end_offset(), "an epoch begins at the log's end");
         if self.epochs.assign(leader_epoch, start) {
@@ -556,11 +562,11 @@ impl Log {
         self.durability.task(SyncPlan { epochs: true, ..SyncPlan::default() })
     }
 
-    /// The last act of a clean stop: keeps the indexes and the producers in their files, and brings everything to the
-    /// device. When the task is done, the directory can be opened as [`Recovery::Clean`].
+    /// Closes the log for a clean shutdown: writes the indexes and a producer snapshot, and flushes all files. Once the
+    /// task completes, the directory can be opened with [`RecoveryMode::Clean`].
     ///
     /// # Errors
-    /// When the disk refuses, or the log is offline: then it was not left cleanly.
+    /// On an I/O error, or if the log is offline. The shutdown is then unclean.
     pub fn close(&mut self) -> Result<SyncTask, LogError> {
         // Aborts a running compaction, whose thread would delay the exit of the process.
         self.truncations.fetch_add(1, Ordering::AcqRel);
@@ -585,7 +591,7 @@ impl Log {
     }
 }
 
-/// How many of the batches fit, at least one, and their bytes.
+/// Returns the count and total size of the leading batches that fit into `room` bytes, but at least one batch.
 fn batches_that_fit(headers: &[BatchHeader], room: u64) -> (usize, usize) {
     let (mut count, mut size) = (0, 0);
     for header in headers {

@@ -1,7 +1,7 @@
-//! `<base offset>.index`: where in a segment's file to begin looking for an offset.
+//! The offset index, `<base offset>.index`: maps an offset to the file position at which to start scanning for it.
 //!
-//! An entry of 8 bytes names a batch: its last offset less the segment's base offset, and its position, both `u32`. There
-//! is one for about every `index.interval.bytes` of batches (`OffsetIndex.java`).
+//! An 8-byte entry holds a batch's last offset, relative to the segment's base offset, and its position, both as `u32`.
+//! There is about one entry per `index.interval.bytes` of log data (`OffsetIndex.java`).
 
 use crate::index::{Index, IndexEntry};
 use protocol::ids::Offset;
@@ -33,7 +33,7 @@ fn is_ordered(before: &OffsetEntry, after: &OffsetEntry) -> bool {
     before.relative_offset < after.relative_offset && before.position < after.position
 }
 
-/// An entry, as a place in the log.
+/// An index entry with its absolute offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OffsetPosition {
     pub offset: Offset,
@@ -48,31 +48,33 @@ pub(crate) struct OffsetIndex {
 }
 
 impl OffsetIndex {
-    /// An empty index in memory.
+    /// Creates an empty in-memory index.
     pub fn new(base_offset: Offset) -> Self {
         Self { base_offset, entries: Index::new() }
     }
 
-    /// A closed segment's index, to be searched in its file. Nothing if it cannot belong to a segment of so many bytes.
+    /// Opens the index file of a closed segment. Returns `None` if it is inconsistent with a segment of `segment_size`
+    /// bytes.
     pub fn open(disk: &Disk, path: String, base_offset: Offset, segment_size: u64) -> io::Result<Option<Self>> {
         let Some(entries) = Index::<OffsetEntry>::stored(disk, path)? else { return Ok(None) };
         let plausible = entries.last()?.is_none_or(|last| last.position > 0 && u64::from(last.position) < segment_size);
         Ok(plausible.then_some(Self { base_offset, entries }))
     }
 
-    /// The index in the file, in memory. Nothing if the file is not a rising list within a segment of so many bytes.
+    /// Loads the index file into memory. Returns `None` unless its entries increase and lie within `segment_size`
+    /// bytes.
     pub fn load(disk: &Disk, path: &str, base_offset: Offset, segment_size: u64) -> io::Result<Option<Self>> {
         let Some(entries) = Index::load(disk, path, is_ordered)? else { return Ok(None) };
         let plausible = entries.last().is_none_or(|last| u64::from(last.position) < segment_size);
         Ok(plausible.then_some(Self { base_offset, entries: Index::Memory(entries) }))
     }
 
-    /// Entries there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// The last entry: a batch's last offset and where it begins.
+    /// Returns the last entry: a batch's last offset and its position.
     pub fn last(&self) -> io::Result<Option<OffsetPosition>> {
         let last = self.entries.last()?;
         Ok(last.map(|entry| OffsetPosition {
@@ -81,7 +83,7 @@ impl OffsetIndex {
         }))
     }
 
-    /// Adds a batch: its last offset, and where it begins.
+    /// Adds an entry for the batch that starts at `position` and ends with `last_offset`.
     pub fn append(&mut self, last_offset: Offset, position: u64) {
         let relative_offset = u32::try_from(last_offset.0 - self.base_offset.0).expect("a segment is rolled before");
         let entry =
@@ -91,37 +93,37 @@ impl OffsetIndex {
         entries.push(entry);
     }
 
-    /// A position at or before the batch that holds `offset`.
+    /// Returns a position at or before the batch that contains `offset`.
     pub fn lookup(&self, offset: Offset) -> io::Result<u64> {
         let relative = offset.0 - self.base_offset.0;
         let found = self.entries.last_where(|entry| i64::from(entry.relative_offset) <= relative)?;
         Ok(found.map_or(0, |entry| u64::from(entry.position)))
     }
 
-    /// The largest position known to be a batch's beginning that is not above `position`.
+    /// Returns the largest indexed batch position that is not above `position`, or 0.
     pub fn floor_position(&self, position: u64) -> io::Result<u64> {
         let found = self.entries.last_where(|entry| u64::from(entry.position) <= position)?;
         Ok(found.map_or(0, |entry| u64::from(entry.position)))
     }
 
-    /// Removes the entries of batches that begin at `position` or later. The index must be in memory.
+    /// Removes the entries of batches that start at or after `position`. The index must be in memory.
     pub fn truncate(&mut self, position: u64) {
         let entries = self.entries.entries_mut();
         let kept = entries.partition_point(|entry| u64::from(entry.position) < position);
         entries.truncate(kept);
     }
 
-    /// Writes the file, and searches it there from now on.
+    /// Writes the index file, which later lookups read.
     pub fn store(&mut self, disk: &Disk, path: String) -> io::Result<File> {
         self.entries.store(disk, path)
     }
 
-    /// The file that is searched has another name now.
+    /// Updates the path after the index file was renamed.
     pub fn set_path(&mut self, path: String) {
         self.entries.set_path(path);
     }
 
-    /// Writes the file, and stays in memory.
+    /// Writes the index file, and keeps the index in memory.
     pub fn write(&mut self, disk: &Disk, path: &str) -> io::Result<File> {
         self.entries.write(disk, path)
     }
@@ -140,7 +142,7 @@ mod tests {
         index
     }
 
-    /// Rising pairs.
+    /// Generates strictly increasing pairs of relative offset and position.
     fn entries() -> impl Strategy<Value = Vec<(u32, u32)>> {
         proptest::collection::vec((1..50u32, 1..5000u32), 0..60).prop_map(|steps| {
             let mut at = (0, 0);

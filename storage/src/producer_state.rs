@@ -1,9 +1,10 @@
-//! Pure. What a partition knows of the idempotent and transactional producers that write to it.
+//! Pure. Producer state: the epochs, sequence numbers and open transactions of a partition's idempotent and
+//! transactional producers.
 //!
-//! For each producer its epoch and the last five batches, so that a retried batch is recognised and a lost one is noticed
-//! (KIP-98, KIP-360). A batch is checked before it is written ([`ProducerState::check`]), and noted only after
-//! ([`ProducerState::apply`]): a failed write changes nothing here. Replaying a log's headers gives the same table as
-//! having appended them, on every replica.
+//! The state holds each producer's epoch and last five batches, to detect duplicates and sequence gaps (KIP-98,
+//! KIP-360). A batch is validated before it is written ([`ProducerState::check`]) and applied only afterwards
+//! ([`ProducerState::apply`]), so a failed write changes nothing. On every replica, replaying the batch headers yields
+//! the same state as appending them did.
 //!
 //! The rules are those of Kafka's `ProducerStateManager`, `ProducerAppendInfo` and `ProducerStateEntry`.
 
@@ -18,8 +19,8 @@ use protocol::{
 };
 use std::collections::BTreeMap;
 
-/// How many batches of each producer are kept to recognise a retry: as many as a producer may have in flight
-/// (`ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
+/// The number of batches per producer that are retained for duplicate detection, which is the maximum that a producer
+/// may have in flight (`ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
 pub const BATCHES_RETAINED: usize = 5;
 
 /// The leader epoch of the transaction coordinator that wrote a marker.
@@ -27,29 +28,29 @@ pub const BATCHES_RETAINED: usize = 5;
 pub struct CoordinatorEpoch(pub i32);
 
 impl CoordinatorEpoch {
-    /// No marker was seen.
+    /// The value before any marker is seen.
     pub const UNKNOWN: Self = Self(-1);
 }
 
-/// A transaction's end, as a control batch says it.
+/// The decoded COMMIT or ABORT marker of a control batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndTransactionMarker {
-    /// Whether the transaction is committed; aborted otherwise.
+    /// `true` for COMMIT, `false` for ABORT.
     pub committed: bool,
-    /// Of the coordinator that decided.
+    /// The epoch of the coordinator that wrote the marker.
     pub coordinator_epoch: CoordinatorEpoch,
 }
 
-/// A batch that was appended.
+/// The sequence numbers and offsets of an appended batch, retained for duplicate detection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchMetadata {
-    /// Sequence of its last record.
+    /// The sequence number of the last record.
     pub last_sequence: Sequence,
-    /// Offset of its last record.
+    /// The offset of the last record.
     pub last_offset: Offset,
-    /// Last offset less first.
+    /// The last offset minus the first offset.
     pub offset_delta: i32,
-    /// Its largest timestamp.
+    /// The largest timestamp in the batch.
     pub timestamp: WallMillis,
 }
 
@@ -61,18 +62,18 @@ impl BatchMetadata {
         timestamp: WallMillis(-1),
     };
 
-    /// Sequence of its first record (`DefaultRecordBatch.decrementSequence`).
+    /// Returns the sequence number of the first record (`DefaultRecordBatch.decrementSequence`).
     pub fn first_sequence(&self) -> Sequence {
         self.last_sequence.plus(self.offset_delta.wrapping_neg())
     }
 
-    /// Offset of its first record.
+    /// Returns the offset of the first record.
     pub fn first_offset(&self) -> Offset {
         self.last_offset.plus(-i64::from(self.offset_delta))
     }
 }
 
-/// The newest batches of one producer, oldest first; at most [`BATCHES_RETAINED`].
+/// The most recent batches of one producer, at most [`BATCHES_RETAINED`].
 #[derive(Clone, Copy, Debug)]
 pub struct RecentBatches {
     kept: [BatchMetadata; BATCHES_RETAINED],
@@ -82,7 +83,7 @@ pub struct RecentBatches {
 impl RecentBatches {
     const EMPTY: Self = Self { kept: [BatchMetadata::NONE; BATCHES_RETAINED], count: 0 };
 
-    /// The batches, oldest first.
+    /// Returns the batches, oldest first.
     pub fn as_slice(&self) -> &[BatchMetadata] {
         &self.kept[..usize::from(self.count)]
     }
@@ -105,18 +106,18 @@ impl PartialEq for RecentBatches {
 
 impl Eq for RecentBatches {}
 
-/// What is known of one producer.
+/// The state of one producer in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerEntry {
-    /// The newest epoch it wrote in.
+    /// The latest epoch in which the producer wrote.
     pub producer_epoch: ProducerEpoch,
-    /// Of the coordinator whose marker came last.
+    /// The coordinator epoch of the producer's last marker.
     pub coordinator_epoch: CoordinatorEpoch,
-    /// The largest timestamp of its last batch or marker.
+    /// The largest timestamp of the producer's last batch or marker.
     pub last_timestamp: WallMillis,
-    /// Where its open transaction begins.
+    /// The first offset of the producer's open transaction.
     pub transaction_first_offset: Option<Offset>,
-    /// Its newest batches, in this epoch.
+    /// The most recent batches in the current epoch.
     pub batches: RecentBatches,
 }
 
@@ -129,7 +130,7 @@ impl ProducerEntry {
         batches: RecentBatches::EMPTY,
     };
 
-    /// Its last batch, if it has one in this epoch.
+    /// Returns the last batch in the current epoch, if there is one.
     pub fn last_batch(&self) -> Option<&BatchMetadata> {
         self.batches.as_slice().last()
     }
@@ -155,39 +156,40 @@ impl ProducerEntry {
     }
 }
 
-/// Why a producer's batch is refused.
+/// The reason why a producer's batch is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProducerError {
-    /// A newer instance of this producer has written already.
+    /// `INVALID_PRODUCER_EPOCH`: the producer is fenced by a newer epoch.
     #[error("producer {producer_id} writes in epoch {producer_epoch} after epoch {current}")]
     InvalidProducerEpoch {
-        /// Who.
+        /// The batch's producer id.
         producer_id: ProducerId,
-        /// In which epoch.
+        /// The batch's producer epoch.
         producer_epoch: ProducerEpoch,
-        /// The newest known.
+        /// The producer's current epoch.
         current: ProducerEpoch,
     },
-    /// A batch before this one is missing, or this one is a retry older than what is remembered.
+    /// `OUT_OF_ORDER_SEQUENCE_NUMBER`: an earlier batch is missing, or this is a retry of a batch that is no longer
+    /// retained.
     #[error("producer {producer_id} sent sequence {got} after {last}")]
     OutOfOrderSequence {
-        /// Who.
+        /// The batch's producer id.
         producer_id: ProducerId,
-        /// The last sequence known, -1 when none is in this epoch.
+        /// The last appended sequence number, or -1 if there is none in this epoch.
         last: Sequence,
-        /// The first sequence of the refused batch.
+        /// The first sequence number of the rejected batch.
         got: Sequence,
     },
-    /// A batch outside the transaction that this producer has open.
+    /// `INVALID_TXN_STATE`: a non-transactional batch from a producer with an open transaction.
     #[error("producer {producer_id} wrote outside its open transaction")]
     InvalidTransactionState {
-        /// Who.
+        /// The batch's producer id.
         producer_id: ProducerId,
     },
 }
 
 impl ProducerError {
-    /// What the producer is told.
+    /// Returns the error code for the produce response.
     pub fn error_code(&self) -> ErrorCode {
         match self {
             Self::InvalidProducerEpoch { .. } => ErrorCode::InvalidProducerEpoch,
@@ -197,69 +199,70 @@ impl ProducerError {
     }
 }
 
-/// What to do with batches that a client sent.
+/// The result of validating a producer's batches against the producer state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendDecision {
-    /// Append them.
+    /// The batches are new and in sequence: append them.
     Append,
-    /// This batch was appended before: answer with its offsets, and append nothing.
+    /// The batch is a duplicate of this one: respond with its offsets, and append nothing.
     Duplicate(BatchMetadata),
 }
 
-/// The producers of one partition, as of one offset of its log.
+/// The state of all producers of one partition, as of one log offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerState {
     producers: BTreeMap<ProducerId, ProducerEntry>,
     /// Open transactions, by first offset.
     ongoing: BTreeMap<Offset, ProducerId>,
-    /// Ended transactions whose markers may lie above the high watermark: first offset to the marker's offset.
+    /// Completed transactions whose markers may not be below the high watermark: the marker's offset by first offset.
     unreplicated: BTreeMap<Offset, Offset>,
-    /// One past the last offset that is part of this state.
+    /// The offset after the last one that this state reflects.
     end_offset: Offset,
 }
 
-/// The state of one producer within one append, before anything of it is written.
+/// The tentative state of one producer while an append is validated.
 #[derive(Clone, Copy)]
 struct PendingState {
     producer_epoch: ProducerEpoch,
     last_sequence: Sequence,
     in_transaction: bool,
-    /// No state at all was there before this append. It may have expired, so any sequence is taken (KIP-360).
+    /// Whether the producer had no state before this append. Its state may have expired, so any sequence number is
+    /// accepted (KIP-360).
     unknown: bool,
 }
 
 impl ProducerState {
-    /// Nothing known, as of an offset.
+    /// Creates an empty state as of `end_offset`.
     pub fn new(end_offset: Offset) -> Self {
         Self { end_offset, ..Self::default() }
     }
 
-    /// One past the last offset that is part of this state.
+    /// Returns the offset after the last one that this state reflects.
     pub fn end_offset(&self) -> Offset {
         self.end_offset
     }
 
-    /// Whether no producer and no transaction is known.
+    /// Whether the state has no producers and no transactions.
     pub fn is_empty(&self) -> bool {
         self.producers.is_empty() && self.unreplicated.is_empty()
     }
 
-    /// What is known of a producer.
+    /// Returns the state of one producer.
     pub fn get(&self, producer_id: ProducerId) -> Option<&ProducerEntry> {
         self.producers.get(&producer_id)
     }
 
-    /// Every producer, by id.
+    /// Iterates over all producers, ordered by id.
     pub fn iter(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
         self.producers.iter().map(|(id, entry)| (*id, entry))
     }
 
-    /// Whether batches that a client sent may be appended, judged by this state and the batches before them in the same
-    /// append. Changes nothing. If one of them is a retry, that is the verdict for all of them (as
-    /// `UnifiedLog.analyzeAndValidateProducerState`; a produce request has one batch for each partition).
+    /// Validates a producer's batches against this state and the earlier batches of the same append, without changing
+    /// the state. If one batch is a duplicate, the whole append counts as one (as in
+    /// `UnifiedLog.analyzeAndValidateProducerState`; a produce request has one batch per partition).
     ///
     /// # Errors
-    /// Says which rule the first refused batch broke.
+    /// The rule that the first rejected batch violates.
     pub fn check(&self, headers: &[BatchHeader]) -> Result<AppendDecision, ProducerError> {
         if let [header] = headers {
             return if header.has_producer_id() {
@@ -308,7 +311,8 @@ impl ProducerState {
             return Err(ProducerError::InvalidProducerEpoch { producer_id, producer_epoch, current });
         }
         let in_order = if self.end_offset == Offset::ZERO && pending.producer_epoch == ProducerEpoch::NONE {
-            // A partition that never held a record has forgotten no producer: an earlier batch is missing (KAFKA-15591).
+            // No producer can have expired from a partition that never held a record, so a non-zero sequence means that
+            // an earlier batch is missing (KAFKA-15591).
             got == Sequence(0)
         } else if producer_epoch == pending.producer_epoch {
             pending.unknown || got == pending.last_sequence.plus(1)
@@ -325,8 +329,8 @@ impl ProducerState {
         Ok(AppendDecision::Append)
     }
 
-    /// Notes a batch that is in the log, with its final offsets. `marker` is what a control batch says; nothing for an
-    /// empty one. What does not fit is taken as it is: the leader has judged it.
+    /// Applies a batch that is in the log, with its final offsets. `marker` is the decoded marker of a control batch,
+    /// or `None` for an empty one. The batch is not validated again, because the leader has done that.
     pub fn apply(&mut self, header: &BatchHeader, marker: Option<EndTransactionMarker>) {
         if header.has_producer_id() {
             if !header.is_control() {
@@ -365,8 +369,8 @@ impl ProducerState {
         }
     }
 
-    /// The state as of an earlier offset, for a replica whose log starts there. It lacks the producers whose retained batches
-    /// are all at or above `offset`: that replica learns of them from its log.
+    /// Returns the state as of an earlier offset, for a replica whose log starts there. It omits the producers whose
+    /// retained batches are all at or above `offset`: that replica learns of them from its log.
     #[must_use]
     pub fn below(&self, offset: Offset) -> Self {
         let mut state = Self::new(offset);
@@ -383,25 +387,25 @@ impl ProducerState {
         state
     }
 
-    /// The state reaches up to here although the offsets between hold no batch.
+    /// Advances the end offset over a range that has no batches.
     pub fn advance_to(&mut self, end_offset: Offset) {
         self.end_offset = self.end_offset.max(end_offset);
     }
 
-    /// Up to where a read_committed consumer may read: below the first offset of any transaction that is undecided, or was
-    /// decided at or above the high watermark (`UnifiedLog.lastStableOffset`).
+    /// Returns the read limit for read_committed consumers: the high watermark, or the first offset of the earliest
+    /// transaction that is open or whose marker is not below the high watermark (`UnifiedLog.lastStableOffset`).
     pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
         let undecided = self.ongoing.keys().next().copied();
         let unreplicated = self.unreplicated.iter().find(|(_, last)| **last >= high_watermark).map(|(first, _)| *first);
         [undecided, unreplicated].into_iter().flatten().fold(high_watermark, Offset::min)
     }
 
-    /// Forgets transactions that ended below an offset which cannot be lost any more.
+    /// Removes the completed transactions whose markers are below `offset`, which must be safe from truncation.
     pub fn remove_transactions_below(&mut self, offset: Offset) {
         self.unreplicated.retain(|_, last| *last >= offset);
     }
 
-    /// Forgets the producers that were silent for so long, but for those with an open transaction.
+    /// Removes the producers that have been idle for `expiration_ms` and have no open transaction.
     pub fn expire(&mut self, now: WallMillis, expiration_ms: i64) {
         self.producers.retain(|_, entry| !is_expired(entry, now, expiration_ms));
     }

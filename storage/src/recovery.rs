@@ -1,9 +1,10 @@
-//! Making a log, and opening one: from files that were left cleanly, or from whatever a crash left.
+//! Log creation and log recovery: opens a log after a clean or an unclean shutdown.
 //!
-//! After a crash everything from the recovery point's segment on is read again. A batch counts if it is whole, its CRC is
-//! right, it begins where the one before it ended, and its leader epoch is not lower. The first that does not is a write that the
-//! crash tore, and is cut off, if nothing sound follows and it was not on the device. Otherwise the log is damaged: see [`damage`].
-//! Indexes, leader epochs and producers are derived from what remains. Nothing here depends on how far an earlier attempt came.
+//! After a crash, recovery scans the log from the segment that contains the recovery point. A batch is valid if it is
+//! complete, its CRC matches, it starts where the previous batch ended, and its leader epoch is not lower. The first
+//! invalid batch is a torn write, and is truncated, if no valid batch follows and it was not known to be durable.
+//! Otherwise the log is corrupt: see [`damage`]. Indexes, leader epochs and producer state are rebuilt from the
+//! remaining batches. Recovery can be interrupted and repeated at any point.
 
 mod corruption;
 mod epochs;
@@ -43,10 +44,10 @@ use std::{
 };
 
 const PARTITION_METADATA: &str = "partition.metadata";
-/// How much a recovery reads at once.
+/// The read size of a recovery scan, in bytes.
 const SCAN_BYTES: usize = 1 << 20;
 
-/// See [`crate::directory::has_log`].
+/// Whether the directory has a `partition.metadata` or a non-empty segment: see [`crate::directory::has_log`].
 pub(crate) fn exists(disk: &Disk, directory: &str) -> std::io::Result<bool> {
     let has_records = |name: &str| {
         let path = format!("{directory}/{name}");
@@ -56,18 +57,18 @@ pub(crate) fn exists(disk: &Disk, directory: &str) -> std::io::Result<bool> {
     Ok(disk.list(directory)?.iter().any(|entry| entry.name == PARTITION_METADATA || has_records(&entry.name)))
 }
 
-/// Creates a log's directory and opens its first segment; `None` if a log is there already.
+/// Creates a log's directory and opens its first segment. Returns `None` if the directory already holds a log.
 fn create_first_segment(disk: &Disk, directory: &str, now: WallMillis) -> Result<Option<Segment>, LogError> {
     let io = |action| move |error| LogError::io(action, directory, error);
     disk.create_directory(directory).map_err(io("create"))?;
-    // What a crash left of an earlier attempt has no records: they come only after the metadata.
+    // An attempt that a crash interrupted left no records, because records are written only after the metadata.
     if exists(disk, directory).map_err(io("list"))? {
         return Ok(None);
     }
     Segment::open(disk, directory, Offset::ZERO, OpenMode::Create, now).map(Some)
 }
 
-/// See [`Log::create`].
+/// Implements [`Log::create`].
 pub(crate) async fn create(
     disk: &Disk,
     directory: &str,
@@ -78,7 +79,7 @@ pub(crate) async fn create(
     let (task_disk, name) = (disk.clone(), directory.to_owned());
     let created = disk.blocking(DiskWork::Sync, move || create_first_segment(&task_disk, &name, now)).await;
     let Some(segment) = created.map_err(|error| LogError::io("create", directory, error))?? else {
-        // Z12 of the bug zoo is the rule before KAFKA-14616.
+        // Mutant Z12: reuses the existing log, as Kafka did before KAFKA-14616.
         if !runtime::mutant!("Z12") {
             return Err(LogError::AlreadyExists { directory: directory.to_owned() });
         }
@@ -120,7 +121,7 @@ pub(crate) async fn create(
     Ok(log)
 }
 
-/// See [`Log::open`].
+/// Implements [`Log::open`].
 pub(crate) async fn open(
     disk: &Disk,
     directory: &str,
@@ -133,7 +134,7 @@ pub(crate) async fn open(
     let loaded = loop {
         match load(disk, directory, partition, &config, (recovery, log_start_offset), (now, scope)).await {
             Ok(Ok(loaded)) => break loaded,
-            // Each repair leaves less that is damaged.
+            // The loop terminates, because each repair reduces the corruption.
             Ok(Err(corruption)) => {
                 scope.from = corruption.start_offset();
                 repair(disk, directory, partition, corruption).await?;
@@ -146,7 +147,8 @@ pub(crate) async fn open(
         }
     };
     let LoadedLog { log, dir_changed, truncation, truncated_bytes } = loaded;
-    // The file is cut when what followed it is durably gone: a crash between leaves what recovery has seen already.
+    // Truncate the file only once the later segments are durably deleted, so that a crash in between leaves a state
+    // that recovery has already handled.
     if dir_changed {
         disk.sync_directory(directory).await.map_err(|error| LogError::io("sync", directory, error))?;
     }
@@ -159,16 +161,16 @@ pub(crate) async fn open(
     Ok(log)
 }
 
-/// What a scan has to look at beyond what the recovery asks for.
+/// The segments to scan in addition to those that the recovery mode requires.
 #[derive(Clone, Copy, Default)]
 struct ScanScope {
-    /// All segments,
+    /// Whether to scan all segments.
     all: bool,
-    /// less those that end at or below this offset, which earlier scans of this start have found sound.
+    /// Segments that end at or below this offset are skipped: an earlier scan during this start validated them.
     from: Offset,
 }
 
-/// Loads a log as it is, or answers what is to be repaired first.
+/// Loads a log, or returns the corruption that must be repaired first.
 async fn load(
     disk: &Disk,
     directory: &str,
@@ -204,9 +206,9 @@ async fn load(
             RecoveryMode::Unclean { recovery_point } => recovery_point,
         },
     };
-    // It reads a lot: not on the threads that serve.
+    // Loading is I/O-heavy, so it runs on a blocking thread.
     let loaded = runtime::task::blocking(move || loader.load(recovery, log_start_offset, scope.from)).await;
-    // Whoever panics over one log says nothing of the others on its disk.
+    // A panic while loading one log must not take the whole log directory offline.
     let failed = |error: io::Error| LogError::Malformed { path: directory.to_owned(), reason: error.to_string() };
     match loaded.map_err(failed)? {
         Ok(loaded) => Ok(Ok(loaded)),
@@ -242,16 +244,16 @@ fn emit_opened(log: &Log, truncated_bytes: u64) {
     log.emit_epochs();
 }
 
-/// A log on its way.
+/// The state of a log while it is loaded and recovered.
 struct LogLoader {
     partition: TopicPartition,
     disk: Disk,
     directory: String,
-    /// Whether offsets may be missing between batches.
+    /// Whether offset gaps between batches are allowed.
     gaps: bool,
-    /// Whether the directory says so.
+    /// Whether the directory has the marker file that allows them.
     gaps_are_marked: bool,
-    /// Whether it says that Kafka compacted the log, which leaves gaps between segments too.
+    /// Whether the marker file records that Kafka compacted the log, which also leaves gaps between segments.
     compacted_by_kafka: bool,
     config: LogConfig,
     now: WallMillis,
@@ -260,25 +262,25 @@ struct LogLoader {
     snapshots: BTreeSet<Offset>,
     unsynced: Vec<(Offset, File)>,
     dir_changed: bool,
-    /// The file that is to be cut, and its new length.
+    /// The file to truncate, and its new length.
     truncation: Option<(File, u64)>,
     truncated_bytes: u64,
-    /// What the checkpoint file says; zero after a clean stop.
+    /// The checkpointed recovery point, or zero after a clean shutdown.
     recovery_point: Offset,
     is_clean: bool,
-    /// Whether something in it was found not to be what was written, so that all of it is to be checked.
+    /// Whether corruption was detected, so that the whole log must be validated.
     is_corrupt: bool,
-    /// Whether its directory says that it was not recovered after a crash.
+    /// Whether the log is marked as not recovered after a crash.
     is_unrecovered: bool,
-    /// Whether the recovery point may lie above what was on the device of the last segment.
+    /// Whether the recovery point may be above the durable part of the last segment.
     is_truncated: bool,
-    /// Which records are missing that were in it.
+    /// The ranges of lost records.
     missing: Vec<Gap>,
-    /// Index files of segments that are not there.
+    /// Index files whose segments do not exist.
     orphans: Vec<(Offset, String)>,
 }
 
-/// A log, but for what must become durable.
+/// A loaded log, with the truncation and directory changes that must still be made durable.
 struct LoadedLog {
     log: Log,
     dir_changed: bool,
@@ -341,7 +343,7 @@ impl LogLoader {
         };
         self.remove_orphans()?;
         if self.gaps && !self.gaps_are_marked {
-            // What tells of its policy now may be gone at the next start.
+            // Create the marker file, because the topic's `cleanup.policy` may differ at the next start.
             self.unsynced.push((Offset::ZERO, mark_gaps(&self.disk, &self.directory)?));
             self.dir_changed = true;
         }
@@ -366,7 +368,8 @@ impl LogLoader {
             durability.set_epochs(&epochs);
         }
         if !self.is_clean {
-            // After a truncation the checkpoint may say too much of the last segment: the next flush includes it.
+            // After a truncation the checkpoint may overstate the durable part of the last segment, so the next flush
+            // includes it.
             durability.truncated(segments[segments.len() - 1].base_offset);
         }
         let truncated_segment = self.is_truncated.then(|| segments[segments.len() - 1].base_offset);
@@ -392,8 +395,8 @@ impl LogLoader {
         };
         unsynced.into_iter().for_each(|(min_end_offset, file)| log.durability.register_aux_file(min_end_offset, file));
         log.mark_if_below_checkpoint()?;
-        // A crashed process may have created or removed files without a sync of the directory. A power loss would then take a
-        // new segment with all that is flushed into it, or bring truncated segments back behind new records.
+        // A crashed process may have created or deleted files without an fsync of the directory. A power loss could
+        // then lose a new segment with all its flushed records, or restore truncated segments after newer records.
         let dir_changed = log.restore_producers(now)? || self.dir_changed || !self.is_clean;
         if !self.is_clean {
             log.include_last_snapshots_in_next_flush(recovery_point)?;
@@ -401,7 +404,7 @@ impl LogLoader {
         Ok(LoadedLog { log, dir_changed, truncation, truncated_bytes: self.truncated_bytes })
     }
 
-    /// Removes the segments that lie wholly below the log's first offset.
+    /// Deletes the segments that lie entirely below the log start offset.
     fn drop_deleted(&mut self, bases: &mut Vec<Offset>, log_start_offset: Offset) -> Result<(), LogError> {
         let count = bases.windows(2).take_while(|pair| pair[1] <= log_start_offset).count();
         for base in bases.drain(..count) {
@@ -410,8 +413,8 @@ impl LogLoader {
         Ok(())
     }
 
-    /// The log began no later than where its start was written down, nor than where its first leader epoch begins: what lies between
-    /// that and the first segment is missing.
+    /// Detects lost segments at the start of the log. The log started at the checkpointed log start offset or at its
+    /// first leader epoch, whichever is later, so any offsets between that and the first segment are missing.
     fn check_log_start(
         &self,
         bases: &[Offset],
@@ -420,7 +423,7 @@ impl LogLoader {
     ) -> Result<(), LoadError> {
         let Some(epoch) = epochs.and_then(|epochs| epochs.entries().first()) else { return Ok(()) };
         let (from, to) = (log_start_offset.max(epoch.start_offset), bases.first().copied());
-        // One that ends with the log says nothing of what was written since.
+        // An open-ended gap does not account for records that were appended after it was recorded.
         let is_recorded = |to: Offset| {
             let mut recorded = self.missing.iter().filter(|gap| gap.to != Offset(i64::MAX));
             recorded.any(|gap| gap.from <= from && to <= gap.to)
@@ -439,7 +442,8 @@ impl LogLoader {
             Err(error) => return Err(LogError::io("read", path, error)),
         };
         match LeaderEpochs::parse(&String::from_utf8_lossy(&bytes)) {
-            // A file that lost its contents says as much as none: a log without epochs shows none either.
+            // Treat an empty file as missing, because it may have lost its contents. If the log has no epochs, the
+            // rebuild finds none.
             Ok(epochs) if epochs.entries().is_empty() => Ok(None),
             Ok(epochs) => Ok(Some(epochs)),
             Err(reason) => {
@@ -449,7 +453,7 @@ impl LogLoader {
         }
     }
 
-    /// Opens the segments that need no scan.
+    /// Opens the first `count` segments, which need no scan, and rebuilds their indexes if necessary.
     fn open_closed(&mut self, bases: &[Offset], count: usize) -> Result<(), LoadError> {
         for (at, base) in bases[..count].iter().enumerate() {
             let end_offset = bases[at + 1];
@@ -478,7 +482,7 @@ impl LogLoader {
         Ok(())
     }
 
-    /// What is wrong with a closed segment that does not end where the next one begins.
+    /// Classifies the corruption of a closed segment that does not end at the next segment's base offset.
     fn classify_corruption(&self, segment: &Segment, size: u64, after: &[Offset]) -> Result<LoadError, LogError> {
         let (base, next) = (segment.base_offset, after[0]);
         let known = self.initial_context(base, Some(next));
@@ -494,7 +498,7 @@ impl LogLoader {
         Ok(overlap.unwrap_or(LogDefect::Corrupt { base, survey, next: Some(next), was_durable: true }).into())
     }
 
-    /// The next segment begins at `end_offset`: this one's indexes go to their files.
+    /// Closes a segment that ends at `end_offset`, the base offset of the next one, and writes its index files.
     fn close_segment(&mut self, segment: &mut Segment, end_offset: Offset) -> Result<(), LogError> {
         if segment.end_offset < end_offset {
             segment.gap_index.index_last();
@@ -506,7 +510,7 @@ impl LogLoader {
         Ok(())
     }
 
-    /// Opens the active segment as a clean stop left it. Answers no where it was not left so.
+    /// Opens the active segment after a clean shutdown. Returns `false` if its files are inconsistent with one.
     fn open_last_cleanly(&mut self, base: Option<Offset>) -> Result<bool, LogError> {
         let Some(base) = base else { return Ok(true) };
         let mut segment = Segment::open(&self.disk, &self.directory, base, OpenMode::Existing, self.now)?;
@@ -522,7 +526,7 @@ impl LogLoader {
         Ok(opened)
     }
 
-    /// Finds the epochs of the segments that are open already, batch by batch.
+    /// Rebuilds the leader epochs from the batch headers of the segments that are already open.
     fn epochs_from_headers(&mut self) -> Result<(), LogError> {
         for segment in &self.segments {
             let mut headers = segment.headers(0, segment.size);
@@ -534,7 +538,7 @@ impl LogLoader {
     }
 }
 
-/// Writes the directory's `partition.metadata`, durably.
+/// Durably writes the directory's `partition.metadata`.
 pub(crate) async fn write_partition_metadata(
     disk: &Disk,
     directory: &str,
@@ -545,7 +549,7 @@ pub(crate) async fn write_partition_metadata(
     disk.write_atomically(&path, contents.as_bytes()).await.map_err(|error| LogError::io("write", path, error))
 }
 
-/// What the directory's `partition.metadata` and name say.
+/// Reads the topic id from `partition.metadata`, and the partition index from the directory name.
 pub(crate) fn read_partition_metadata(disk: &Disk, directory: &str) -> Result<TopicPartition, LogError> {
     let path = format!("{directory}/{PARTITION_METADATA}");
     let bytes = disk.read(&path).map_err(|error| LogError::io("read", &path, error))?;
@@ -562,13 +566,13 @@ pub(crate) fn read_partition_metadata(disk: &Disk, directory: &str) -> Result<To
     Ok(TopicPartition { topic_id, partition: PartitionIndex(partition.0) })
 }
 
-/// The offset in a file's name: 20 digits.
+/// Parses the 20-digit offset of a file name.
 fn parse_offset(name: &str) -> Option<Offset> {
     let is_number = name.len() == 20 && name.bytes().all(|symbol| symbol.is_ascii_digit());
     name.parse().ok().filter(|_| is_number).map(Offset)
 }
 
-/// Removes a file that may be gone already.
+/// Deletes a file. A missing file is not an error.
 pub(crate) fn remove_if_present(disk: &Disk, path: &str) -> Result<(), LogError> {
     match disk.remove_file(path) {
         Ok(()) => Ok(()),

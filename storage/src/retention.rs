@@ -1,27 +1,28 @@
-//! Pure. Which of a log's oldest segments a topic's `retention.ms` and `retention.bytes` let go.
+//! Pure. Log retention: selects the oldest segments that `retention.ms` and `retention.bytes` make eligible for
+//! deletion.
 //!
-//! Never one that reaches past the high watermark: what is not committed is never deleted (`UnifiedLog.deleteOldSegments`,
-//! KAFKA-5634). Driven by [`crate::log::Log::retire_old_segments`].
+//! A segment that extends past the high watermark is never eligible, so uncommitted records are never deleted
+//! (`UnifiedLog.deleteOldSegments`, KAFKA-5634). Called by [`crate::log::Log::apply_retention`].
 
 use crate::config::LogConfig;
 use protocol::ids::{Offset, WallMillis};
 
-/// What counts of one segment.
+/// The properties of a segment that retention depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RetentionCandidate {
-    /// One past its last record.
+    /// The offset after the segment's last record.
     pub end_offset: Offset,
-    /// In bytes.
+    /// The segment size in bytes.
     pub size: u64,
-    /// When its newest record was written, by the record's own word if it has one.
+    /// The largest record timestamp, or the file's modification time if the records have none.
     pub largest_timestamp: WallMillis,
 }
 
-/// How many of the oldest segments may go. The last of `segments` is the active one: an empty one never goes, and one that
-/// has records makes room for a new one first.
+/// Returns how many of the oldest segments can be deleted. The last of `segments` is the active segment: it is never
+/// deleted while empty, and otherwise the log must roll first.
 ///
-/// A segment goes for its age when its newest record is older than `retention.ms`, and for its size only if the log is not
-/// smaller than `retention.bytes` without it. Without `delete` in `cleanup.policy` nothing goes.
+/// A segment is deleted if its largest timestamp is older than `retention.ms`, or if the log still holds at least
+/// `retention.bytes` without it. Nothing is deleted unless `cleanup.policy` includes `delete`.
 pub(crate) fn deletable_count(
     segments: &[RetentionCandidate],
     config: &LogConfig,
@@ -32,7 +33,7 @@ pub(crate) fn deletable_count(
     beyond_retention(segments, config, now).min(segments.iter().take_while(committed).count())
 }
 
-/// As [`expired`], whatever the high watermark.
+/// Like [`deletable_count`], but ignores the high watermark.
 pub(crate) fn beyond_retention(segments: &[RetentionCandidate], config: &LogConfig, now: WallMillis) -> usize {
     if !config.deletes {
         return 0;
@@ -112,7 +113,7 @@ mod tests {
                 let too_large = bytes >= 0 && size(&segments[at + 1..]) >= bytes as u64;
                 prop_assert!(too_old || too_large);
             }
-            // Nothing stays that must go: the first that is kept is not old, not committed, or needed for its size.
+            // The first retained segment is within `retention.ms`, the empty active segment, or not fully committed.
             if let Some(first) = kept.first() {
                 let old = ms >= 0 && now.0 - first.largest_timestamp.0 > ms;
                 let active = kept.len() == 1 && first.size == 0;

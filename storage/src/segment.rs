@@ -1,7 +1,7 @@
-//! One segment of a log: `<base offset>.log` with batches one after another, and its indexes.
+//! A log segment: the file `<base offset>.log`, which holds consecutive record batches, and its indexes.
 //!
-//! Positions are found by index and then by walking batch headers. The indexes are only hints: where one does not agree
-//! with the log, the segment is walked from its beginning.
+//! A lookup uses an index and then scans batch headers. The indexes are only hints: if one disagrees with the log file,
+//! the segment is scanned from its start.
 
 use crate::{
     config::LogConfig,
@@ -17,14 +17,14 @@ use protocol::{
 use runtime::disk::{Disk, File, OpenMode};
 use std::{collections::VecDeque, io, sync::Arc};
 
-/// How many of the newest batches' positions are remembered: readers at the tail need no index and no walk.
+/// The number of most recent batches whose positions are cached, so that tail reads need no index lookup or scan.
 const RECENT_MAX: usize = 128;
-/// A segment that waits for a flush before it can be closed may always grow to this size.
+/// A segment that cannot roll until it is flushed may always grow to this size.
 const HARD_LIMIT_BYTES_MIN: u64 = 32 << 20;
-/// How much a walk over headers reads at once.
+/// The read size of a header scan.
 const HEADER_BUFFER_BYTES: usize = 4096;
 
-/// Where a batch lies.
+/// The offset range and the file range of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchSpan {
     pub base_offset: Offset,
@@ -33,12 +33,12 @@ pub(crate) struct BatchSpan {
     pub end: u64,
 }
 
-/// What a walk over batches came to.
+/// The result of scanning batch headers for an offset.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BatchLookup {
-    /// The batch that was looked for.
+    /// The batch that was found, if any.
     pub span: Option<BatchSpan>,
-    /// The last one that the walk passed.
+    /// The last batch that the scan skipped.
     pub previous: Option<BatchSpan>,
 }
 
@@ -46,30 +46,30 @@ pub(crate) struct BatchLookup {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchBoundary {
     pub position: u64,
-    /// Of the batch that begins here, or would.
+    /// The base offset of the batch at this position, or the next offset if there is no batch.
     pub offset: Offset,
 }
 
 #[derive(Debug)]
 pub(crate) struct Segment {
     pub base_offset: Offset,
-    /// One past its last record.
+    /// The offset after the last record.
     pub end_offset: Offset,
     pub file: File,
     pub size: u64,
     pub offset_index: OffsetIndex,
     pub time_index: TimeIndex,
     pub gap_index: GapIndex,
-    /// The largest timestamp of all its batches.
+    /// The largest timestamp in the segment, and its offset.
     pub largest: TimestampOffset,
-    /// The first batch's timestamp: the segment's age is counted from it.
+    /// The first batch's largest timestamp, from which `segment.ms` is measured.
     pub first_timestamp: Option<WallMillis>,
     pub created: WallMillis,
     bytes_since_index: u64,
-    /// How large the file was when it was opened: what lies below is of an earlier life.
+    /// The file size when the segment was opened. An earlier process wrote the bytes below it.
     size_at_open: u64,
     recent: VecDeque<BatchSpan>,
-    /// The path of its files, less the suffix.
+    /// The path of the segment's files without the suffix.
     stem: Arc<str>,
 }
 
@@ -77,13 +77,13 @@ pub(crate) fn corrupt(stem: &str, position: u64, reason: impl ToString) -> LogEr
     LogError::Corrupt { path: format!("{stem}.log"), position, reason: reason.to_string() }
 }
 
-/// The path of a segment's files, less the suffix.
+/// Returns the path of a segment's files without the suffix.
 pub(crate) fn stem(directory: &str, base_offset: Offset) -> String {
     format!("{directory}/{:020}", base_offset.0)
 }
 
 impl Segment {
-    /// Opens the file; indexes are empty and in memory. The caller fills them.
+    /// Opens the log file with empty in-memory indexes, which the caller populates.
     pub fn open(
         disk: &Disk,
         directory: &str,
@@ -94,7 +94,8 @@ impl Segment {
         Self::open_as(disk, (directory, base_offset, ""), mode, now)
     }
 
-    /// An empty segment whose file has this suffix to its name, whatever was left under it.
+    /// Creates an empty segment whose file name has an extra suffix, such as `.cleaned`. Truncates an existing file of
+    /// that name.
     pub fn create_with_suffix(disk: &Disk, place: (&str, Offset, &str), created: WallMillis) -> Result<Self, LogError> {
         let mut segment = Self::open_as(disk, place, OpenMode::Create, created)?;
         segment.file.truncate(0).map_err(|error| LogError::io("truncate", segment.path("log"), error))?;
@@ -130,7 +131,7 @@ impl Segment {
         })
     }
 
-    /// When its newest record was written: by the largest timestamp, and where its records have none by the file
+    /// Returns the largest record timestamp, or the file's modification time if the records have none
     /// (`LogSegment.largestTimestamp`).
     pub fn largest_timestamp(&self) -> WallMillis {
         match self.largest.timestamp {
@@ -139,17 +140,17 @@ impl Segment {
         }
     }
 
-    /// The path of one of its files.
+    /// Returns the path of the segment's file with this suffix.
     pub fn path(&self, suffix: &str) -> String {
         format!("{}.{suffix}", self.stem)
     }
 
-    /// The path of its files, less the suffix.
+    /// Returns the path of the segment's files without the suffix.
     pub fn stem(&self) -> &Arc<str> {
         &self.stem
     }
 
-    /// Whether the batch at a position was written by this process a moment ago.
+    /// Returns whether this process recently wrote the batch at `position`.
     pub fn is_recently_written(&self, position: u64) -> bool {
         position >= self.size_at_open && self.recent.front().is_some_and(|oldest| position >= oldest.position)
     }
@@ -158,7 +159,7 @@ impl Segment {
         corrupt(&self.stem, position, reason)
     }
 
-    /// Notes a batch that lies at the end: indexes it, and moves the end behind it.
+    /// Indexes a batch that was written at the end of the file, and advances the size and the end offset past it.
     pub fn index_batch(&mut self, header: &BatchHeader, interval_bytes: u64) {
         let (position, size) = (self.size, header.size() as u64);
         let last_offset = header.last_offset();
@@ -183,7 +184,8 @@ impl Segment {
         self.size = position + size;
     }
 
-    /// Whether so many bytes more, up to this offset, belong into the next segment (`LogSegment.shouldRoll`).
+    /// Returns whether the log should roll before it appends `size` bytes that end at `last_offset`
+    /// (`LogSegment.shouldRoll`).
     pub fn should_roll(
         &self,
         config: &LogConfig,
@@ -204,19 +206,21 @@ impl Segment {
             || last_offset.0 - self.base_offset.0 > i64::from(i32::MAX)
     }
 
-    /// Whether so many bytes more, up to this offset, must not come into this segment, even if it cannot be closed yet: its indexes
-    /// have 32 bits for positions and offsets.
+    /// Returns whether such an append would exceed the hard limit, which applies even while the segment cannot roll:
+    /// the indexes store positions and relative offsets in 32 bits.
     pub fn exceeds_hard_limit(&self, config: &LogConfig, size: u64, last_offset: Offset) -> bool {
         let bytes_max = config.segment_bytes.saturating_mul(2).clamp(HARD_LIMIT_BYTES_MIN, i32::MAX as u64);
         self.size > 0 && (self.size + size > bytes_max || last_offset.0 - self.base_offset.0 > i64::from(i32::MAX))
     }
 
-    /// The batch that holds `offset`, or the next one if compaction removed it. Nothing at the segment's end or past it.
+    /// Returns the batch that contains `offset`, or the next one if compaction removed it. Returns `None` at or past
+    /// the end offset.
     pub fn find(&self, offset: Offset) -> Result<Option<BatchSpan>, LogError> {
         Ok(self.look_up(offset)?.span)
     }
 
-    /// As [`Self::find`], with the batch before: whether offsets are really missing behind that one, its CRC knows.
+    /// Like [`Self::find`], but also returns the previous batch, whose CRC shows whether an offset gap after it is
+    /// genuine.
     pub fn look_up(&self, offset: Offset) -> Result<BatchLookup, LogError> {
         if offset >= self.end_offset {
             return Ok(BatchLookup { span: None, previous: None });
@@ -240,19 +244,21 @@ impl Segment {
         self.find_from(0, offset)
     }
 
-    /// Compaction leaves gaps; so seems to a batch whose offset was damaged, which the batch before it shows.
+    /// Repeats a lookup from an earlier index entry. Only the previous batch distinguishes a compaction gap from a
+    /// corrupt base offset.
     fn look_up_after_gap(&self, hint: u64, offset: Offset) -> Result<BatchLookup, LogError> {
         let earlier = self.offset_index.floor_position(hint - 1).unwrap_or(0);
         self.find_from(earlier, offset)
     }
 
-    /// Nothing for an offset in a gap: the walk finds the batch before it too, which may have held the offset.
+    /// Searches the cached batches. Returns `None` for an offset in a gap, because only a scan also returns the
+    /// previous batch.
     fn find_recent(&self, offset: Offset) -> Option<BatchSpan> {
         let at = self.recent.partition_point(|batch| batch.base_offset <= offset).checked_sub(1)?;
         Some(self.recent[at]).filter(|batch| batch.next_offset > offset)
     }
 
-    /// The first batch from `position` on that ends at `offset` or later.
+    /// Scans from `position` for the first batch whose last offset is at least `offset`.
     fn find_from(&self, position: u64, offset: Offset) -> Result<BatchLookup, LogError> {
         let mut headers = self.headers(position, self.size);
         let mut previous: Option<BatchSpan> = None;
@@ -270,7 +276,7 @@ impl Segment {
         Ok(BatchLookup { span: None, previous })
     }
 
-    /// The last boundary between batches that is neither before `start`'s end nor above `limit`.
+    /// Returns the last batch boundary at or below the position `limit`, but no earlier than the end of `start`.
     pub fn boundary_below(&self, start: &BatchSpan, limit: u64) -> Result<BatchBoundary, LogError> {
         let recent = self.recent.partition_point(|batch| batch.position <= limit).checked_sub(1);
         if let Some(found) = recent.map(|at| self.recent[at]).filter(|found| found.position > start.position) {
@@ -302,18 +308,18 @@ impl Segment {
         Ok(found)
     }
 
-    /// A walk over the batches between two positions, the first of which must be a boundary.
+    /// Returns an iterator over the batch headers between two positions. `position` must be a batch boundary.
     pub fn headers(&self, position: u64, end: u64) -> HeaderIterator {
         HeaderIterator::new(self.file.clone(), self.stem.clone(), position, end)
     }
 
-    /// A position from which to look for a timestamp.
+    /// Returns the file position from which to scan for `timestamp`.
     pub fn position_for_timestamp(&self, timestamp: WallMillis, from: Offset) -> u64 {
         let offset = self.time_index.lookup(timestamp).unwrap_or(self.base_offset).max(from);
         self.offset_index.lookup(offset).unwrap_or(0)
     }
 
-    /// The bytes of one batch.
+    /// Reads one batch.
     pub fn read(&self, span: &BatchSpan) -> Result<Vec<u8>, LogError> {
         let mut bytes = vec![0; (span.end - span.position) as usize];
         let read = self.file.read_exact_at(&mut bytes, span.position);
@@ -321,8 +327,8 @@ impl Segment {
         Ok(bytes)
     }
 
-    /// Forgets the batch that holds `offset` and all that follow, and answers where the file is to be cut; nothing if there
-    /// is no such batch. The indexes must be in memory.
+    /// Discards the batch that contains `offset` and all later ones. Returns the length to which the caller must
+    /// truncate the file, or `None` if there is no such batch. The indexes must be in memory.
     pub fn truncate(&mut self, offset: Offset) -> Result<Option<u64>, LogError> {
         let Some(span) = self.find(offset)? else { return Ok(None) };
         let end = if span.base_offset > offset { self.end_before(span.position)? } else { span.base_offset };
@@ -330,7 +336,7 @@ impl Segment {
         Ok(Some(span.position))
     }
 
-    /// Where the batch ends that lies before a position.
+    /// Returns the end offset of the last batch before `position`.
     fn end_before(&self, position: u64) -> Result<Offset, LogError> {
         let (mut headers, mut end) = (self.headers(0, position), self.base_offset);
         while let Some((header, _)) = headers.next()? {
@@ -339,7 +345,7 @@ impl Segment {
         Ok(end)
     }
 
-    /// Forgets everything from a boundary on; the file itself is left to the caller. The indexes must be in memory.
+    /// Discards the in-memory state from a boundary on; the caller truncates the file. The indexes must be in memory.
     pub fn discard_from(&mut self, to: BatchBoundary) -> Result<(), LogError> {
         (self.size, self.end_offset) = (to.position, to.offset);
         self.offset_index.truncate(to.position);
@@ -355,7 +361,7 @@ impl Segment {
         self.recompute_largest()
     }
 
-    /// Finds the largest timestamp and the last batch, from the last entry of the time index on.
+    /// Recomputes the largest timestamp and the gap index's last batch, scanning from the last time index entry.
     fn recompute_largest(&mut self) -> Result<(), LogError> {
         let indexed = self.time_index.last().map_err(|error| LogError::io("read", self.path("timeindex"), error))?;
         let mut largest = indexed.unwrap_or(TimestampOffset::NONE);
@@ -371,12 +377,12 @@ impl Segment {
         Ok(())
     }
 
-    /// The segment is not written any more: its indexes go to their files. Returns those, to be synced.
+    /// Closes the segment to appends and writes its indexes. Returns the index files for the caller to fsync.
     pub fn close(&mut self, disk: &Disk) -> Result<Vec<File>, LogError> {
         self.close_with_suffix(disk, "")
     }
 
-    /// As [`Self::close`], to files that have this suffix to their names until [`Self::take_place`].
+    /// Like [`Self::close`], but the index file names carry `suffix` until [`Self::update_index_paths`] is called.
     pub fn close_with_suffix(&mut self, disk: &Disk, suffix: &str) -> Result<Vec<File>, LogError> {
         self.time_index.append(self.largest);
         let (index, time_index) = (self.path("index") + suffix, self.path("timeindex") + suffix);
@@ -391,13 +397,13 @@ impl Segment {
         Ok([stored, stored_times].into_iter().chain(stored_gaps).collect())
     }
 
-    /// Its files have the names of a segment now.
+    /// Points the indexes at their final paths after the files were renamed.
     pub fn update_index_paths(&mut self) {
         self.offset_index.set_path(self.path("index"));
         self.time_index.moved_to(self.path("timeindex"));
     }
 
-    /// Writes the indexes to their files, for a clean stop, and keeps them in memory.
+    /// Writes the indexes to their files for a clean shutdown, and keeps them in memory.
     pub fn write_indexes(&mut self, disk: &Disk) -> Result<Vec<File>, LogError> {
         self.time_index.append(self.largest);
         let (index, time_index) = (self.path("index"), self.path("timeindex"));
@@ -408,7 +414,7 @@ impl Segment {
         Ok([written, written_times].into_iter().chain(written_gaps).collect())
     }
 
-    /// Forgets what was noted, to walk the segment anew.
+    /// Clears the indexes and the derived state before the segment is scanned again.
     pub fn reset(&mut self) {
         self.offset_index = OffsetIndex::new(self.base_offset);
         self.time_index = TimeIndex::new(self.base_offset);
@@ -418,7 +424,8 @@ impl Segment {
         self.recent.clear();
     }
 
-    /// Notes every batch by its header alone. Fails where the batches do not fill the file, or contradict the gap index.
+    /// Rebuilds the indexes from the batch headers. Fails if the batches do not fill the file or contradict the gap
+    /// index.
     pub fn rebuild_indexes(&mut self, interval_bytes: u64) -> Result<(), LogError> {
         let mut headers = self.headers(0, self.size);
         let gap_entries = self.gap_index.entries(&self.stem, 0..self.size)?;
@@ -438,8 +445,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Takes the indexes from their files into memory, as they were written at a clean stop or a roll, and walks the few
-    /// batches behind the last entry. Answers no where the files are missing or do not fit the log.
+    /// Loads the indexes that a clean shutdown or a roll wrote into memory, and scans the batches after the last entry.
+    /// Returns `false` if the index files are missing or do not match the log file.
     pub fn load_indexes(&mut self, disk: &Disk, gaps: bool) -> Result<bool, LogError> {
         let end = self.size;
         self.gap_index = if gaps { GapIndex::load(disk, &self.stem, end)? } else { GapIndex::default() };
@@ -457,8 +464,8 @@ impl Segment {
         }
     }
 
-    /// As [`Self::load_indexes`], for a segment before the last: the indexes are searched where they lie. Answers no also
-    /// where the last batch ends after `end_offset`, and the next segment begins there.
+    /// Like [`Self::load_indexes`], but for a closed segment, whose indexes are searched on disk. Also returns `false`
+    /// if the last batch ends after `end_offset`, the base offset of the next segment.
     pub fn open_indexes(&mut self, disk: &Disk, end_offset: Offset, gaps: bool) -> Result<bool, LogError> {
         let end = self.size;
         if gaps {
@@ -480,7 +487,7 @@ impl Segment {
         }
     }
 
-    /// Finds where the segment ends and its largest timestamp, from the last index entries on.
+    /// Determines the end offset and the largest timestamp by scanning from the last index entries.
     pub fn scan_tail(&mut self, end: u64, gaps: bool) -> Result<(), LogError> {
         let indexed = self.offset_index.last().map_err(|error| LogError::io("read", self.path("index"), error))?;
         let from = indexed.map_or(0, |last| last.position);
@@ -507,7 +514,7 @@ impl Segment {
     }
 }
 
-/// A file that does not exist holds nothing usable.
+/// Maps `NotFound` to `None`.
 fn if_present<T>(result: io::Result<Option<T>>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -522,7 +529,7 @@ impl BatchSpan {
     }
 }
 
-/// See [`Segment::headers`].
+/// A buffered iterator over the batch headers of a segment file.
 pub(crate) struct HeaderIterator {
     file: File,
     stem: Arc<str>,
@@ -534,15 +541,15 @@ pub(crate) struct HeaderIterator {
 }
 
 impl HeaderIterator {
-    /// Over the batches of a file between two positions.
+    /// Creates an iterator over the batches of `file` between two positions.
     pub fn new(file: File, stem: Arc<str>, position: u64, end: u64) -> Self {
         Self { file, stem, position, end, buffer: [0; HEADER_BUFFER_BYTES], buffered_at: 0, buffered: 0 }
     }
 
-    /// The next batch's header and its position; nothing at the end.
+    /// Returns the next batch's header and position, or `None` at the end.
     ///
     /// # Errors
-    /// `Corrupt` where there is no whole batch.
+    /// `Corrupt` if the header is invalid or the batch is incomplete.
     pub fn next(&mut self) -> Result<Option<(BatchHeader, u64)>, LogError> {
         let position = self.position;
         if position >= self.end {
@@ -558,7 +565,7 @@ impl HeaderIterator {
         Ok(Some((header, position)))
     }
 
-    /// At least a header's bytes from a position on, unless the end comes first.
+    /// Returns the buffered bytes from `position` on: at least one header's worth, unless the range ends first.
     fn bytes_at(&mut self, position: u64) -> Result<&[u8], LogError> {
         let wanted = (self.end - position).min(HEADER_BYTES as u64) as usize;
         let covered =

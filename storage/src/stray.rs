@@ -1,46 +1,47 @@
-//! Records that a log is about to lose, copied into a directory of their own.
+//! Quarantine: copies records that a log is about to lose into a separate directory.
 //!
-//! It is named as a stray log is (`…-stray`), so that no broker opens it, and holds segments without indexes, which
-//! `kafka-dump-log` reads. It never decides what is copied.
+//! The directory is named like a stray log (`…-stray`), so no broker opens it. It holds segments without indexes, which
+//! `kafka-dump-log` can read. The caller decides what to copy.
 
 use crate::{error::LogError, recovery, segment::stem};
 use protocol::ids::{Offset, TopicPartition};
 use runtime::disk::{Disk, File, OpenMode};
 use std::{io, ops::Range};
 
-/// How much is copied at once.
+/// The size of the copy buffer.
 const CHUNK_BYTES: usize = 1 << 20;
-/// The file that says that a copy is not whole: the next start removes it.
+/// Marker file: the copy is incomplete, and the next startup deletes it.
 const UNFINISHED: &str = "unfinished";
 
-/// A copy of records that is being written.
+/// A quarantine copy that is being written to a `-stray` directory.
 #[derive(Debug)]
 pub struct StrayCopy {
     disk: Disk,
     directory: String,
     partition: TopicPartition,
     segment_bytes: u64,
-    /// The paths of the segments, the last of which is open and has this size.
+    /// The paths of the copied segments. `active` holds the open file and the size of the last one.
     segments: Vec<String>,
     active: Option<(File, u64)>,
 }
 
 impl StrayCopy {
-    /// An empty copy; its directory is made with the first append.
+    /// Creates an empty copy. The first append creates its directory.
     pub(crate) fn new(disk: &Disk, log_directory: &str, partition: TopicPartition, segment_bytes: u64) -> Self {
         let directory = crate::directory::stray_name(log_directory);
         Self { disk: disk.clone(), directory, partition, segment_bytes, segments: Vec::new(), active: None }
     }
 
-    /// The name of its directory.
+    /// Returns the name of the copy's directory.
     pub fn directory(&self) -> &str {
         &self.directory
     }
 
-    /// Appends what a log has from this offset on, whatever it is. It waits for the disk, and leaves some space free.
+    /// Appends raw log bytes that start at `base_offset`, without validating them. Blocks on disk I/O, and leaves a
+    /// reserve of free space.
     ///
     /// # Errors
-    /// When the disk refuses, or is nearly full.
+    /// On an I/O error, or if the disk is nearly full.
     pub fn append(&mut self, base_offset: Offset, bytes: &[u8]) -> Result<(), LogError> {
         if crate::directory::is_nearly_full(&self.disk) {
             return Err(LogError::io("append to", &self.directory, io::ErrorKind::StorageFull.into()));
@@ -53,7 +54,7 @@ impl StrayCopy {
         let (file, size) = match self.active.take() {
             Some(active) => active,
             None => {
-                // One of a damaged segment stands beside the sound batches that were copied of it.
+                // The copy of a corrupt segment must not overwrite the valid batches that were already copied from it.
                 let stem = stem(&self.directory, base_offset);
                 let path = match self.disk.exists(&format!("{stem}.log")) {
                     true => format!("{stem}.{}.log", self.segments.len()),
@@ -69,12 +70,13 @@ impl StrayCopy {
         Ok(())
     }
 
-    /// Appends a part of a file, or the file from a position on, as [`Self::append`].
+    /// Appends a byte range of a file, like [`Self::append`]. A range that ends at `u64::MAX` extends to the end of the
+    /// file.
     ///
     /// # Errors
-    /// When the disk refuses, or is nearly full.
+    /// On an I/O error, or if the disk is nearly full.
     pub fn copy(&mut self, base_offset: Offset, file: &File, bytes: Range<u64>) -> Result<(), LogError> {
-        // Each file begins with a batch.
+        // Roll only between calls, so that each file starts at a batch boundary.
         let is_whole_file = bytes.end == u64::MAX;
         self.active = self.active.take().filter(|(_, size)| *size < self.segment_bytes && !is_whole_file);
         for_each_chunk(file, bytes.start, bytes.end, |chunk| self.append(base_offset, chunk))?;
@@ -82,10 +84,10 @@ impl StrayCopy {
         Ok(())
     }
 
-    /// Fails unless there is room for so many bytes, and some more.
+    /// Checks that the disk has space for `bytes` plus a reserve.
     ///
     /// # Errors
-    /// As if the disk were full.
+    /// A `StorageFull` I/O error if it does not.
     pub fn check_space(&self, bytes: u64) -> Result<(), LogError> {
         match !crate::directory::has_room(&self.disk, bytes) {
             true => Err(LogError::io("append to", &self.directory, io::ErrorKind::StorageFull.into())),
@@ -97,10 +99,10 @@ impl StrayCopy {
         self.disk.open(path, OpenMode::CreateNew).map_err(|error| LogError::io("create", path, error))
     }
 
-    /// Brings the copy to the device: from then on it is kept.
+    /// Makes the copy durable and marks it complete, so that it is kept across restarts.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// On an I/O error.
     pub async fn finish(&mut self) -> Result<(), LogError> {
         if self.segments.is_empty() {
             return Ok(());
@@ -116,21 +118,21 @@ impl StrayCopy {
         self.disk.sync_directory(&self.directory).await.map_err(failed)
     }
 
-    /// Removes what was written.
+    /// Deletes the copy.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// On an I/O error.
     pub fn discard(self) -> Result<(), LogError> {
         crate::directory::remove(&self.disk, &self.directory)
     }
 }
 
-/// Whether the copy in a directory is not whole.
+/// Returns whether the directory holds an incomplete copy.
 pub(crate) fn is_unfinished(disk: &Disk, directory: &str) -> bool {
     disk.exists(&format!("{directory}/{UNFINISHED}"))
 }
 
-/// Reads a file's bytes between two positions, or to its end, in pieces.
+/// Reads a file in chunks from `from` up to `to` or the end of the file, whichever comes first.
 pub(crate) fn for_each_chunk(
     file: &File,
     from: u64,

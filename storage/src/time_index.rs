@@ -1,15 +1,15 @@
-//! `<base offset>.timeindex`: from which offset of a segment on to look for a timestamp.
+//! The time index, `<base offset>.timeindex`: maps a timestamp to the offset from which to search a segment.
 //!
-//! An entry of 12 bytes says that no batch up to this offset has a larger timestamp: the timestamp, and the last offset of
-//! the first batch that has it, less the segment's base offset. Entries rise in both (`TimeIndex.java`). The last entry of
-//! a closed segment is its largest timestamp.
+//! A 12-byte entry holds a timestamp and the last offset of the first batch with that timestamp, relative to the
+//! segment's base offset. No batch up to that offset has a larger timestamp. Both fields increase monotonically
+//! (`TimeIndex.java`). The last entry of a closed segment holds its largest timestamp.
 
 use crate::index::{Index, IndexEntry};
 use protocol::ids::{Offset, WallMillis};
 use runtime::disk::{Disk, File};
 use std::io;
 
-/// A timestamp, and the last offset of the batch that has it.
+/// A timestamp and the last offset of the batch that contains it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TimestampOffset {
     pub timestamp: WallMillis,
@@ -17,7 +17,7 @@ pub(crate) struct TimestampOffset {
 }
 
 impl TimestampOffset {
-    /// No batch has a timestamp.
+    /// The value for a segment in which no batch has a timestamp.
     pub const NONE: Self = Self { timestamp: WallMillis(-1), offset: Offset::UNKNOWN };
 }
 
@@ -56,13 +56,13 @@ pub(crate) struct TimeIndex {
 }
 
 impl TimeIndex {
-    /// An empty index in memory.
+    /// Creates an empty in-memory index.
     pub fn new(base_offset: Offset) -> Self {
         Self { base_offset, entries: Index::new() }
     }
 
-    /// A closed segment's index, to be searched in its file. Nothing if it cannot belong to a segment whose next one begins
-    /// at `end_offset`.
+    /// Opens a closed segment's index for lookups on disk. Returns `None` if the file is not plausible for a segment
+    /// that ends at `end_offset`.
     pub fn open(disk: &Disk, path: String, base_offset: Offset, end_offset: Offset) -> io::Result<Option<Self>> {
         let Some(entries) = Index::<TimeEntry>::stored(disk, path)? else { return Ok(None) };
         let index = Self { base_offset, entries };
@@ -70,14 +70,14 @@ impl TimeIndex {
         Ok(plausible.then_some(index))
     }
 
-    /// The index in the file, in memory. Nothing if the file is not a rising list.
+    /// Loads an index file into memory. Returns `None` if its entries do not increase monotonically.
     pub fn load(disk: &Disk, path: &str, base_offset: Offset) -> io::Result<Option<Self>> {
         let Some(entries) = Index::load(disk, path, is_increasing)? else { return Ok(None) };
         let plausible = entries.last().is_none_or(|last| last.timestamp >= 0);
         Ok(plausible.then_some(Self { base_offset, entries: Index::Memory(entries) }))
     }
 
-    /// Entries there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
@@ -89,12 +89,12 @@ impl TimeIndex {
         }
     }
 
-    /// The last entry: in a closed segment, its largest timestamp.
+    /// Returns the last entry, which in a closed segment holds the largest timestamp.
     pub fn last(&self) -> io::Result<Option<TimestampOffset>> {
         Ok(self.entries.last()?.map(|entry| self.decode(entry)))
     }
 
-    /// Adds the largest timestamp so far, unless it is the last entry's already.
+    /// Appends the largest timestamp so far, unless the last entry already has it.
     pub fn append(&mut self, largest: TimestampOffset) {
         if largest.timestamp.0 < 0 {
             return;
@@ -107,9 +107,9 @@ impl TimeIndex {
         }
     }
 
-    /// An offset such that no batch that ends before it has a timestamp of `timestamp` or more.
+    /// Returns an offset such that every batch that ends before it has only timestamps below `timestamp`.
     pub fn lookup(&self, timestamp: WallMillis) -> io::Result<Offset> {
-        // Kafka takes the last entry not above the target; one that equals it names the very batch.
+        // Like Kafka, use the last entry at or below the target; an exact match identifies the batch itself.
         let found = self.entries.last_where(|entry| entry.timestamp <= timestamp.0)?;
         Ok(found.map_or(self.base_offset, |entry| self.decode(entry).offset))
     }
@@ -122,17 +122,17 @@ impl TimeIndex {
         entries.truncate(kept);
     }
 
-    /// Writes the file, and searches it there from now on.
+    /// Writes the index file and releases the memory. Later lookups read the file.
     pub fn store(&mut self, disk: &Disk, path: String) -> io::Result<File> {
         self.entries.store(disk, path)
     }
 
-    /// The file that is searched has another name now.
+    /// Updates the path after the index file was renamed.
     pub fn moved_to(&mut self, path: String) {
         self.entries.set_path(path);
     }
 
-    /// Writes the file, and stays in memory.
+    /// Writes the index file and keeps the entries in memory.
     pub fn write(&mut self, disk: &Disk, path: &str) -> io::Result<File> {
         self.entries.write(disk, path)
     }

@@ -1,17 +1,19 @@
-//! Pure. What a cleaning leaves of one batch.
+//! Pure. The record filter of log compaction: decides which records of a batch are retained.
 //!
 //! The rules are those of `Cleaner.cleanInto`, `Cleaner.shouldRetainRecord` and `MemoryRecords.filterTo`:
 //!
-//! - of records with a key only the newest stays, as far as the map knows; above that everything stays as it is;
-//! - a tombstone gets a delete horizon when it is first come across, and goes once that has passed (KIP-534); so does the
-//!   marker of a transaction of which nothing is left;
-//! - what an aborted transaction wrote goes at once;
-//! - the last batch of each producer that is known stays, without records if need be: its sequence is needed. So does the
-//!   last batch of a segment, and the last one below the bound of the cleaning, for where they end.
+//! - only the latest record of each key is retained; records above the end of the offset map are left unchanged;
+//! - a tombstone gets a delete horizon when it is first compacted, and is removed once that has passed (KIP-534); so is
+//!   the marker of a transaction that has no records left;
+//! - the records of an aborted transaction are removed immediately;
+//! - the last batch of each active producer is retained, empty if necessary, to preserve its sequence number. The last
+//!   batch of a segment and the last batch below the first uncleanable offset are retained too, to preserve their end
+//!   offsets.
 //!
-//! One rule is gregor's own: the first batch of each leader epoch stays, empty if need be. A new replica learns epoch start offsets
-//! from the batches that it fetches. If it learned one that is too high and became leader, a returning follower would keep
-//! uncommitted records of the epoch before (KIP-101; invariant `follower_copies_its_leader`).
+//! One rule is specific to gregor: the first batch of each leader epoch is retained, empty if necessary. A new replica
+//! learns epoch start offsets from the batches that it fetches. If it learned one that is too high and became leader, a
+//! returning follower would keep uncommitted records of the previous epoch (KIP-101; invariant
+//! `follower_copies_its_leader`).
 
 use super::{offset_map::OffsetMap, transactions::CleanedTransactions};
 use crate::producer_state::{EndTransactionMarker, ProducerState};
@@ -22,21 +24,21 @@ use protocol::{
 };
 use std::collections::BTreeMap;
 
-/// What a producer's state is read from: the batch that must stay.
+/// The batch that must be retained so that a producer's state can be rebuilt from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LastRecord {
-    /// It ends here.
+    /// The data batch with this last offset.
     Data(Offset),
-    /// A marker of this epoch, for no data was written in it.
+    /// A transaction marker of this epoch, in which the producer wrote no data.
     Marker(ProducerEpoch),
 }
 
-/// The last batch of each producer that is known.
+/// The last batch of each active producer.
 #[derive(Debug, Default)]
 pub(crate) struct LastRecords(BTreeMap<ProducerId, LastRecord>);
 
 impl LastRecords {
-    /// As of now (`UnifiedLog.lastRecordsOfActiveProducers`).
+    /// Captures the last batches from the current producer state (`UnifiedLog.lastRecordsOfActiveProducers`).
     pub fn of(producers: &ProducerState) -> Self {
         let last = |(producer_id, entry): (ProducerId, &crate::producer_state::ProducerEntry)| {
             let marker = LastRecord::Marker(entry.producer_epoch);
@@ -54,47 +56,47 @@ impl LastRecords {
     }
 }
 
-/// One cleaning, as far as it is the same for all batches.
+/// The filter parameters that apply to all batches of one compaction.
 pub(crate) struct RecordFilter {
     pub now: WallMillis,
     /// `delete.retention.ms`
     pub delete_retention_ms: i64,
-    /// The cleaning stops here.
+    /// The offset at which compaction stops.
     pub first_uncleanable: Offset,
     pub producers: LastRecords,
-    /// How much a batch may be once it is decompressed.
+    /// The maximum decompressed size of a batch, in bytes.
     pub budget: usize,
 }
 
-/// What becomes of a batch.
+/// The result of filtering one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum FilterResult {
-    /// It stays as it is.
+    /// The batch is retained unchanged.
     Retain,
-    /// It is replaced by this one.
+    /// The batch is replaced by these bytes.
     Rewrite(BytesMut),
-    /// It goes.
+    /// The batch is removed.
     Delete,
 }
 
-/// A batch as it lies in the log.
+/// A batch as stored in the log, with the context that the filter needs.
 #[derive(Clone, Copy)]
 pub(crate) struct StoredBatch<'a> {
     pub header: &'a BatchHeader,
     pub bytes: &'a [u8],
-    /// What it says, if it ends a transaction.
+    /// The decoded marker, if the batch ends a transaction.
     pub marker: Option<EndTransactionMarker>,
-    /// Whether it is the last one that goes into its new segment.
+    /// Whether this is the last batch of the cleaned segment.
     pub is_last: bool,
-    /// Whether a leader epoch other than 0 starts with it.
+    /// Whether a leader epoch other than 0 starts at this batch.
     pub starts_epoch: bool,
 }
 
 impl RecordFilter {
-    /// Decides on the next batch of the log, and names the offsets of the records that go.
+    /// Filters the next batch of the log, and calls `on_removed` with the offset of each removed record.
     ///
     /// # Errors
-    /// What is wrong with the batch.
+    /// If the batch cannot be decoded or rebuilt.
     pub fn apply(
         &self,
         batch: &StoredBatch<'_>,
@@ -107,7 +109,7 @@ impl RecordFilter {
             true => transactions.on_control(header, batch.marker),
             false => transactions.on_data(header),
         };
-        // Of what lies above nothing is known yet: not even a horizon is given.
+        // The offset map does not cover this batch, so it does not even get a delete horizon.
         if header.base_offset > map.latest() || header.next_offset() > self.first_uncleanable {
             return Ok(FilterResult::Retain);
         }
@@ -138,7 +140,8 @@ impl RecordFilter {
                 (false, _) => FilterResult::Delete,
             });
         }
-        // A batch has one horizon: of one that is not known to its end, some tombstones would go too early.
+        // A batch has a single delete horizon. If the map covers only part of the batch, some tombstones would expire
+        // too early.
         let needs_horizon =
             (tombstones && header.last_offset() <= map.latest()) || (can_discard && header.is_control());
         let horizon = (needs_horizon && header.delete_horizon().is_none())
@@ -153,7 +156,7 @@ impl RecordFilter {
         if offset > map.latest() {
             return true;
         }
-        // One without a key was written before the topic was compacted: Kafka counts it as invalid, and drops it.
+        // A record without a key predates compaction of the topic. Kafka treats it as invalid and drops it.
         let Some(key) = record.key else { return false };
         let is_newest = map.get(key).is_none_or(|newest| offset >= newest);
         let is_expired = header.delete_horizon().is_some_and(|horizon| self.now >= horizon);

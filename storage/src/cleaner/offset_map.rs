@@ -1,7 +1,7 @@
-//! Pure. Which offset is the newest of each key, in a memory that is fixed beforehand.
+//! Pure. The cleaner's offset map: the latest offset of each key, in a fixed amount of memory.
 //!
-//! Keys are known by sixteen bytes of their SHA-256, as Kafka's `SkimpyOffsetMap` knows them by their MD5: two keys that
-//! were taken for one would lose a record, so the hash must be one for which nobody can find two.
+//! A key is identified by 16 bytes of its SHA-256, where Kafka's `SkimpyOffsetMap` uses MD5. A collision would lose a
+//! record, so the hash must be collision-resistant.
 
 use protocol::ids::Offset;
 use sha2::{Digest, Sha256};
@@ -16,20 +16,21 @@ struct Slot {
 
 const EMPTY: Slot = Slot { hash: [0; HASH_BYTES], offset: Offset::UNKNOWN };
 
-/// How many bytes a key takes.
+/// The memory used per key, in bytes.
 pub(crate) const SLOT_BYTES: usize = size_of::<Slot>();
 
-/// The newest offsets. Nothing is ever removed.
+/// A hash table from key hash to latest offset, with linear probing. Entries are never removed.
 pub(crate) struct OffsetMap {
     slots: Vec<Slot>,
     keys: usize,
     keys_max: usize,
-    /// Up to where every key is in the map, inclusive.
+    /// The last offset up to which all keys are in the map.
     latest: Offset,
 }
 
 impl OffsetMap {
-    /// Room for so many keys, at most `memory` bytes filled to `load_factor`. At least one key always fits.
+    /// Creates a map for up to `keys_max` keys, limited to `memory` bytes filled to `load_factor`. At least one key
+    /// always fits.
     pub fn new(memory: u64, load_factor: f64, keys_max: u64) -> Self {
         let affordable = (memory / SLOT_BYTES as u64).max(2);
         let wanted = (keys_max as f64 / load_factor.clamp(0.01, 1.0)) as u64 + 2;
@@ -38,24 +39,24 @@ impl OffsetMap {
         Self { slots: vec![EMPTY; slots], keys: 0, keys_max, latest: Offset::UNKNOWN }
     }
 
-    /// Up to where every key is in the map, inclusive; nothing of what lies above is known.
+    /// Returns the last offset up to which all keys are in the map. Later records are not covered.
     pub fn latest(&self) -> Offset {
         self.latest
     }
 
-    /// Notes that every key up to this offset is in the map.
+    /// Records that all keys up to and including `offset` are in the map.
     pub fn advance_to(&mut self, offset: Offset) {
         self.latest = self.latest.max(offset);
     }
 
-    /// The newest offset of a key, if it is in the map.
+    /// Returns the latest offset of `key`, if it is in the map.
     pub fn get(&self, key: &[u8]) -> Option<Offset> {
         let slot = &self.slots[self.find(&hash(key))];
         (slot.offset != Offset::UNKNOWN).then_some(slot.offset)
     }
 
-    /// Notes a key's offset, which is newer than all before. Answers no, and does nothing, where there is no room for
-    /// another key.
+    /// Sets the offset of `key`, which must be higher than all earlier ones. Returns `false` and changes nothing if the
+    /// key is new and the map is full.
     #[must_use]
     pub fn put(&mut self, key: &[u8], offset: Offset) -> bool {
         let hash = hash(key);
@@ -71,7 +72,7 @@ impl OffsetMap {
         true
     }
 
-    /// Where a hash is, or would be. There is always an empty slot.
+    /// Returns the slot that holds `hash`, or the empty slot for it. At least one slot is always empty.
     fn find(&self, hash: &[u8; HASH_BYTES]) -> usize {
         let start = u64::from_be_bytes(hash[..8].try_into().expect("eight bytes"));
         let mut at = (start % self.slots.len() as u64) as usize;

@@ -1,73 +1,73 @@
-//! Pure. Which part of a log may be cleaned, whether it is worth it, and which of its segments become one.
+//! Pure. Compaction policy: the cleanable range of a log, whether compaction is due, and how segments are grouped.
 //!
 //! The rules are those of `LogCleanerManager.cleanableOffsets`, `LogToClean` and `Cleaner.groupSegmentsBySize`.
 
 use crate::config::LogConfig;
 use protocol::ids::{Offset, WallMillis};
 
-/// What counts of one segment.
+/// The properties of a segment that the compaction policy uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CleanerSegmentInfo {
     pub base_offset: Offset,
-    /// In bytes.
+    /// The size of the log file, in bytes.
     pub size: u64,
-    /// Of its offset index, in bytes.
+    /// The size of the offset index, in bytes.
     pub index_bytes: u64,
-    /// Of its time index, in bytes.
+    /// The size of the time index, in bytes.
     pub time_index_bytes: u64,
-    /// The timestamp of its first batch.
+    /// The timestamp of the first batch.
     pub first_timestamp: Option<WallMillis>,
-    /// The largest of its batches.
+    /// The largest timestamp of any batch.
     pub largest_timestamp: WallMillis,
 }
 
-/// Where a log stands.
+/// The offsets of a log that bound its cleanable range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogOffsets {
-    /// Below it the log was cleaned, as far as is known.
+    /// The offset below which the log is known to be compacted.
     pub first_dirty: Offset,
     pub log_start_offset: Offset,
     pub log_end_offset: Offset,
-    /// Never above the high watermark.
+    /// The last stable offset, which never exceeds the high watermark.
     pub last_stable_offset: Offset,
 }
 
-/// What may be cleaned of a log, and how much that is.
+/// The offset range of a log that may be compacted, and its size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanableRange {
-    /// Below it every key has one record.
+    /// The start of the range. Below it each key has one record.
     pub first_dirty: Offset,
-    /// Neither this nor what follows may be touched.
+    /// The exclusive end of the range.
     pub first_uncleanable: Offset,
-    /// Bytes of the segments below the first dirty offset.
+    /// The size in bytes of the segments below the first dirty offset.
     pub clean_bytes: u64,
-    /// Bytes of the segments from there on that may be cleaned whole.
+    /// The size in bytes of the dirty segments that end within the range.
     pub cleanable_bytes: u64,
-    /// Whether something has waited for `max.compaction.lag.ms`.
+    /// Whether a dirty record is older than `max.compaction.lag.ms`.
     pub is_overdue: bool,
 }
 
 impl CleanableRange {
-    /// How much of the log is dirty: from 0 to 1.
+    /// Returns the cleanable bytes as a fraction of the clean and cleanable bytes, from 0 to 1.
     pub fn dirty_ratio(&self) -> f64 {
         let total = self.clean_bytes + self.cleanable_bytes;
         if total == 0 { 0.0 } else { self.cleanable_bytes as f64 / total as f64 }
     }
 
-    /// Whether it is to be cleaned: it is dirtier than `min.cleanable.dirty.ratio`, or overdue.
+    /// Whether compaction is due: the dirty ratio exceeds `min.cleanable.dirty.ratio`, or the log is overdue.
     pub fn is_due(&self, config: &LogConfig) -> bool {
         self.cleanable_bytes > 0 && (self.is_overdue || self.dirty_ratio() > config.min_cleanable_dirty_ratio)
     }
 }
 
-/// What may be cleaned of a log with these segments, the last of which is active and never cleaned.
+/// Returns the cleanable range of a log. The last of `segments` is the active one, which is never compacted.
 pub(crate) fn cleanable(
     segments: &[CleanerSegmentInfo],
     at: &LogOffsets,
     config: &LogConfig,
     now: WallMillis,
 ) -> CleanableRange {
-    // An offset that does not lie in the log is of another one: then nothing is known to be clean.
+    // A checkpointed offset outside the log is stale, so the whole log counts as dirty.
     let is_valid = at.log_start_offset <= at.first_dirty && at.first_dirty <= at.log_end_offset;
     let first_dirty = if is_valid { at.first_dirty } else { at.log_start_offset };
     let (closed, active) = segments.split_at(segments.len() - 1);
@@ -98,13 +98,13 @@ pub(crate) fn cleanable(
     }
 }
 
-/// Which segment holds an offset; the first for offsets before.
+/// Returns the index of the segment that contains `offset`, or 0 if the offset precedes all segments.
 fn segment_index(segments: &[CleanerSegmentInfo], offset: Offset) -> usize {
     segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1)
 }
 
-/// How many segments go into each cleaned one: as long as together they are no larger than `segment.bytes`, nor their
-/// indexes than `segment.index.bytes`, and their offsets fit one index.
+/// Returns the number of segments in each group that is merged into one cleaned segment. A group's size is limited by
+/// `segment.bytes`, its indexes by `segment.index.bytes`, and its offsets must fit one index.
 pub(crate) fn groups(segments: &[CleanerSegmentInfo], first_uncleanable: Offset, config: &LogConfig) -> Vec<usize> {
     let mut groups = Vec::new();
     let mut rest = segments;

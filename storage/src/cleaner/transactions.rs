@@ -1,8 +1,9 @@
-//! Pure. What of a log's transactions a cleaning must know: which were aborted, and whose data it has come across.
+//! Pure. Transaction tracking for log compaction: which transactions were aborted, and which still have data in the
+//! log.
 //!
-//! A transaction's marker stays until nothing of the transaction is left, and an aborted one's data goes at once
-//! (`CleanedTransactionMetadata`). Kafka finds aborted transactions in its transaction index; here the log is gone through
-//! beforehand, by headers.
+//! A marker is retained until its transaction has no records left, and aborted records are removed immediately
+//! (`CleanedTransactionMetadata`). Kafka finds aborted transactions in its transaction index; gregor scans the batch
+//! headers first.
 
 use crate::producer_state::EndTransactionMarker;
 use protocol::{
@@ -11,16 +12,16 @@ use protocol::{
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Aborted transactions in a log, found by going through its batches in order.
+/// The aborted transactions of a log, collected by scanning its batches in order.
 #[derive(Debug, Default)]
 pub(crate) struct AbortedTransactions {
     ongoing: BTreeMap<ProducerId, Offset>,
-    /// The producer of each and the offset of its marker, by first offset.
+    /// The producer id and marker offset of each aborted transaction, by first offset.
     aborted: BTreeMap<Offset, (ProducerId, Offset)>,
 }
 
 impl AbortedTransactions {
-    /// Takes the next batch; a control batch with what it says.
+    /// Processes the next batch. `marker` is the decoded marker of a control batch.
     pub fn on_batch(&mut self, header: &BatchHeader, marker: Option<EndTransactionMarker>) {
         if !header.is_transactional() {
             return;
@@ -35,13 +36,13 @@ impl AbortedTransactions {
         }
     }
 
-    /// The first offset of a transaction that is not decided in these batches, if there is one. A log that was just opened
-    /// does not know of one that is decided above the high watermark.
+    /// Returns the first offset of the earliest transaction that is still open in the scanned batches. The producer
+    /// state of a newly opened log does not track a transaction whose marker is above the high watermark.
     pub fn first_undecided_offset(&self) -> Option<Offset> {
         self.ongoing.values().min().copied()
     }
 
-    /// Ready to go through the same batches again, from an offset on.
+    /// Returns a tracker for another pass over the same batches, starting at `offset`.
     pub fn tracker_from(&self, offset: Offset) -> CleanedTransactions {
         let remaining = self.aborted.iter().filter(|(_, (_, marker))| *marker >= offset);
         let aborted = remaining.map(|(first_offset, (producer_id, _))| (*first_offset, *producer_id)).collect();
@@ -49,19 +50,19 @@ impl AbortedTransactions {
     }
 }
 
-/// The transactions of a log, while it is gone through.
+/// The transaction state during one pass of the cleaner over a log.
 #[derive(Debug, Default)]
 pub(crate) struct CleanedTransactions {
-    /// Aborted ones that were not come to yet.
+    /// Aborted transactions that the pass has not reached yet.
     aborted: VecDeque<(Offset, ProducerId)>,
-    /// Aborted ones whose marker was not come to yet, and whether one of their batches was.
+    /// Aborted transactions whose marker is still ahead, and whether one of their batches was seen.
     ongoing_aborted: BTreeMap<ProducerId, bool>,
-    /// Producers of committed ones of which a batch was come across, and no marker yet.
+    /// The producers of committed transactions of which a batch was seen and the marker is still ahead.
     ongoing_committed: BTreeSet<ProducerId>,
 }
 
 impl CleanedTransactions {
-    /// Whether a batch of data is of an aborted transaction.
+    /// Processes a data batch, and returns whether it belongs to an aborted transaction.
     pub fn on_data(&mut self, header: &BatchHeader) -> bool {
         self.advance_to(header.last_offset());
         if !header.is_transactional() {
@@ -79,8 +80,8 @@ impl CleanedTransactions {
         }
     }
 
-    /// Whether nothing is left of the transaction that a control batch ends, so that it may go. One without records was
-    /// cleaned before.
+    /// Processes a control batch, and returns whether it may be removed because its transaction has no records left. An
+    /// empty control batch was compacted before, and may be removed.
     pub fn on_control(&mut self, header: &BatchHeader, marker: Option<EndTransactionMarker>) -> bool {
         self.advance_to(header.last_offset());
         if header.record_count == 0 {

@@ -1,9 +1,9 @@
-//! What a cleaning ([`crate::cleaner`]) needs of the log itself: what may be cleaned, and the moment in which cleaned segments
-//! take the place of old ones.
+//! The log's side of compaction ([`crate::cleaner`]): the cleanable range, and the swap of cleaned segments for old
+//! ones.
 //!
-//! That moment is a row of renames, and of a directory's changes a crash keeps the first ones: before the new segment's file
-//! has its `.swap` name the old ones are whole, and from then on recovery does what was left to do
-//! (`LocalLog.replaceSegments`, `LogLoader.removeTempFilesAndCollectSwapFiles`).
+//! The swap is a sequence of renames, of which a crash preserves a prefix. Until the new log file has its `.swap` name
+//! the old segments are intact; after that, recovery completes the swap (`LocalLog.replaceSegments`,
+//! `LogLoader.removeTempFilesAndCollectSwapFiles`).
 
 use super::{Log, deletion::DELETED_SUFFIX, deletion::DeletedFiles};
 use crate::{
@@ -30,31 +30,31 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-/// The suffixes of a segment's files in the order in which they are renamed: the batches count, the indexes can be built
-/// again. The gap index follows the offset index: recovery builds it again only together with that one.
+/// The suffixes of a segment's files, in rename order. The log file comes last and commits the swap, because indexes
+/// can be rebuilt. The gap index follows the offset index, because recovery rebuilds it only together with that index.
 const SUFFIXES: [&str; 4] = ["index", "timeindex", GAP_INDEX, "log"];
 
 impl Log {
-    /// Below it every key has one record; for the checkpoint file.
+    /// Returns the offset below which each key has one record, for the cleaner checkpoint.
     pub fn first_dirty_offset(&self) -> Offset {
         self.first_dirty_offset
     }
 
-    /// Takes over what the checkpoint file has for a log that was just opened.
+    /// Restores the first dirty offset of a newly opened log from the cleaner checkpoint.
     pub fn set_first_dirty_offset(&mut self, checkpointed: Offset) {
         self.first_dirty_offset = checkpointed;
     }
 
-    /// Whether offsets may be missing between batches.
+    /// Whether the log may have offset gaps between batches.
     pub fn has_gaps(&self) -> bool {
         self.gaps
     }
 
-    /// Offsets may be missing between batches from now on, in this log and after the next start: a topic need not be
-    /// compacted any more for its logs to have gaps.
+    /// Allows offset gaps between batches, and records that in a marker file: a log keeps its gaps even if its topic is
+    /// no longer compacted.
     ///
     /// # Errors
-    /// When the disk refuses; the log is then offline.
+    /// On an I/O error, which takes the log offline.
     pub fn allow_gaps(&mut self) -> Result<(), LogError> {
         self.check_online()?;
         if self.gaps {
@@ -67,13 +67,14 @@ impl Log {
         Ok(())
     }
 
-    /// Checks what the leader sent. Its log has gaps if it was ever compacted, and so then has this one.
+    /// Validates batches from the leader. If the leader's log was ever compacted it has offset gaps, which this log
+    /// inherits.
     pub(super) fn validate_fetched(&mut self, batches: &[u8]) -> Result<Vec<BatchHeader>, AppendError> {
         let mut expected = self.log_end_offset();
         let headers = validate_replicated(batches, expected)?;
         for header in &headers {
             if header.base_offset > expected && !self.gaps {
-                // S40 of the bug zoo asks the topic's policy, which may be another by now.
+                // Mutant S40: relies on the topic's current `cleanup.policy`, which may have changed.
                 if !self.config.compacts && runtime::mutant!("S40") {
                     runtime::mutant_diverged!("S40");
                     return Err(BatchError::OutOfOrderOffset { expected, got: header.base_offset }.into());
@@ -85,13 +86,13 @@ impl Log {
         Ok(headers)
     }
 
-    /// The log was cut: what is cleaned now is not this log any more, and what follows is dirty.
+    /// Aborts a running compaction after a truncation, and marks the log as dirty from `to` on.
     pub(super) fn abort_compaction(&mut self, to: Offset) {
         self.first_dirty_offset = self.first_dirty_offset.min(to);
         self.truncations.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// What may be cleaned now; nothing where the topic is not compacted, or the log is offline.
+    /// Returns the current cleanable range, or `None` if the topic is not compacted or the log is offline.
     pub fn cleanable(&self, high_watermark: Offset, now: WallMillis) -> Option<CleanableRange> {
         if !self.config.compacts || self.is_offline() {
             return None;
@@ -108,7 +109,7 @@ impl Log {
         }
     }
 
-    /// Up to where records are certain: what is not committed may yet be cut.
+    /// Returns the last stable offset, which limits compaction because uncommitted records may still be truncated.
     fn cleanable_below(&self, high_watermark: Offset) -> Offset {
         let stable = self.last_stable_offset(high_watermark).min(self.log_end_offset());
         if stable < self.log_end_offset() && runtime::mutant!("S27") {
@@ -138,8 +139,8 @@ impl Log {
         self.segments.iter().map(info).collect()
     }
 
-    /// Begins to clean the log up to where it may be, whether or not it is due. Nothing where [`Self::cleanable`] is
-    /// nothing.
+    /// Starts compacting the cleanable range, whether or not compaction is due. Returns `None` if [`Self::cleanable`]
+    /// does.
     pub fn begin_compaction(
         &self,
         cleaner: CleanerConfig,
@@ -184,12 +185,12 @@ impl Log {
         })
     }
 
-    /// Puts a cleaned segment, which must have been synced, in the place of those that it was made of. Returns their files,
-    /// which wait to be removed. Readers that have slices of them go on.
+    /// Replaces the source segments with a cleaned segment, which must have been synced. Returns the old files, which
+    /// are pending deletion. Existing slices of them remain readable.
     ///
     /// # Errors
-    /// `Changed` where they are not there any more: then the new one's files are removed. `Log` when the disk refuses; the
-    /// log is then offline.
+    /// `Changed` if the source segments are no longer in the log, in which case the cleaned segment is deleted. `Log`
+    /// on an I/O error, which takes the log offline.
     pub fn swap_in(&mut self, cleaned: CleanedSegment) -> Result<DeletedFiles, CleanError> {
         let Some(range) = self.replaced_range(&cleaned) else {
             cleaned.discard()?;
@@ -214,7 +215,7 @@ impl Log {
     fn swap(&mut self, range: Range<usize>, cleaned: CleanedSegment) -> Result<DeletedFiles, LogError> {
         let CleanedSegment { mut segment, cleaned_to: to, batches, .. } = cleaned;
         self.gaps = true;
-        // Told before the first rename: what fails in the middle is finished by the next start.
+        // Emit before the first rename, because the next start completes an interrupted swap.
         let (partition, from) = (self.partition, segment.base_offset);
         runtime::observe::emit(|| LogEvent::Cleaned { partition, from, to, batches });
         self.rename_all(&segment, CLEANED_SUFFIX, SWAP_SUFFIX)?;
@@ -247,7 +248,7 @@ impl Log {
         Ok(())
     }
 
-    /// Gives a file, if it is there, the name under which it waits to be removed.
+    /// Renames a file, if it exists, to its `.deleted` name.
     pub(super) fn rename_deleted(&self, from: &str, deleted: &mut DeletedFiles) -> Result<(), LogError> {
         let to = format!("{from}{DELETED_SUFFIX}");
         match self.disk.rename(from, &to) {
@@ -258,19 +259,20 @@ impl Log {
         Ok(())
     }
 
-    /// Every segment of a cleaning was swapped in: the task makes that durable, and then [`Self::note_cleaned`].
+    /// Returns the task that makes the swaps of a compaction durable. Call it after the last swap, await the task, and
+    /// then call [`Self::mark_compacted`].
     ///
     /// # Errors
-    /// `Changed` where it was of another log, or of one that was cut since.
+    /// `Changed` if the compaction belongs to another log, or the log has been truncated since.
     pub fn end_compaction(&self, compaction: &LogCompaction) -> Result<SyncTask, CleanError> {
         self.check_unchanged(compaction)?;
         Ok(self.durability.task(SyncPlan { dir: true, ..SyncPlan::default() }))
     }
 
-    /// The log is clean up to where the cleaning went, durably: [`Self::first_dirty_offset`] rises.
+    /// Advances [`Self::first_dirty_offset`] to the end of a compaction whose swaps are durable.
     ///
     /// # Errors
-    /// As [`Self::end_cleaning`].
+    /// As [`Self::end_compaction`].
     pub fn mark_compacted(&mut self, compaction: &LogCompaction) -> Result<(), CleanError> {
         self.check_unchanged(compaction)?;
         self.first_dirty_offset = compaction.end();

@@ -1,8 +1,8 @@
-//! Deleting from a log's beginning, what its topic does not retain and what was deleted by request; and the whole of it.
+//! Segment deletion for retention and DeleteRecords, and deletion of a whole log.
 //!
-//! In three steps, so that a crash between them leaves a log that can be opened and begins no earlier than it did: the log
-//! start offset rises; the caller writes it down (`log-start-offset-checkpoint`); the files of the segments below it get a
-//! name under which they are never read again, and are removed later, when nobody is being sent from them any more.
+//! Deletion takes three steps, so that a crash at any point leaves a log that can be opened and whose start offset has
+//! not moved back. The log start offset advances; the caller checkpoints it (`log-start-offset-checkpoint`); and the
+//! segments below it are renamed to `.deleted`. Their files are removed later, when responses no longer read from them.
 
 use super::Log;
 use crate::{
@@ -17,37 +17,37 @@ use protocol::ids::{Offset, WallMillis};
 use runtime::disk::Disk;
 use std::{future::Future, io};
 
-/// What a file is called that waits to be removed (`LogFileUtils.DELETED_FILE_SUFFIX`).
+/// The suffix of a file that is pending deletion (`LogFileUtils.DELETED_FILE_SUFFIX`).
 pub(super) const DELETED_SUFFIX: &str = ".deleted";
 
-/// Files that wait to be removed.
+/// Renamed segment files that are pending deletion.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct DeletedFiles(pub(super) Vec<String>);
 
 impl DeletedFiles {
-    /// Whether there are none.
+    /// Whether there are no files to delete.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Removes them, as after `file.delete.delay.ms`. It waits for the disk. Those that are gone already, with their whole
-    /// directory perhaps, are no error.
+    /// Deletes the files, normally after `file.delete.delay.ms`. Blocks on I/O. A missing file or directory is not an
+    /// error.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// On an I/O error.
     pub fn remove(&self, disk: &Disk) -> Result<(), LogError> {
         self.0.iter().try_for_each(|path| recovery::remove_if_present(disk, path))
     }
 }
 
 impl Log {
-    /// Raises the log start offset past the oldest segments that `retention.ms` and `retention.bytes` let go, as long as
-    /// they end at or below `high_watermark`. Where the active segment is among them, a new one is begun. Answers whether
-    /// there are segments below the log start offset now, for this or an earlier reason: write that down, and then call
+    /// Advances the log start offset past the oldest segments that breach `retention.ms` or `retention.bytes` and end
+    /// at or below `high_watermark`. Rolls the active segment if it is among them. Returns whether any segments are now
+    /// below the log start offset, for any reason. If so, checkpoint that offset and then call
     /// [`Self::delete_segments_below`].
     ///
     /// # Errors
-    /// When the disk refuses; the log is then offline.
+    /// On an I/O error, which takes the log offline.
     pub fn apply_retention(&mut self, now: WallMillis, high_watermark: Offset) -> Result<bool, LogError> {
         self.check_online()?;
         let info = |segment: &Segment| RetentionCandidate {
@@ -74,12 +74,12 @@ impl Log {
         Ok(self.segments_below(self.log_start_offset) > 0)
     }
 
-    /// Gives the files of the segments that end at or below `stored` a name under which they wait to be removed, and returns
-    /// those; the active segment is never among them. `stored` is the log start offset that is written down: above it
-    /// nothing goes, for a crash could leave the segments in any state.
+    /// Renames the files of the closed segments that end at or below `checkpointed` to `.deleted`, and returns them.
+    /// `checkpointed` is the checkpointed log start offset. No segment above it is deleted, because a crash could leave
+    /// the segments in any state.
     ///
     /// # Errors
-    /// When the disk refuses; the log is then offline.
+    /// On an I/O error, which takes the log offline.
     pub fn delete_segments_below(&mut self, checkpointed: Offset) -> Result<DeletedFiles, LogError> {
         self.check_online()?;
         let count = self.segments_below(checkpointed.min(self.log_start_offset));
@@ -93,23 +93,22 @@ impl Log {
         Ok(deleted)
     }
 
-    /// How many segments lie wholly below an offset, but for the active one.
+    /// Returns the number of closed segments that end at or below `offset`.
     fn segments_below(&self, offset: Offset) -> usize {
         let closed = &self.segments[..self.segments.len() - 1];
         closed.iter().take_while(|segment| segment.end_offset <= offset).count()
     }
 
-    /// Gives the directory the name under which a deleted partition waits for its removal, and stops writing to it. The
-    /// new name is returned; it is durable after the next sync of the disk's root, and removed by
-    /// [`crate::directory::remove`].
+    /// Takes the log offline, renames its directory to `-delete`, and returns the new name. The rename is durable after
+    /// the next fsync of the disk's root. [`crate::directory::remove`] deletes the directory.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// On an I/O error.
     pub fn mark_deleted(&self) -> Result<String, LogError> {
         self.durability.go_offline();
         let to = crate::directory::deleted_name(&self.directory, runtime::rand::uuid());
         match self.disk.rename(&self.directory, &to) {
-            // An operator has removed it.
+            // An operator has removed the directory.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             renamed => renamed.map_err(|error| LogError::io("rename", &self.directory, error))?,
         }
@@ -118,13 +117,13 @@ impl Log {
         Ok(to)
     }
 
-    /// Nothing more is written to the directory: it is not wanted, and another log may get its name.
+    /// Stops all writes to the directory, because the log is being discarded and another log may reuse its name.
     pub fn abandon(&self) {
         self.durability.go_offline();
     }
 
-    /// What to wait for before another log may have this one's directory name: what is being brought to the device, files that are
-    /// replaced by name among it. Nothing where there is nothing to wait for.
+    /// Returns a future for the running sync tasks, or `None` if there are none. Await it before another log reuses the
+    /// directory name, because a task may replace files by path.
     pub fn wait_for_tasks(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
         let durability = self.durability.clone();
         durability.is_busy().then_some(async move { durability.wait_for_tasks(0).await })

@@ -1,4 +1,4 @@
-//! When a log is brought to the device, and how far it is there.
+//! Log flushing: when a flush is due, and the recovery point that it advances.
 
 use super::Log;
 use crate::durability::{SyncPlan, SyncTask};
@@ -6,12 +6,12 @@ use crate::{error::LogError, recovery};
 use protocol::ids::{Offset, WallMillis};
 
 impl Log {
-    /// Below this everything is on the device; for the checkpoint file.
+    /// Returns the offset below which the log is durable, for the recovery point checkpoint.
     pub fn recovery_point(&self) -> Offset {
         self.durability.recovery_point().max(Offset::ZERO)
     }
 
-    /// Tells the log what the recovery point's checkpoint file holds of it now.
+    /// Records the value that the recovery point checkpoint now contains for this log.
     pub fn recovery_point_stored(&mut self, stored: Offset) {
         self.durability.recovery_point_stored(stored);
         if self.recovery_point() < stored
@@ -28,8 +28,8 @@ impl Log {
         }
     }
 
-    /// Notes in the directory that the log ends below its checkpointed recovery point, if it does: what is appended there is not on the
-    /// device, whatever the checkpoint file says.
+    /// Creates the truncation marker file if the log ends below its checkpointed recovery point. Records appended there
+    /// are not durable, although the checkpoint covers them.
     pub(crate) fn mark_if_below_checkpoint(&mut self) -> Result<(), LogError> {
         match self.log_end_offset() < self.durability.recovery_point_max() {
             true => self.mark_truncated(),
@@ -48,15 +48,15 @@ impl Log {
         }
         match recovery::mark_truncated(&self.disk, &self.directory) {
             Ok(()) => self.is_truncated = true,
-            // A full disk truncates all the same.
+            // Truncation must succeed on a full disk.
             Err(error) if error.is_disk_full() => tracing::warn!(%error, "a truncation is not noted"),
             Err(error) => return Err(error),
         }
         Ok(())
     }
 
-    /// Whether a flush is due: a segment was closed since the last one, a truncation is to be made good, or the topic's
-    /// `flush.messages` or `flush.ms` says so.
+    /// Whether a flush is due: a segment was rolled since the last flush, a truncation left the checkpointed recovery
+    /// point too high, or `flush.messages` or `flush.ms` is reached.
     pub fn is_flush_due(&self, now: WallMillis) -> bool {
         let unflushed = self.log_end_offset().0 - self.durability.recovery_point().0;
         let early = runtime::buggify!("a log is flushed that need not be");
@@ -68,7 +68,7 @@ impl Log {
                 || now.0.saturating_sub(self.durability.flushed_at().0).max(0) as u64 >= self.config.flush_ms)
     }
 
-    /// Brings everything that is in the log now to the device. When the task is done, [`Self::recovery_point`] has risen.
+    /// Returns a task that makes all current records durable and then advances [`Self::recovery_point`].
     pub fn flush(&self) -> SyncTask {
         let (end, from) = (self.log_end_offset(), self.durability.recovery_point());
         let segments = self.segments.iter().filter(|segment| segment.end_offset > from);

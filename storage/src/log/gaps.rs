@@ -1,8 +1,9 @@
-//! Records that are missing in the middle of a log: they were damaged, or lost with their segment.
+//! Data loss within a log: ranges of records that were corrupt, or whose segment was lost.
 //!
-//! An empty file for each gap says so (`<first offset>-<offset after it>.missing`). A follower copies them again from its leader. Where the
-//! leader has none either, or the replica is elected without them, the gap is accepted (`….accepted`): the log counts as whole.
-//! Gaps may overlap: recovery notes one for each damaged segment, from the last record before it.
+//! An empty marker file records each gap (`<first offset>-<offset after it>.missing`). A follower re-replicates the
+//! records from its leader. If the leader is missing them too, or the replica is elected without them, the gap is
+//! accepted (`….accepted`) and the log counts as complete. Gaps may overlap: recovery records one for each corrupt
+//! segment, starting from the last record before it.
 
 use super::Log;
 use crate::{
@@ -13,19 +14,19 @@ use crate::{
 use protocol::ids::Offset;
 use runtime::disk::{Disk, OpenMode};
 
-/// Records that are missing, from one offset to another.
+/// An offset range whose records are lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
-    /// The first that is missing.
+    /// The first missing offset.
     pub from: Offset,
-    /// The first that is there again; `i64::MAX` where the log ends with the gap.
+    /// The first offset after the gap, or `i64::MAX` if the gap extends to the end of the log.
     pub to: Offset,
-    /// Whether the log counts as whole without them.
+    /// Whether the log counts as complete without these records.
     pub is_accepted: bool,
 }
 
 impl Gap {
-    /// What the name of such a file says.
+    /// Parses the name of a gap's marker file.
     pub(crate) fn parse(name: &str) -> Option<Self> {
         let (offsets, suffix) = name.rsplit_once('.')?;
         let (from, to) = offsets.split_once('-')?;
@@ -39,10 +40,10 @@ impl Gap {
         format!("{directory}/{:020}-{:020}.{suffix}", self.from.0, self.to.0)
     }
 
-    /// Notes the gap, durably.
+    /// Durably creates the gap's marker file.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// On an I/O error.
     pub(crate) async fn persist(&self, disk: &Disk, directory: &str) -> Result<(), LogError> {
         let path = self.path(directory);
         disk.open(&path, OpenMode::Create).map_err(|error| LogError::io("create", &path, error))?;
@@ -51,24 +52,25 @@ impl Gap {
 }
 
 impl Log {
-    /// The gaps that are noted.
+    /// Returns all recorded gaps, including accepted ones.
     pub fn gaps(&self) -> &[Gap] {
         &self.missing
     }
 
-    /// The first gap that is not accepted, from the log's first offset on.
+    /// Returns the first gap that is not accepted, clamped to the log start offset.
     pub fn first_gap(&self) -> Option<Gap> {
         let start = self.log_start_offset;
         let gaps = self.missing.iter().filter(|gap| gap.to > start && !gap.is_accepted);
         gaps.map(|gap| Gap { from: gap.from.max(start), ..*gap }).min_by_key(|gap| gap.from)
     }
 
-    /// Whether records are missing, and another replica may have them: the log counts up to the first only.
+    /// Whether the log is missing records that another replica may have. If so, it is complete only up to the first
+    /// gap.
     pub fn is_missing_records(&self) -> bool {
         self.first_gap().is_some()
     }
 
-    /// How many offsets are missing whose records another replica may have.
+    /// Returns the number of offsets in gaps that are not accepted.
     pub fn missing_offsets(&self) -> i64 {
         let (start, end) = (self.log_start_offset, self.log_end_offset());
         let mut missing: Vec<&Gap> = self.missing.iter().filter(|gap| !gap.is_accepted).collect();
@@ -81,16 +83,16 @@ impl Log {
         count
     }
 
-    /// One past the last record before the first that another replica may have.
+    /// Returns the start of the first gap that is not accepted, or the log end offset if there is none.
     pub fn complete_end_offset(&self) -> Offset {
         self.first_gap().map_or(self.log_end_offset(), |gap| gap.from.min(self.log_end_offset()))
     }
 
-    /// Truncates the log to the first record that is missing, as a follower does that can copy it again, in steps: await each task, and
-    /// call this again until there is none. The notes go last, once the truncation is on the device.
+    /// Truncates the log to the first missing record, so that a follower can re-replicate it. Await each returned task
+    /// and call this again until it returns `None`. The marker files are deleted last, once the truncation is durable.
     ///
     /// # Errors
-    /// When the disk refuses; the log is then offline.
+    /// On an I/O error, which takes the log offline.
     pub fn truncate_to_missing(&mut self) -> Result<Option<SyncTask>, LogError> {
         let Some(gap) = self.first_gap() else { return Ok(None) };
         if gap.from < self.log_end_offset() {
@@ -107,11 +109,11 @@ impl Log {
         cleared.map(Some)
     }
 
-    /// No replica that leads has the records that are missing before an offset. Await the task before anything is appended. Nothing, where
-    /// none are missing.
+    /// Accepts the gaps that end at or below `before`, because the leader does not have those records either. Await the
+    /// task before the next append. Returns `None` if no records are missing.
     ///
     /// # Errors
-    /// When the disk refuses; the log is then offline.
+    /// On an I/O error, which takes the log offline.
     pub fn accept_missing(&mut self, before: Offset) -> Result<Option<SyncTask>, LogError> {
         if !self.is_missing_records() {
             return Ok(None);
@@ -122,7 +124,7 @@ impl Log {
             if gap.to > before {
                 return Ok(Some(gap));
             }
-            // Nothing is there behind it, and what is appended follows what is there.
+            // No records follow the gap, so the next append continues from the log end offset.
             if gap.from >= end {
                 return recovery::remove_if_present(disk, &gap.path(directory)).map(|()| None);
             }

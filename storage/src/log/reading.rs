@@ -1,4 +1,4 @@
-//! Reading: slices of the files, and their verification.
+//! Log reads: zero-copy slices of segment files, and their verification before they are sent.
 
 use super::Log;
 use crate::{
@@ -15,39 +15,40 @@ use protocol::{
 use runtime::disk::{File, FileSlice};
 use std::{io, ops::Range, sync::Arc};
 
-/// How much is read at once to be checked: it should stay in a core's own cache until it is summed.
+/// The read size for verification, small enough to stay in a core's cache until the CRC is computed.
 const CHECK_BYTES: usize = 256 << 10;
 
-/// Whole batches of a log, not copied.
+/// A zero-copy view of whole batches in one segment.
 #[derive(Clone, Debug)]
 pub struct LogSlice {
-    /// Their bytes; none when nothing was there to read.
+    /// The file range, which is empty if there was nothing to read.
     pub slice: FileSlice,
-    /// First offset of the first batch, which may lie before the asked offset; the asked offset when there is none.
+    /// The base offset of the first batch, which may be below the requested offset. For an empty slice, the requested
+    /// offset.
     pub base_offset: Offset,
-    /// One past the last batch: where to read on.
+    /// The offset after the last batch, at which the next read starts.
     pub next_offset: Offset,
     /// Whether the slice ends with its segment's last batch.
     pub ends_segment: bool,
-    /// What its batches must be; nothing for what this process wrote a moment ago.
+    /// The data to verify the batches against, or `None` if this process wrote them recently.
     expected: Option<Box<SliceMetadata>>,
 }
 
-/// What is known of batches before they are read.
+/// The log metadata against which a slice is verified.
 #[derive(Clone, Debug)]
 struct SliceMetadata {
-    /// The path of the segment's files, less the suffix.
+    /// The path of the segment's files without the suffix.
     stem: Arc<str>,
-    /// Where the segment's file ends, and at which offset.
+    /// The segment's size and end offset.
     end: BatchBoundary,
-    /// In which leader epochs the batches were written.
+    /// The leader epochs in which the batches were written.
     epochs: Vec<EpochEntry>,
     gap_index: GapIndex,
-    /// The batch before, where offsets between it and the first one seem to be missing.
+    /// The previous batch, if there appears to be an offset gap between it and the first batch.
     before: Option<PreviousBatch>,
 }
 
-/// See [`Expected::before`].
+/// The batch before an apparent offset gap, which is verified to confirm that the gap is real.
 #[derive(Clone, Debug)]
 struct PreviousBatch {
     stem: Arc<str>,
@@ -57,7 +58,7 @@ struct PreviousBatch {
 }
 
 impl PreviousBatch {
-    /// Whether it ends where it says. If not, it may hold the offset that was asked for.
+    /// Verifies the batch's offset range. If that is corrupt, the batch may contain the requested offset.
     fn check(&self) -> Result<(), LogError> {
         let Self { stem, file, span, .. } = self;
         let mut reader = BatchReader::new(file.clone(), span.end, HEADER_BYTES);
@@ -67,7 +68,7 @@ impl PreviousBatch {
         self.check_base_offset(&header)
     }
 
-    /// Whether it begins where it was written. Reads only its header.
+    /// Verifies the base offset against the gap index. Reads only the header.
     fn check_header(&self) -> Result<(), LogError> {
         let Self { stem, file, span, .. } = self;
         let mut reader = BatchReader::new(file.clone(), span.end, HEADER_BYTES);
@@ -83,21 +84,21 @@ impl PreviousBatch {
 }
 
 impl LogSlice {
-    /// Reads the batches and checks that they are those which were written: their CRCs, and what those leave out. What this
-    /// process wrote a moment ago is not read: the system still holds it in memory.
+    /// Reads the batches and verifies their CRCs, and the header fields that no CRC covers. Data that this process
+    /// wrote recently is skipped, because it is still in the page cache.
     ///
-    /// Takes its time where the device must be asked. Of a log that was cut since the slice was taken it says nothing.
+    /// Blocks on a page cache miss. The result is meaningless if the log was truncated after the slice was taken.
     ///
     /// # Errors
-    /// `Corrupt` where it is something else; otherwise when the disk refuses.
+    /// `Corrupt` if verification fails, or an I/O error.
     pub fn check(&self) -> Result<(), LogError> {
         self.check_prefix().map_err(|invalid| invalid.error)
     }
 
-    /// As [`Self::check`].
+    /// Like [`Self::check`], but preserves the valid prefix on failure.
     ///
     /// # Errors
-    /// The error, with the sound batches before it.
+    /// The error, with the valid batches before it.
     pub fn check_prefix(&self) -> Result<(), Box<InvalidSlice>> {
         let Some(expected) = &self.expected else { return Ok(()) };
         let mut valid = BatchBoundary { position: self.slice.position, offset: self.base_offset };
@@ -119,21 +120,21 @@ impl LogSlice {
         self.expected.as_ref().is_some_and(|expected| expected.gap_index.is_stored())
     }
 
-    /// Brings its entries of the gap index into the page cache. Blocks, and leaves errors to [`Self::check`].
+    /// Loads the slice's gap index entries into the page cache. Blocks, and leaves errors to [`Self::check`].
     pub fn load_gap_entries(&self) {
         let Some(expected) = &self.expected else { return };
         let _ =
             expected.gap_index.entries(&expected.stem, self.slice.position..self.slice.position + self.slice.length);
     }
 
-    /// How many bytes [`Self::check`] reads.
+    /// Returns the number of bytes that [`Self::check`] reads.
     pub fn bytes_to_check(&self) -> u64 {
         let Some(expected) = &self.expected else { return 0 };
         self.slice.length + expected.before.as_ref().map_or(0, |before| before.span.end - before.span.position)
     }
 
-    /// No CRC covers a base offset. So `sound` passes a batch only if it follows the one before without a gap, or the next header
-    /// agrees with it. Next to a gap the gap index must agree too.
+    /// No CRC covers a base offset, so `valid` advances past a batch only if it is contiguous with the previous one, or
+    /// the next header is consistent with it. Next to a gap the gap index must match too.
     fn check_against(&self, expected: &SliceMetadata, valid: &mut BatchBoundary) -> Result<(), LogError> {
         expected.before.as_ref().map_or(Ok(()), PreviousBatch::check)?;
         let corrupt = |position, reason: String| corrupt(&expected.stem, position, reason);
@@ -180,16 +181,16 @@ impl LogSlice {
     }
 }
 
-/// A [`LogSlice`] that failed its check.
+/// A [`LogSlice`] that failed verification.
 #[derive(Debug)]
 pub struct InvalidSlice {
-    /// What is wrong.
+    /// The reason for the failure.
     pub error: LogError,
     /// The verified batches before the corrupt one, if there are any.
     pub prefix: Option<LogSlice>,
 }
 
-/// A file that ends too early is damaged; any other error is the disk's.
+/// Maps a read error: an unexpected end of file is corruption, and any other error is an I/O error.
 pub(crate) fn read<T>(result: io::Result<T>, stem: &str, at: u64) -> Result<T, LogError> {
     result.map_err(|error| match error.kind() {
         io::ErrorKind::UnexpectedEof => corrupt(stem, at, "the file ends here"),
@@ -198,11 +199,12 @@ pub(crate) fn read<T>(result: io::Result<T>, stem: &str, at: u64) -> Result<T, L
 }
 
 impl Log {
-    /// Reads whole batches from the one that holds `from` on, out of one segment: those that end below `bound`, up to
-    /// `max_bytes`. With `at_least_one` the first batch comes whatever its size, so that a reader is never stuck.
+    /// Reads whole batches from one segment, starting with the batch that contains `from`, up to offset `bound`
+    /// (exclusive) and `max_bytes`. With `at_least_one` the first batch is returned regardless of its size, so that a
+    /// reader always makes progress.
     ///
     /// # Errors
-    /// `OutOfRange` when `from` is below the log's start or above its end; otherwise when the disk refuses.
+    /// `OutOfRange` if `from` is below the log start offset or above the log end offset, or an I/O error.
     pub fn read(
         &self,
         from: Offset,
@@ -253,11 +255,11 @@ impl Log {
         Ok(LogSlice { slice, base_offset, next_offset, ends_segment: end == segment.size, expected })
     }
 
-    /// Reads only the batch that holds `from`, if it ends below `bound`. Unlike [`Self::read`] it walks over no later header, so
-    /// it works where one of those is corrupt.
+    /// Reads only the batch that contains `from`, if it ends below `bound`. Unlike [`Self::read`] it scans no later
+    /// header, so it works even if one of those is corrupt.
     ///
     /// # Errors
-    /// When the disk refuses, or the batch cannot be located.
+    /// On an I/O error, or if the batch cannot be located.
     pub fn read_one(&self, from: Offset, bound: Offset) -> Result<Option<LogSlice>, LogError> {
         let found = self.first_batch(from)?.filter(|(_, span, _)| span.next_offset <= bound);
         Ok(found.map(|(segment, BatchSpan { base_offset, next_offset, position, end }, before)| LogSlice {
@@ -290,14 +292,14 @@ impl Log {
         })
     }
 
-    /// The segment whose range holds an offset; the first one for offsets before.
+    /// Returns the segment that contains `offset`, or the first segment if the offset precedes it.
     fn segment_for(&self, offset: Offset) -> &Segment {
         let after = self.segments.partition_point(|segment| segment.base_offset <= offset);
         &self.segments[after.saturating_sub(1)]
     }
 
-    /// The batch that holds `offset`, or the next one where compaction left a gap, and then the one before that. Nothing
-    /// where the log ends in a gap.
+    /// Finds the batch that contains `offset`. If the offset is in a compaction gap, returns the next batch and the one
+    /// before the gap. Returns `None` if the gap extends to the log end.
     #[expect(clippy::type_complexity, reason = "read once, where it is taken apart")]
     fn first_batch(&self, offset: Offset) -> Result<Option<(&Segment, BatchSpan, Option<PreviousBatch>)>, LogError> {
         let at = self.segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1);
@@ -316,7 +318,7 @@ impl Log {
             }
         }
         if self.gaps {
-            // No slice follows whose check would show that the last batch has moved.
+            // No later slice will be verified, so check here that the last batch's base offset is intact.
             before.as_ref().map_or(Ok(()), PreviousBatch::check_header)?;
             return Ok(None);
         }

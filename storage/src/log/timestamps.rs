@@ -1,7 +1,7 @@
-//! Lookups of offsets by timestamp.
+//! Offset lookup by timestamp, for ListOffsets.
 //!
-//! Where timestamps are not in order a lookup may walk whole segments and decompress many batches. So the log only chooses where
-//! to start, and the [`TimestampLookup`] runs without it, and without the partition's lock.
+//! If timestamps are out of order, a lookup may scan whole segments and decompress many batches. The log therefore only
+//! chooses the starting point, and the [`TimestampLookup`] runs without the log or the partition's lock.
 
 use super::{Log, read};
 use crate::{
@@ -20,28 +20,29 @@ use std::sync::{
     atomic::{AtomicI64, Ordering},
 };
 
-/// How many headers one step reads at most.
+/// The maximum number of batch headers that one step reads.
 const STEP_BATCHES: usize = 1_024;
-/// The most that one batch may grow to when it is decompressed to look for a timestamp.
+/// The maximum decompressed size of a batch during a lookup.
 const DECOMPRESSED_BYTES_MAX: usize = 100 << 20;
 
-/// A record that was looked up.
+/// The record that a timestamp lookup found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimestampAndOffset {
-    /// Its offset.
+    /// The record's offset.
     pub offset: Offset,
-    /// Its timestamp.
+    /// The record's timestamp.
     pub timestamp: WallMillis,
-    /// The leader epoch stamped on its batch.
+    /// The leader epoch of the record's batch.
     pub leader_epoch: LeaderEpoch,
 }
 
-/// A search in the log as it was. Its result, an error too, means nothing if the log has been truncated since.
+/// A search over a snapshot of the log's segments. Its result, or its error, is meaningless if the log has been
+/// truncated since.
 #[derive(Debug)]
 pub struct TimestampLookup {
     target: Target,
     next: BatchPosition,
-    /// Whether the walk began where an index said, which may be wrong.
+    /// Whether the scan started at a position from an index, which may be corrupt.
     is_hint: bool,
     segments: Vec<SegmentView>,
     log_start_offset: Offset,
@@ -79,8 +80,8 @@ impl SegmentView {
 }
 
 impl Log {
-    /// Prepares the search for the first record below `bound` whose timestamp is `timestamp` or later
-    /// (`UnifiedLog.fetchOffsetByTimestamp`). Reads indexes only.
+    /// Prepares a search for the first record below `bound` whose timestamp is at least `timestamp`
+    /// (`UnifiedLog.fetchOffsetByTimestamp`). Reads only indexes.
     pub fn timestamp_lookup(&self, timestamp: WallMillis, bound: Offset) -> TimestampLookup {
         let segments = self.segments_reaching(timestamp);
         let position =
@@ -91,13 +92,13 @@ impl Log {
         }
     }
 
-    /// Prepares the search for the first record that has the largest timestamp of the log, if it lies below `bound` (KIP-734).
+    /// Prepares a search for the first record with the log's largest timestamp, if it is below `bound` (KIP-734).
     ///
     /// # Errors
-    /// When the disk refuses, or a header is corrupt.
+    /// On an I/O error, or if a header is corrupt.
     pub fn max_timestamp_lookup(&self, bound: Offset) -> Result<TimestampLookup, LogError> {
         let segments = self.segments_reaching(WallMillis(0));
-        // Of segments with equal timestamps the first has the first record.
+        // Among segments with the same largest timestamp, choose the earliest.
         let indexed = match segments.iter().enumerate().rev().max_by_key(|(_, segment)| segment.largest.timestamp) {
             Some((index, segment)) => segment.find(segment.largest.offset)?.map(|span| (index, span.position)),
             None => None,
@@ -133,10 +134,10 @@ impl Log {
 }
 
 impl TimestampLookup {
-    /// Searches to the end; blocks its thread.
+    /// Runs the search to completion. Blocks.
     ///
     /// # Errors
-    /// When the disk refuses, or a batch on the way is corrupt.
+    /// On an I/O error, or if a scanned batch is corrupt.
     pub fn run(mut self) -> Result<Option<TimestampAndOffset>, LogError> {
         loop {
             match self.step()? {
@@ -146,7 +147,7 @@ impl TimestampLookup {
         }
     }
 
-    /// Walks some headers and decodes one batch at most; returns the result, or the rest of the search.
+    /// Scans a bounded number of headers and decodes at most one batch. Returns the result or the remaining search.
     ///
     /// # Errors
     /// As [`Self::run`].
@@ -193,7 +194,8 @@ impl TimestampLookup {
                         found => return Ok(ControlFlow::Break(found)),
                     }
                 }
-                // A batch that compaction emptied keeps its timestamp, so a segment's largest one is only an upper bound.
+                // A batch that compaction emptied keeps its timestamp, so a segment's largest one is only an upper
+                // bound.
                 Target::LargestOfBatch if header.record_count == 0 => {
                     (self.target, self.next) = (Target::Largest { best: None }, (0, 0));
                     break;
@@ -213,8 +215,8 @@ impl TimestampLookup {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// The first record of a batch that matches. A batch with a valid CRC that cannot be decoded has none: its producer is at
-    /// fault, not the disk.
+    /// Returns the first matching record of a batch. A batch that has a valid CRC but cannot be decoded is skipped: the
+    /// producer wrote it that way, so it is not disk corruption.
     fn find_record(
         &self,
         segment: &SegmentView,

@@ -1,4 +1,4 @@
-//! Cutting a log: from its end, as a follower that has diverged must; from its start; or wholly.
+//! Log truncation: from the end for a diverged follower, from the start by advancing the log start offset, or in full.
 
 use super::Log;
 use crate::{
@@ -15,14 +15,15 @@ use protocol::ids::{Offset, WallMillis};
 use runtime::disk::{File, OpenMode};
 
 impl Log {
-    /// Removes every batch that holds `offset` or a later one, and the leader epochs that begin there; epochs that begin at
-    /// the log's end go even if there is nothing else to remove, for a leader may have written one and no batch after it.
-    /// Producers are as they were at the new end.
+    /// Removes every batch that contains `offset` or a later one, and the leader epochs that start in that range. An
+    /// epoch that starts at the log end offset is removed even if no batch is, because a leader may have assigned it
+    /// without appending. The producer state is rebuilt as of the new log end offset.
     ///
-    /// Await the task before anything is appended: where segments were removed, an append is refused until that is durable.
+    /// Await the task before the next append: if segments were deleted, appends are rejected until the deletion is
+    /// durable.
     ///
     /// # Errors
-    /// When the disk refuses; the log is then offline.
+    /// On an I/O error, which takes the log offline.
     pub fn truncate_to(&mut self, offset: Offset) -> Result<SyncTask, LogError> {
         self.check_online()?;
         let now = WallMillis(runtime::time::wall_now());
@@ -45,15 +46,15 @@ impl Log {
             self.durability.set_epochs(&self.epochs);
         }
         self.log_start_offset = self.log_start_offset.min(to);
-        // The file's new length is not on the device before its next sync: until then a crash may bring the cut bytes back,
-        // so recovery has to look into the whole segment, and it is not rolled.
+        // The new file length is not durable until the next fsync, so a crash may restore the truncated bytes. Until
+        // then recovery must scan the whole segment, and the segment must not roll.
         self.durability.truncated(self.active().base_offset.min(to));
         self.truncated_segment = Some(self.active().base_offset.min(to));
         let marked = self.mark_truncated();
         self.offline_on_error(marked)?;
         let rebuilt = self.rebuild_producers(now);
         let removed = self.offline_on_error(rebuilt)? || removed;
-        // Nor may it be cut before an earlier removal is durable.
+        // The file is truncated only after this deletion, and any earlier one, is durable.
         if removed || self.durability.check_no_sync_pending().is_err() {
             self.durability.block_until_dir_synced(truncation);
         } else if let Some((file, length)) = truncation {
@@ -68,8 +69,8 @@ impl Log {
         Ok(self.durability.task(SyncPlan { dir: removed, ..SyncPlan::default() }))
     }
 
-    /// Removes the leader epochs that begin at the log's new end. S03 of the bug zoo keeps them, so that the log answers for
-    /// epochs of which it has no batch.
+    /// Removes the leader epochs that start at or after the new log end offset. Mutant S03 keeps them, so that the log
+    /// reports epochs in which it has no batch.
     fn truncate_epochs(&mut self, to: Offset) -> bool {
         if !runtime::mutant!("S03") {
             return self.epochs.truncate_from_end(to);
@@ -80,12 +81,12 @@ impl Log {
         false
     }
 
-    /// Removes the segments after the one that holds `offset`, and forgets that one's batches from there on. Answers how its
-    /// file is to be cut, and whether files were removed.
+    /// Deletes the segments after the one that contains `offset`, and truncates that segment in memory. Returns its
+    /// file with the new length, and whether files were deleted.
     fn truncate_segments(&mut self, offset: Offset) -> Result<(Option<(File, u64)>, bool), LogError> {
         let kept = self.segments.partition_point(|segment| segment.base_offset <= offset).max(1);
         let removed: Vec<Segment> = self.segments.drain(kept..).collect();
-        // The last goes first: whatever part of this a crash leaves, there is no hole.
+        // Delete in reverse order, so that a crash at any point leaves no gap.
         for segment in removed.iter().rev() {
             self.remove_files_of(segment)?;
         }
@@ -99,45 +100,48 @@ impl Log {
         Ok((truncation, !removed.is_empty()))
     }
 
-    /// Asks the next start to check the whole log, for something in it was found not to be what was written.
+    /// Marks the log as corrupt, so that the next start validates all of it.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// On an I/O error.
     pub fn mark_corrupt(&self) -> Result<(), LogError> {
         recovery::mark_corrupt(&self.disk, &self.directory)
     }
 
-    /// The whole file of the segment that has an offset, with its first offset, and where the next one begins, if there is one.
+    /// Returns the base offset and the file of the segment that contains `offset`, and the base offset of the next
+    /// segment, if any.
     pub fn segment_file(&self, offset: Offset) -> (Offset, File, Option<Offset>) {
         let after = self.segments.partition_point(|segment| segment.base_offset <= offset);
         let segment = &self.segments[after.saturating_sub(1)];
         (segment.base_offset, segment.file.clone(), self.segments.get(after).map(|next| next.base_offset))
     }
 
-    /// Bytes of the segments that end after an offset.
+    /// Returns the total size in bytes of the segments that end after `offset`.
     pub fn size_from(&self, offset: Offset) -> u64 {
         self.segments.iter().filter(|segment| segment.end_offset > offset).map(|segment| segment.size).sum()
     }
 
-    /// An empty copy, for records of this log that it is about to lose.
+    /// Returns an empty `-stray` copy, to preserve records that this log is about to lose.
     pub fn stray_copy(&self) -> StrayCopy {
         StrayCopy::new(&self.disk, &self.directory, self.partition, self.config.segment_bytes)
     }
 
-    /// Removes everything, and begins anew at an offset: as a follower whose log ends before the leader's begins.
+    /// Deletes all records and restarts the log at `offset`, for example on a follower whose log ends below the
+    /// leader's log start offset.
     ///
-    /// Await the task before anything is appended: an append is refused until the removal is durable.
+    /// Await the task before the next append: appends are rejected until the deletion is durable.
     ///
     /// # Errors
-    /// When the disk refuses; the log is then offline.
+    /// On an I/O error, which takes the log offline.
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset) -> Result<SyncTask, LogError> {
         self.truncate_fully_with_producers(ProducerState::new(offset))
     }
 
-    /// As [`Self::truncate_fully_and_start_at`] the end offset of `producers`, which the empty log then knows.
+    /// Like [`Self::truncate_fully_and_start_at`], at the end offset of `producers`, which becomes the empty log's
+    /// producer state.
     ///
     /// # Errors
-    /// When the disk refuses; the log is then offline.
+    /// On an I/O error, which takes the log offline.
     pub fn truncate_fully_with_producers(&mut self, producers: ProducerState) -> Result<SyncTask, LogError> {
         let (offset, has_producers) = (producers.end_offset(), !producers.is_empty());
         self.check_online()?;
@@ -155,9 +159,10 @@ impl Log {
 
     fn restart_at(&mut self, offset: Offset, now: WallMillis) -> Result<(), LogError> {
         self.abort_compaction(offset);
-        // Before any segment: of a log whose first segment is gone, the epochs say that it began earlier.
+        // Delete the epoch checkpoint before any segment: otherwise it would make recovery treat the deleted segments
+        // as lost.
         recovery::remove_if_present(&self.disk, &format!("{}/{EPOCHS_FILE}", self.directory))?;
-        // Where the disk refuses, the log keeps what it knew: it goes offline, and is asked where it ended.
+        // On an I/O error keep the old segment list: the log goes offline, but callers still read its end offset.
         let old_segments = std::mem::take(&mut self.segments);
         match self.replace_files(&old_segments, offset, now) {
             Ok(segment) => self.segments.push(segment),
@@ -176,16 +181,17 @@ impl Log {
         self.mark_if_below_checkpoint()
     }
 
-    /// Whether the log starts after records that it never had, and knows none of their producers.
+    /// Whether the log is empty, starts above zero, and has no producer state for the earlier records.
     pub fn needs_producer_state(&self) -> bool {
         self.log_end_offset() > Offset::ZERO && self.producers.is_empty() && self.size() == 0
     }
 
-    /// Takes over the producers of the records before the start of an empty log, so that it detects their retries. The task
-    /// makes the snapshot durable. Does nothing unless [`Self::lacks_producers`] holds and `producers` ends where the log does.
+    /// Installs the producer state for the records before the start of an empty log, so that the log detects their
+    /// duplicates. The task makes the snapshot durable. Does nothing unless [`Self::needs_producer_state`] is true and
+    /// `producers` ends at the log end offset.
     ///
     /// # Errors
-    /// When the disk refuses; the log is then offline.
+    /// On an I/O error, which takes the log offline.
     pub fn seed_producers(&mut self, producers: ProducerState) -> Result<SyncTask, LogError> {
         self.check_online()?;
         if producers.is_empty() || !self.needs_producer_state() || producers.end_offset() != self.log_end_offset() {
@@ -202,7 +208,7 @@ impl Log {
         self.offline_on_error(written)
     }
 
-    /// Removes all files of these segments, and begins another at an offset.
+    /// Deletes all files of the given segments, and creates an empty segment at `offset`.
     fn replace_files(
         &mut self,
         old_segments: &[Segment],
@@ -216,14 +222,14 @@ impl Log {
         Segment::open(&self.disk, &self.directory, offset, OpenMode::CreateNew, now)
     }
 
-    /// Raises the first offset that may be read; a lower one changes nothing. The caller sees to it that the high watermark
-    /// is not passed. Segments below are removed by [`Log::delete_segments_below`].
+    /// Advances the log start offset; a lower offset is ignored. The caller must not exceed the high watermark.
+    /// [`Log::delete_segments_below`] deletes the segments below it.
     ///
     /// # Errors
-    /// When the log is offline.
+    /// If the log is offline.
     ///
     /// # Panics
-    /// If `offset` is past the log's end.
+    /// If `offset` is above the log end offset.
     pub fn set_log_start_offset(&mut self, offset: Offset) -> Result<(), LogError> {
         self.check_online()?;
         assert!(offset <= self.log_end_offset(), "{offset} <= {}", self.log_end_offset());
@@ -242,11 +248,11 @@ impl Log {
         Ok(())
     }
 
-    /// Takes over the first offset that the checkpoint file has for a log that was just opened. If the log ends before it,
-    /// the log begins anew there (`LogLoader.deleteSegmentsIfLogStartGreaterThanLogEnd`): await the task.
+    /// Restores the checkpointed log start offset of a newly opened log. If the log ends below it, the log is fully
+    /// truncated and starts there (`LogLoader.deleteSegmentsIfLogStartGreaterThanLogEnd`). Await the task.
     ///
     /// # Errors
-    /// When the disk refuses; the log is then offline.
+    /// On an I/O error, which takes the log offline.
     pub(super) fn restore_log_start_offset(&mut self, checkpointed: Offset) -> Result<SyncTask, LogError> {
         if checkpointed > self.log_end_offset() {
             return self.truncate_fully_and_start_at(checkpointed);
@@ -255,7 +261,7 @@ impl Log {
         Ok(SyncTask::done())
     }
 
-    /// Removes a segment's files, and the producer snapshot at its base.
+    /// Deletes a segment's files, and the producer snapshot at its base offset.
     pub(crate) fn remove_files_of(&mut self, segment: &Segment) -> Result<(), LogError> {
         for suffix in ["log", "index", "timeindex", "txnindex", GAP_INDEX] {
             let path = segment.path(suffix);
@@ -266,7 +272,7 @@ impl Log {
         Ok(())
     }
 
-    /// Removes producer snapshots. Answers whether there were any.
+    /// Deletes the producer snapshots whose offsets satisfy `should_delete`, and returns whether there were any.
     pub(crate) fn remove_snapshots(&mut self, should_delete: impl Fn(Offset) -> bool) -> Result<bool, LogError> {
         let deleted: Vec<Offset> = self.snapshots.iter().copied().filter(|offset| should_delete(*offset)).collect();
         for offset in &deleted {
@@ -276,13 +282,13 @@ impl Log {
         Ok(!deleted.is_empty())
     }
 
-    /// Makes the producers' table what it was at the log's end: from the newest snapshot not above, and the batches after
-    /// it. Answers whether snapshots were removed.
+    /// Rebuilds the producer state as of the log end offset, from the latest snapshot at or below it and the batches
+    /// that follow. Returns whether snapshots were deleted.
     fn rebuild_producers(&mut self, now: WallMillis) -> Result<bool, LogError> {
         let end = self.log_end_offset();
         let removed = self.remove_snapshots(|offset| offset > end)?;
         self.durability.drop_aux_files_above(end);
-        // Without producers before there are none after.
+        // If the log had no producers before the truncation, it has none afterwards.
         if self.producers.is_empty() {
             self.producers = ProducerState::new(end);
             return Ok(removed);
@@ -291,7 +297,7 @@ impl Log {
         Ok(removed)
     }
 
-    /// What the mutant Z13 does where a replica becomes leader: only the last snapshot counts.
+    /// Mutant Z13: a new leader keeps only the producer state of the last snapshot.
     pub(crate) fn forget_replayed_producers(&mut self) {
         let snapshot = recovery::latest_snapshot(self, WallMillis(0)).ok().flatten();
         let stale = snapshot.unwrap_or_else(|| ProducerState::new(self.log_start_offset));

@@ -1,4 +1,4 @@
-//! Pure. The file that keeps a partition's producers: `<offset>.snapshot`, Kafka's format version 1.
+//! Pure. Producer state snapshots: `<offset>.snapshot`, in Kafka's format version 1.
 //!
 //! ```text
 //! version i16 | crc u32 over what follows | count i32 | entries
@@ -6,9 +6,9 @@
 //!        coordinator epoch i32, transaction's first offset i64
 //! ```
 //!
-//! Kafka's entry has room for the last batch only. The four before it follow the entries, under the same CRC, where Kafka's
-//! reader does not look: so a producer whose retry comes after a restart is answered as it would have been before.
-//! A file without them (Kafka's own) is read as Kafka reads it.
+//! Kafka's entry holds only the last batch. gregor stores all retained batches in a trailer, which the CRC covers and
+//! Kafka's reader ignores, so duplicate detection is unchanged by a restart. A file without the trailer is read as
+//! Kafka reads it.
 //!
 //! ```text
 //! trailer: "gregor" | for each entry a count u8, then batches: last sequence i32, last offset i64, offset delta i32,
@@ -33,27 +33,28 @@ const ENTRY_BYTES: usize = 46;
 const BATCH_BYTES: usize = 24;
 const TRAILER: &[u8] = b"gregor";
 
-/// Why a snapshot file is not used. It is then deleted, and an older one or the log itself is read.
+/// The reason why a snapshot file is invalid. Recovery deletes the file, and falls back to an older snapshot or the
+/// log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
-    /// It ends too early.
+    /// The file is incomplete.
     #[error("the snapshot ends early")]
     Truncated,
-    /// Another format version.
+    /// The file has an unsupported format version.
     #[error("snapshot version {0} is not known")]
     Version(i16),
-    /// Not the bytes that were written.
+    /// The checksum does not match.
     #[error("stored CRC {stored:#010x} is not the computed {computed:#010x}")]
     Crc {
-        /// In the file.
+        /// The CRC stored in the file.
         stored: u32,
-        /// Of its bytes.
+        /// The CRC computed from the contents.
         computed: u32,
     },
 }
 
 impl ProducerState {
-    /// The contents of the snapshot file for this state; its name is [`Self::end_offset`]'s.
+    /// Encodes this state as a snapshot file, which is to be named after [`Self::end_offset`].
     pub fn encode_snapshot(&self) -> Vec<u8> {
         let mut file = Vec::with_capacity(ENTRIES_AT + 4 + self.producers.len() * (ENTRY_BYTES + 1) + TRAILER.len());
         file.put_i16(VERSION);
@@ -92,10 +93,10 @@ impl ProducerState {
         }
     }
 
-    /// Reads a snapshot file that was taken at `end_offset`, without the producers that have expired since.
+    /// Decodes a snapshot that was taken at `end_offset`, omitting the producers that have expired since.
     ///
     /// # Errors
-    /// When the file is not one, or was torn.
+    /// If the file is torn, corrupt or of an unsupported version.
     pub fn decode_snapshot(
         file: &[u8],
         end_offset: Offset,
@@ -138,7 +139,7 @@ impl ProducerState {
     }
 }
 
-/// Reads one entry; the caller has checked that it is whole.
+/// Decodes one entry. The caller has checked that `rest` is long enough.
 fn decode_entry(rest: &mut &[u8]) -> (ProducerId, ProducerEntry) {
     let producer_id = ProducerId(rest.get_i64());
     let producer_epoch = ProducerEpoch(rest.get_i16());

@@ -7,7 +7,7 @@ use protocol::{
 
 const DAY_MS: i64 = 86_400_000;
 
-/// The header of a batch of `count` records at `offset`.
+/// Returns the header of a batch of `count` records at `offset`.
 fn batch(producer: (i64, i16), sequence: i32, count: i32, offset: i64) -> BatchHeader {
     let mut builder = BatchBuilder::new(protocol::compression::Compression::None);
     for _ in 0..count {
@@ -32,7 +32,7 @@ fn marker(producer: (i64, i16), offset: i64) -> BatchHeader {
 const COMMITTED: Option<EndTransactionMarker> =
     Some(EndTransactionMarker { committed: true, coordinator_epoch: CoordinatorEpoch(3) });
 
-/// A state after these batches of producer 1, epoch 0, two records each.
+/// Returns the state after `batches` batches of two records each from producer 1, epoch 0.
 fn state_after(batches: i32) -> ProducerState {
     let mut state = ProducerState::new(Offset(0));
     for at in 0..batches {
@@ -91,7 +91,7 @@ fn new_epoch_starts_at_sequence_zero_and_fences_old_epoch() {
             current: ProducerEpoch(1)
         })
     );
-    // A retry from the old epoch is not recognised either: the window is of the new epoch only.
+    // A retry from the old epoch is not detected as a duplicate either: only batches of the new epoch are retained.
     assert!(matches!(state.check(&[batch((1, 0), 4, 2, 0)]), Err(ProducerError::InvalidProducerEpoch { .. })));
 }
 
@@ -212,7 +212,7 @@ proptest! {
                 (*epoch, *sequence) = (*epoch + 1, 0);
             }
             let mut header = batch((producer, *epoch), *sequence, count, offset);
-            // A producer that begins a transaction stays in it: only markers end one.
+            // Producer 3 stays in its transaction, because only a marker ends one.
             if producer == 3 {
                 header = transactional(header);
             }
@@ -225,7 +225,7 @@ proptest! {
         let decoded = ProducerState::decode_snapshot(&state.encode_snapshot(), Offset(offset), WallMillis(0), DAY_MS);
         prop_assert_eq!(decoded, Ok(state.clone()));
 
-        // A snapshot in the middle and a replay of what follows give the same.
+        // Loading an intermediate snapshot and replaying the remaining batches yields the same state.
         let mut replayed = ProducerState::new(Offset(0));
         let split_at = split_at.min(headers.len());
         headers[..split_at].iter().for_each(|header| replayed.apply(header, None));

@@ -1,10 +1,11 @@
-//! A log in which something is not what was written: what is sound is kept, the rest is set aside.
+//! Repair of a corrupt log: valid batches are kept, and corrupt data is quarantined.
 //!
-//! Records are then missing in the middle of the log, and a file says which ([`crate::log::Gap`]). Readers go on after the gap, as after
-//! compaction. The gap comes to lie within a segment: between two segments nothing is ever missing, so that a segment that is
-//! lost later is noticed.
+//! A repair leaves a gap in the middle of the log, which a marker file records ([`crate::log::Gap`]). Reads skip the
+//! gap, as they do after compaction. The gap is placed inside a segment: segments stay contiguous, so that the later
+//! loss of a segment is detected.
 //!
-//! Each repair is durable before the log is loaded again, in an order in which a crash between two steps leaves the same damage or less.
+//! Each repair is durable before the log is loaded again. Its steps are ordered so that a crash between any two adds no
+//! corruption.
 
 use super::{
     leftovers::{COMPACTED_BY_KAFKA, mark_gaps},
@@ -24,25 +25,26 @@ use runtime::{
     task,
 };
 
-/// What is wrong with a log.
+/// A defect that recovery must repair before it can load the log.
 #[derive(Clone, Debug)]
 pub(super) enum LogDefect {
-    /// No segment has the records from one offset to another, where the next segment begins, or the log ends.
+    /// No segment holds the records in `from..to`. `to` is the base offset of the next segment, or `None` at the end of
+    /// the log.
     Missing { from: Offset, to: Option<Offset> },
-    /// The file of this segment holds something that is not sound.
+    /// The segment file contains invalid batches.
     Corrupt { base: Offset, survey: SegmentSurvey, next: Option<Offset>, was_durable: bool },
-    /// From this position on the file of a segment has what the next segment has, and that is newer.
+    /// From `position` on, the segment overlaps the next segment, which is newer.
     Superseded { base: Offset, position: u64 },
-    /// The file that is named for this offset has records that the segment before it has.
+    /// The segment with this base offset is misplaced: its offsets belong to the previous segment.
     Misplaced(Offset),
-    /// Nothing: offsets are missing between batches, for the log was compacted, and nothing says so.
+    /// Not corruption: the log has offset gaps because it was compacted, but it has no marker file for compaction.
     Compacted,
 }
 
-/// Why a log is not loaded.
+/// The reason why an attempt to load a log failed.
 pub(super) enum LoadError {
     Log(LogError),
-    /// It is, once this is repaired.
+    /// The log must be repaired before the next attempt.
     NeedsRepair(LogDefect),
 }
 
@@ -59,7 +61,7 @@ impl From<LogDefect> for LoadError {
 }
 
 impl LogDefect {
-    /// The first offset of the first segment that the repair changes.
+    /// Returns the base offset of the first segment that the repair changes.
     pub fn start_offset(&self) -> Offset {
         match self {
             Self::Corrupt { base: offset, .. }
@@ -71,10 +73,10 @@ impl LogDefect {
     }
 }
 
-/// Keeps what is sound, and sets aside what was on the device and is not.
+/// Repairs one defect: keeps the valid batches, and quarantines corrupt data that had been durable.
 ///
 /// # Errors
-/// `NoSpaceToRepair`; otherwise when the disk refuses.
+/// `NoSpaceToRepair` if the disk is full; otherwise the I/O error.
 pub(super) async fn repair(
     disk: &Disk,
     directory: &str,
@@ -85,7 +87,7 @@ pub(super) async fn repair(
     let at = defect.start_offset();
     let repaired = Repair { disk, directory, partition }.run(defect).await;
     repaired.map_err(|error| match error.is_disk_full() {
-        // The others in the log directory are as good as ever.
+        // Only this log fails; the other logs in the log directory are unaffected.
         true => LogError::NoSpaceToRepair { path: format!("{}.log", stem(directory, at)) },
         false => error,
     })
@@ -107,7 +109,7 @@ impl Repair<'_> {
                 match to {
                     None => drop(self.open(from, OpenMode::Create)?),
                     Some(to) if self.can_rebase(to, from) => self.rebase(to, from)?,
-                    // The log begins where it did.
+                    // An empty segment preserves the log start offset.
                     Some(_) => drop(self.open(from, OpenMode::Create)?),
                 }
                 self.sync_directory().await
@@ -157,7 +159,8 @@ impl Repair<'_> {
         self.disk.open(&path, mode).map_err(|error| LogError::io("open", path, error))
     }
 
-    /// First of all: what is missing must not be taken for compacted.
+    /// Writes the gap's marker file durably. This must be the first step, so that lost records are never mistaken for
+    /// compacted ones.
     async fn record_gap(&self, from: Offset, to: Option<Offset>) -> Result<(), LogError> {
         let gap = Gap { from, to: to.unwrap_or(Offset(i64::MAX)), is_accepted: false };
         gap.persist(self.disk, self.directory).await?;
@@ -165,7 +168,7 @@ impl Repair<'_> {
         marker.sync().await.map_err(|error| LogError::io("sync", self.directory, error))
     }
 
-    /// Copies a segment's file to where an operator finds it.
+    /// Copies a segment file to a `-stray` directory, where an operator can inspect it.
     async fn quarantine(&self, base: Offset) -> Result<(), LogError> {
         let file = self.open(base, OpenMode::Existing)?;
         let mut copy = StrayCopy::new(self.disk, self.directory, self.partition, u64::MAX);
@@ -179,13 +182,13 @@ impl Repair<'_> {
             Err(error) => Err(error),
         };
         if done.is_err() {
-            // Another attempt writes another copy.
+            // The next attempt writes a new copy.
             let _ = copy.discard();
         }
         done
     }
 
-    /// Cuts a segment after its first sound batches, and makes a segment of those behind.
+    /// Truncates a segment to its valid prefix, and moves the valid batches after the corruption to a new segment.
     async fn split(&self, base: Offset, survey: SegmentSurvey) -> Result<(), LogError> {
         let from = survey.first.next_offset;
         if !survey.rest.is_empty() {
@@ -199,7 +202,8 @@ impl Repair<'_> {
         self.sync_directory().await
     }
 
-    /// Writes the sound batches of a segment behind the first that is missing to a file of their own, which may take its place.
+    /// Writes the valid batches after the first corrupt one to a segment with base offset `from`. If that is `base`, it
+    /// replaces the original.
     async fn write_remainder(&self, base: Offset, from: Offset, survey: &SegmentSurvey) -> Result<(), LogError> {
         let file = self.open(base, OpenMode::Existing)?;
         let (path, runs) = (self.path(from), survey.rest.clone());
@@ -231,7 +235,8 @@ impl Repair<'_> {
         self.remove_indexes(base)
     }
 
-    /// Whether the indexes of a segment would have room for its last offset if it began earlier.
+    /// Returns whether the segment's last offset would still fit a 32-bit relative offset if its base offset were
+    /// `earlier`.
     fn can_rebase(&self, base: Offset, earlier: Offset) -> bool {
         let Ok(file) = self.open(base, OpenMode::Existing) else { return false };
         let mut headers =
@@ -243,12 +248,12 @@ impl Repair<'_> {
         last.0 - earlier.0 <= i64::from(i32::MAX)
     }
 
-    /// Lets a segment begin earlier than its first batch.
+    /// Renames a segment to a base offset below its first batch.
     fn rebase(&self, from: Offset, to: Offset) -> Result<(), LogError> {
         let path = self.path(from);
         self.disk.rename(&path, &self.path(to)).map_err(|error| LogError::io("rename", path, error))?;
         self.remove_indexes(to)?;
-        // No batch has changed its position, and the gap index may be the only evidence that one has changed its offset.
+        // Keep the gap index: file positions are unchanged, and it may be the only evidence of a corrupt base offset.
         let [old, new] = [from, to].map(|base| format!("{}.{GAP_INDEX}", stem(self.directory, base)));
         if self.disk.exists(&old) {
             self.disk.rename(&old, &new).map_err(|error| LogError::io("rename", &old, error))?;

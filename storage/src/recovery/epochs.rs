@@ -1,11 +1,13 @@
-//! Pure. Which leader epochs a log's batches show, with what their file says where batches are missing.
+//! Pure. Rebuilds the leader epoch cache from a log's batches, using the `leader-epoch-checkpoint` file for offset
+//! gaps.
 
 use crate::leader_epochs::LeaderEpochs;
 use protocol::{ids::Offset, record_batch::BatchHeader};
 
-/// Where batches are missing before one, so may be the first batch of an epoch: then its file knows where that began, as
-/// long as no batch says otherwise. A later beginning would let a follower keep what it must cut: so where nothing says it, an
-/// epoch begins with what `is_lost`, and not with what was cleaned.
+/// Assigns the epochs that start in the offset gap between `from` and this batch. The gap may have held the first batch
+/// of an epoch, so the checkpoint's start offset is used unless a batch contradicts it. Too high a start offset would
+/// let a follower keep records that it must truncate. Therefore, without a checkpoint entry, the batch's epoch starts
+/// at the start of the gap if the records were lost (`is_lost`), but not if they were compacted.
 pub(super) fn assign_epochs_in_gap(
     epochs: &mut LeaderEpochs,
     stored: Option<&LeaderEpochs>,
@@ -16,8 +18,8 @@ pub(super) fn assign_epochs_in_gap(
     if from >= header.base_offset {
         return;
     }
-    // A file without this batch's epoch is older than the batch. Its epochs in the gap may have been truncated since, and a leader
-    // that reported one of them would let a follower keep that epoch's uncommitted records.
+    // A checkpoint without this batch's epoch is older than the batch. Its epochs in the gap may have been truncated
+    // since, and a leader that reported one of them would let a follower keep that epoch's uncommitted records.
     let has_epoch =
         |stored: &LeaderEpochs| stored.entries().iter().any(|entry| entry.leader_epoch == header.leader_epoch);
     let stored = stored.filter(|stored| is_lost || has_epoch(stored));
@@ -39,7 +41,7 @@ pub(super) fn assign_epochs_in_gap(
     }
 }
 
-/// Notes the epoch of a batch, if it is a new one.
+/// Assigns the batch's leader epoch if it is newer than the latest entry.
 pub(super) fn assign_epoch(epochs: &mut LeaderEpochs, header: &BatchHeader) {
     let newer = epochs.latest().is_none_or(|latest| header.leader_epoch > latest.leader_epoch);
     if header.leader_epoch.0 >= 0 && newer {

@@ -1,8 +1,8 @@
-//! What an interrupted change left in a log's directory: removed, or carried through.
+//! Marker files, and the cleanup of temporary files that an interrupted operation left in a partition directory.
 //!
-//! A file named `.cleaned` was not whole; one named `.deleted` waited to be removed. A segment named `.swap` was whole, and
-//! about to take the place of those whose batches it holds (`LogLoader.removeTempFilesAndCollectSwapFiles`): they go, and it
-//! gets its name. Its batches are renamed last, so that this can be interrupted and done again.
+//! A `.cleaned` file is incomplete and a `.deleted` file awaits deletion; both are removed. A `.swap` segment is
+//! complete and replaces the segments whose offsets it covers (`LogLoader.removeTempFilesAndCollectSwapFiles`): they
+//! are deleted, and it is renamed. Its `.log` file is renamed last, so an interrupted swap can be repeated.
 
 use super::{LogLoader, parse_offset, remove_if_present};
 use crate::{
@@ -15,62 +15,62 @@ use crate::{
 use protocol::ids::Offset;
 use runtime::disk::{Disk, File, OpenMode};
 
-/// The file that says that offsets may be missing between batches, whatever its topic's settings say: recovery must know
-/// before they are known.
+/// Marker file: the log may have offset gaps between batches, regardless of the topic configuration, which is not yet
+/// available during recovery.
 const COMPACTED_MARKER: &str = "compacted";
 
-/// The file that says that something in the log was found not to be what was written: the next start checks all of it.
+/// Marker file: corruption was detected in the log, so the next startup validates all segments.
 const CORRUPT_MARKER: &str = "damaged";
 
-/// The file that says that the log was not recovered after a crash: a clean shutdown since then says nothing of it.
+/// Marker file: the log was not recovered after a crash, so a later clean shutdown does not apply to it.
 const UNRECOVERED_MARKER: &str = "unrecovered";
 
-/// Creates it.
+/// Creates the [`UNRECOVERED_MARKER`] file.
 pub(crate) fn mark_unrecovered(disk: &Disk, directory: &str) -> Result<(), LogError> {
     let path = format!("{directory}/{UNRECOVERED_MARKER}");
     disk.open(&path, OpenMode::Create).map(drop).map_err(|error| LogError::io("create", path, error))
 }
 
-/// Whether it is there.
+/// Returns whether the [`UNRECOVERED_MARKER`] file exists.
 pub(crate) fn is_unrecovered(disk: &Disk, directory: &str) -> bool {
     disk.exists(&format!("{directory}/{UNRECOVERED_MARKER}"))
 }
 
-/// Removes it again.
+/// Removes the [`UNRECOVERED_MARKER`] file.
 pub(super) fn unmark_unrecovered(disk: &Disk, directory: &str) -> Result<(), LogError> {
     remove_if_present(disk, &format!("{directory}/{UNRECOVERED_MARKER}"))
 }
 
-/// The file that says that the log was truncated: the last segment's new length may not be durable, and the checkpointed recovery
-/// point may say nothing of what was written to that segment since.
+/// Marker file: the log was truncated. The last segment's new length may not be durable, and the checkpointed recovery
+/// point may not cover later writes to that segment.
 const TRUNCATED_MARKER: &str = "truncated";
 
-/// Creates it. It need not be on the device: after a power loss nothing can be read that is not there too.
+/// Creates the [`TRUNCATED_MARKER`] file. It needs no fsync: after a power loss, all readable data is durable.
 pub(crate) fn mark_truncated(disk: &Disk, directory: &str) -> Result<(), LogError> {
     let path = format!("{directory}/{TRUNCATED_MARKER}");
     disk.open(&path, OpenMode::Create).map(drop).map_err(|error| LogError::io("create", path, error))
 }
 
-/// Removes it again.
+/// Removes the [`TRUNCATED_MARKER`] file.
 pub(crate) fn unmark_truncated(disk: &Disk, directory: &str) -> Result<(), LogError> {
     remove_if_present(disk, &format!("{directory}/{TRUNCATED_MARKER}"))
 }
 
-/// Creates the file that asks the next start to check the whole log.
+/// Creates the [`CORRUPT_MARKER`] file, which makes the next startup validate the whole log.
 pub(crate) fn mark_corrupt(disk: &Disk, directory: &str) -> Result<(), LogError> {
     let path = format!("{directory}/{CORRUPT_MARKER}");
     disk.open(&path, OpenMode::Create).map(drop).map_err(|error| LogError::io("create", path, error))
 }
 
-/// Removes it again.
+/// Removes the [`CORRUPT_MARKER`] file.
 pub(super) fn unmark_corrupt(disk: &Disk, directory: &str) -> Result<(), LogError> {
     remove_if_present(disk, &format!("{directory}/{CORRUPT_MARKER}"))
 }
 
-/// What it says of a log that Kafka compacted.
+/// The contents of the [`COMPACTED_MARKER`] file if Kafka compacted the log.
 pub(super) const COMPACTED_BY_KAFKA: &[u8] = b"kafka";
 
-/// Creates the file that says that offsets may be missing, and returns it, to be synced.
+/// Creates the [`COMPACTED_MARKER`] file and returns it for the caller to fsync.
 pub(crate) fn mark_gaps(disk: &Disk, directory: &str) -> Result<File, LogError> {
     let path = format!("{directory}/{COMPACTED_MARKER}");
     disk.open(&path, OpenMode::Create).map_err(|error| LogError::io("create", path, error))
@@ -80,12 +80,12 @@ pub(crate) fn mark_gaps(disk: &Disk, directory: &str) -> Result<File, LogError> 
 struct FileListing {
     bases: Vec<Offset>,
     indexes: Vec<(Offset, String)>,
-    /// Segments that are about to take others' place.
+    /// The base offsets of the `.swap` segments.
     swaps: Vec<Offset>,
 }
 
 impl LogLoader {
-    /// Finds the segments and snapshots.
+    /// Lists the segments and producer snapshots, and completes interrupted swaps. Returns the segments' base offsets.
     pub(super) fn find_segments(&mut self) -> Result<Vec<Offset>, LogError> {
         let mut listing = self.list_files()?;
         if !listing.swaps.is_empty() {
@@ -100,7 +100,7 @@ impl LogLoader {
         Ok(bases)
     }
 
-    /// Removes what is left of segments that are gone, once the log is known to be whole without them.
+    /// Deletes index files that have no segment. Called only after recovery has established that no segment was lost.
     pub(super) fn remove_orphans(&mut self) -> Result<(), LogError> {
         for (_, path) in std::mem::take(&mut self.orphans) {
             remove_if_present(&self.disk, &path)?;
@@ -146,12 +146,12 @@ impl LogLoader {
         Ok(listing)
     }
 
-    /// Removes the segments whose place another takes, and gives that its name.
+    /// Deletes the segments that a `.swap` segment replaces, and removes its suffix.
     fn complete_swap(&mut self, base: Offset, bases: &[Offset]) -> Result<(), LogError> {
         let stem = stem(&self.directory, base);
         let swap_path = format!("{stem}.log{SWAP_SUFFIX}");
         let (end, is_valid) = self.read_end_offset(&swap_path)?;
-        // The first of the old segments is the first to go.
+        // Old segments are deleted in offset order: if the first one exists, all of them do.
         if !is_valid && bases.contains(&base) {
             tracing::error!(path = swap_path, "a cleaned segment is damaged, and those that it was made of stay");
             self.dir_changed = true;
@@ -167,7 +167,7 @@ impl LogLoader {
                 remove_if_present(&self.disk, &format!("{stem}.{suffix}"))?;
             }
         }
-        // The old indexes must not be taken for the new segment's, where the new ones did not come through.
+        // If a new index file was lost, the old one must not be mistaken for it.
         for suffix in ["index", "timeindex", GAP_INDEX, "log"] {
             let to = format!("{stem}.{suffix}");
             let from = format!("{to}{SWAP_SUFFIX}");
@@ -181,7 +181,7 @@ impl LogLoader {
         Ok(())
     }
 
-    /// One past the last offset in a segment's file, and whether its batches can be read up to there; otherwise of those that can.
+    /// Returns the offset after the last readable batch of a segment file, and whether all batch headers were readable.
     fn read_end_offset(&self, path: &str) -> Result<(Offset, bool), LogError> {
         let file = self.disk.open(path, OpenMode::Existing).map_err(|error| LogError::io("open", path, error))?;
         let size = file.len().map_err(|error| LogError::io("measure", path, error))?;

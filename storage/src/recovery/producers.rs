@@ -1,4 +1,4 @@
-//! The producers' table of a log, from its newest snapshot and the batches after it.
+//! Producer state recovery: loads the latest producer snapshot and replays the batches after it.
 
 use crate::{
     error::LogError,
@@ -13,22 +13,23 @@ use protocol::{
 use runtime::disk::OpenMode;
 use std::{collections::BTreeSet, io};
 
-/// What a control batch may need to be decoded: it has one small record.
+/// The size limit for decoding a control batch, which holds one small record.
 const MARKER_BYTES_MAX: usize = 64 << 10;
 
-/// What a control batch says, if it ends a transaction. An empty one (all compacted away) says nothing.
+/// Decodes the transaction marker of a control batch. Returns `None` for other control records, and for a batch that
+/// compaction emptied.
 pub(crate) fn end_transaction_marker(batch: &[u8]) -> Option<EndTransactionMarker> {
     let size = BatchHeader::parse(batch).ok()?.size();
     let records = records(batch.get(..size)?, MARKER_BYTES_MAX).ok()?;
     let record = records.first()?;
-    // The key is a version and a type (0 abort, 1 commit), the value a version and the coordinator's epoch.
+    // The key is a version and a type (0 abort, 1 commit); the value is a version and the coordinator epoch.
     let [_, _, 0, kind @ (0 | 1), ..] = record.key.as_deref()? else { return None };
     let value: [u8; 6] = record.value.as_deref()?.get(..6)?.try_into().ok()?;
     let [_, _, epoch @ ..] = value;
     Some(EndTransactionMarker { committed: *kind == 1, coordinator_epoch: CoordinatorEpoch(i32::from_be_bytes(epoch)) })
 }
 
-/// The newest producer snapshot not above the log's end that can be read.
+/// Returns the latest readable producer snapshot at or below the log end offset.
 pub(crate) fn latest_snapshot(log: &Log, now: WallMillis) -> Result<Option<ProducerState>, LogError> {
     for offset in log.snapshots.range(..=log.log_end_offset()).rev() {
         let path = format!("{}.snapshot", stem(&log.directory, *offset));
@@ -48,7 +49,7 @@ pub(crate) fn latest_snapshot(log: &Log, now: WallMillis) -> Result<Option<Produ
     Ok(None)
 }
 
-/// The producers as of the log's end: the newest snapshot, and what the batches after it say.
+/// Rebuilds the producer state at the log end offset from the latest snapshot and the batches after it.
 pub(crate) fn load_producers(log: &Log, now: WallMillis) -> Result<ProducerState, LogError> {
     let snapshot = latest_snapshot(log, now)?;
     let mut producers = snapshot.clone().unwrap_or_else(|| ProducerState::new(log.log_start_offset));
@@ -81,7 +82,8 @@ pub(crate) fn load_producers(log: &Log, now: WallMillis) -> Result<ProducerState
 }
 
 impl Log {
-    /// The process that crashed may have rolled after its last flush: the producer snapshots of such rolls are not durable yet.
+    /// Adds the producer snapshots from the recovery point on to the next flush. The crashed process may have rolled
+    /// segments after its last flush, so those snapshots may not be durable.
     pub(super) fn include_last_snapshots_in_next_flush(&self, recovery_point: Offset) -> Result<(), LogError> {
         for offset in self.snapshots.range(recovery_point..) {
             let path = format!("{}.snapshot", stem(&self.directory, *offset));
@@ -91,8 +93,8 @@ impl Log {
         Ok(())
     }
 
-    /// Loads the producers of a log that was just opened, and removes the snapshots that are of no use any more: those above
-    /// the end, and those that are neither at a segment's beginning nor the newest. Answers whether files were removed.
+    /// Loads the producer state of a newly opened log and deletes obsolete snapshots: those above the log end offset,
+    /// and those that are neither at a segment's base offset nor the latest. Returns whether any file was deleted.
     pub(super) fn restore_producers(&mut self, now: WallMillis) -> Result<bool, LogError> {
         let end = self.log_end_offset();
         let mut removed = self.remove_snapshots(|offset| offset > end)?;

@@ -1,4 +1,4 @@
-//! Reading a log's batches again, up to the first that a crash tore.
+//! The log recovery scan: validates batches up to the first torn write, and distinguishes torn writes from corruption.
 
 use super::{
     LogLoader, SCAN_BYTES,
@@ -22,19 +22,19 @@ use protocol::{
 };
 use runtime::disk::OpenMode;
 
-/// A message of an old format is no larger than this.
+/// The assumed maximum size of a message in a legacy format (v0 or v1).
 const LEGACY_BYTES_MAX: u64 = 16 << 20;
-/// A batch that a crash tore is no larger than this, unless larger ones are allowed.
+/// The assumed maximum size of a torn batch, unless `max.message.bytes` is larger.
 const TORN_BYTES_MIN: u64 = 1 << 20;
 
 impl LogLoader {
-    /// Checks the segments from here on batch by batch. What a crash tore at the log's end is cut.
+    /// Validates the given segments batch by batch, and truncates a torn write at the end of the log.
     ///
     /// # Errors
-    /// `Damaged` where something sound follows what is not, or what is not was on the device.
+    /// `Corrupt` if valid data follows an invalid batch, or if the invalid batch had been durable.
     pub(super) fn scan(&mut self, bases: &[Offset], stored: Option<&LeaderEpochs>) -> Result<(), LoadError> {
         let Some(first) = bases.first() else { return Ok(()) };
-        // What is read again says which epochs there are, and their file where batches are missing.
+        // The leader epochs of the scanned range are rebuilt from its batches, and from the checkpoint for offset gaps.
         if self.segments.is_empty() {
             self.epochs.clear();
         } else {
@@ -73,13 +73,14 @@ impl LogLoader {
         Ok(())
     }
 
-    /// Whether a segment may begin at `base` where the one before it ends at `end`. Kafka's cleaner leaves gaps between segments. Above
-    /// the recovery point one counts as never having been on the device, and where an index is left of a segment, that is missing.
+    /// Returns whether a segment may start at `base` if the previous one ends at `end`. Kafka's cleaner leaves gaps
+    /// between segments. Such a gap is rejected above the recovery point, where the data may never have been durable,
+    /// and if it contains an orphaned index file, which indicates a lost segment.
     pub(super) fn is_contiguous(&self, end: Offset, base: Offset) -> bool {
         if base == end || self.missing.iter().any(|gap| gap.from == end && gap.to == base) {
             return true;
         }
-        // Kafka leaves the gap index of a segment that it removes.
+        // Kafka does not delete the gap index when it deletes a segment.
         let is_lost =
             |(index_base, path): &(Offset, String)| (end..base).contains(index_base) && !path.ends_with(GAP_INDEX);
         if base < end || !(self.config.compacts || self.compacted_by_kafka) || self.orphans.iter().any(is_lost) {
@@ -92,8 +93,8 @@ impl LogLoader {
         self.is_clean || base <= self.recovery_point
     }
 
-    /// What is wrong with a segment that is not sound to its end, or whose last batch does not belong there. Nothing, where a crash
-    /// tore the last write.
+    /// Classifies a segment that has an invalid batch, or whose last batch does not fit before the next segment.
+    /// Returns `Ok` for a torn write at the end of the log, and otherwise the defect to repair.
     fn classify(
         &self,
         segment: &Segment,
@@ -123,7 +124,8 @@ impl LogLoader {
         Ok(())
     }
 
-    /// A closed segment without a batch is damaged: a cleaner leaves none.
+    /// Reports an empty closed segment as missing records, unless that gap is already recorded. The cleaner never
+    /// produces an empty segment.
     pub(super) fn check_empty_segment(&self, base: Offset, next: Offset) -> Result<(), LoadError> {
         match self.missing.iter().any(|gap| gap.from == base && gap.to == next) {
             true => Ok(()),
@@ -131,7 +133,7 @@ impl LogLoader {
         }
     }
 
-    /// Refuses a segment of a format that Kafka wrote before version 0.11: it is as good as ever.
+    /// Rejects a segment in a message format from before Kafka 0.11. It is not corrupt, so it must not be repaired.
     pub(super) fn check_format(&self, segment: &Segment, survey: &SegmentSurvey) -> Result<(), LogError> {
         let mut first = Vec::new();
         if survey.first.end == 0 {
@@ -147,8 +149,9 @@ impl LogLoader {
         }
     }
 
-    /// Whether a segment is sound to its end, but for offsets that are missing between its batches: Kafka does not say of a log whether it
-    /// was compacted. The last batch proves nothing, for its offset may have rotted.
+    /// Returns whether a segment is valid except for offset gaps between its batches. Kafka does not mark a log as
+    /// compacted, so this must be inferred. A gap before the last batch alone is no evidence, because that batch's base
+    /// offset may be corrupt.
     pub(super) fn is_compacted(&self, segment: &Segment, size: u64, context: &SurveyContext) -> Result<bool, LogError> {
         let expected = BatchConstraints { allow_gaps: true, ..context.expected };
         let survey = self.survey(segment, size, &SurveyContext { expected, compacted: true, ..*context })?;
@@ -157,8 +160,9 @@ impl LogLoader {
         Ok(survey.is_intact() && first.is_some_and(|end| end < size))
     }
 
-    /// Where the file of a segment goes on soundly past the beginning of the next one: which of them is to be believed. A truncation may
-    /// have come undone, and then the next segment is newer, or has the same again; otherwise its file does not belong there.
+    /// Resolves an overlap, in which a segment has valid batches past the base offset of the next segment. If the next
+    /// segment is newer or covers the same offsets, a crash undid a truncation and the next segment wins. Otherwise the
+    /// next segment is misplaced.
     pub(super) fn resolve_overlap(
         &self,
         segment: &Segment,
@@ -169,7 +173,8 @@ impl LogLoader {
         let initial = self.initial_context(segment.base_offset, None);
         let expected = BatchConstraints { offset: bounded.next_offset, allow_gaps: false, ..initial.expected };
         let unbounded = self.survey(segment, size, &SurveyContext { run: *bounded, expected, ..initial })?.first;
-        // What is there in between is damaged: its leader epoch is not under its CRC.
+        // No overlap: the batches in between are corrupt, for example in their leader epoch, which the CRC does not
+        // cover.
         if unbounded.end <= bounded.end || unbounded.next_offset <= next {
             return Ok(None);
         }
@@ -191,7 +196,7 @@ impl LogLoader {
         self.epochs.latest().map(|entry| entry.leader_epoch)
     }
 
-    /// A segment of which only its name is known.
+    /// Returns the survey context for a segment of which only the base offset is known.
     pub(super) fn initial_context(&self, base: Offset, next: Option<Offset>) -> SurveyContext {
         let expected = BatchConstraints { offset: base, first: base, next, last_epoch: None, allow_gaps: self.gaps };
         let batch_bytes_max = TORN_BYTES_MIN.max(self.config.max_message_bytes as u64);
@@ -205,7 +210,7 @@ impl LogLoader {
         }
     }
 
-    /// The leader epoch in which a segment begins, if it begins with a sound batch.
+    /// Returns the leader epoch of a segment's first batch, if that batch is valid.
     fn first_epoch(&self, base: Offset) -> Result<Option<LeaderEpoch>, LogError> {
         let segment = Segment::open(&self.disk, &self.directory, base, OpenMode::Existing, self.now)?;
         let mut reader = BatchReader::new(segment.file.clone(), segment.size, HEADER_BYTES);
@@ -217,7 +222,7 @@ impl LogLoader {
             .map(|header| header.leader_epoch))
     }
 
-    /// Whether any of these segments holds something sound.
+    /// Returns whether any of the given segments contains a valid batch.
     fn has_valid_batch(&self, bases: &[Offset]) -> Result<bool, LogError> {
         for (at, base) in bases.iter().enumerate() {
             let segment = Segment::open(&self.disk, &self.directory, *base, OpenMode::Existing, self.now)?;
@@ -231,7 +236,7 @@ impl LogLoader {
         Ok(false)
     }
 
-    /// Removes segments that hold nothing sound.
+    /// Deletes segments that contain no valid batch.
     fn drop_segments(&mut self, bases: &[Offset]) -> Result<(), LoadError> {
         for base in bases {
             let path = format!("{}.log", stem(&self.directory, *base));
@@ -244,7 +249,7 @@ impl LogLoader {
         Ok(())
     }
 
-    /// Removes a segment's files.
+    /// Deletes a segment's log file, indexes and producer snapshot.
     pub(super) fn remove_files(&mut self, base: Offset) -> Result<(), LogError> {
         let stem = stem(&self.directory, base);
         for suffix in ["log", "index", "timeindex", "txnindex", GAP_INDEX, "snapshot"] {
@@ -255,11 +260,12 @@ impl LogLoader {
         Ok(())
     }
 
-    /// Reads a segment's batches from its beginning, indexes them, and forgets what is no sound continuation of what ends
-    /// `before`. Answers what a survey needs that goes on with the last batch that was sound.
+    /// Validates and indexes a segment's batches, and discards everything from the first invalid one. `previous_end`
+    /// tracks the end offset of the previous batch. Returns the context for a survey that resumes at the last valid
+    /// batch.
     ///
-    /// What may not be on the device is written again: after a sync that failed the system still gives it to whoever reads, and counts
-    /// it as durable (Rebello and others, 2020).
+    /// Batches that may not be durable are rewritten: after a failed fsync, the kernel still serves the pages from its
+    /// cache but has marked them clean (Rebello et al., 2020).
     fn scan_segment(
         &mut self,
         segment: &mut Segment,
@@ -324,14 +330,14 @@ impl LogLoader {
         if let Ok(written_at) = written_at
             && is_rewritten
         {
-            // Records without a timestamp are as old as their file.
+            // Preserve the modification time: retention uses it for records without a timestamp.
             let _ = segment.file.set_modified(written_at);
         }
         Ok(context)
     }
 }
 
-/// Where the next segment begins, if there is one and this one has no batch.
+/// Returns the base offset of the next segment if this one is empty.
 fn next_after_empty(segment: &Segment, after: &[Offset]) -> Option<Offset> {
     after.first().copied().filter(|_| segment.size == 0)
 }

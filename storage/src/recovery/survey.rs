@@ -1,4 +1,4 @@
-//! Which batches of a segment's file are sound, although others are not.
+//! Corruption survey: finds the valid batches in a segment file that also contains corrupt data.
 
 use super::{
     LogLoader, SCAN_BYTES,
@@ -17,74 +17,75 @@ use protocol::{
 use runtime::disk::File;
 use std::{cmp::Reverse, collections::VecDeque, io};
 
-/// How much is searched at once for the next batch.
+/// The size of the read window when searching for the next batch header.
 const SEARCH_BYTES: usize = 1 << 20;
-/// What seems to be a larger batch must be followed by another one, or the end of the file, before it is read.
+/// A candidate batch above this size is read only if another header or the end of the file follows it.
 const LARGE_BYTES: u64 = 1 << 20;
-/// How many runs of sound batches between unreadable ones are compared, the longest first.
+/// The maximum number of isolated runs that are checked against each other, longest first.
 const RUNS_MAX: usize = 1_000;
 
-/// Sound batches in a row.
+/// A run of consecutive valid batches in a segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ValidRun {
     pub base_offset: Offset,
     pub next_offset: Offset,
-    /// Where they begin and end in the file.
+    /// The run's start position in the file. `end` is exclusive.
     pub position: u64,
     pub end: u64,
 }
 
 impl ValidRun {
-    /// None yet, of a segment that begins at this offset.
+    /// Returns an empty run at the start of the segment with this base offset.
     pub fn empty(base: Offset) -> Self {
         Self { base_offset: base, next_offset: base, position: 0, end: 0 }
     }
 }
 
-/// What is sound in a segment's file.
+/// The runs of valid batches in a segment file.
 #[derive(Clone, Debug)]
 pub(super) struct SegmentSurvey {
-    /// From the file's beginning on; it may be empty.
+    /// The valid prefix of the file, which may be empty.
     pub first: ValidRun,
-    /// Behind what is not sound.
+    /// The valid runs after the first invalid batch.
     pub rest: Vec<ValidRun>,
-    /// How long the file is.
+    /// The file size in bytes.
     size: u64,
 }
 
 impl SegmentSurvey {
-    /// Whether every batch is sound.
+    /// Returns whether the valid prefix covers the whole file.
     pub fn is_intact(&self) -> bool {
         self.first.end == self.size
     }
 
-    /// From which offset on nothing is missing; nothing where that is not known to be so. What follows the last sound batch of a log is
-    /// cut off.
+    /// Returns the offset from which no more records are missing, or `None` if there is no such offset. Anything after
+    /// the last valid batch of the log is truncated.
     pub fn gap_end_offset(&self, next_segment: Option<Offset>) -> Option<Offset> {
         let last = self.rest.last().filter(|last| last.end == self.size || next_segment.is_none());
         last.map(|last| last.base_offset).or(next_segment)
     }
 }
 
-/// What is known of a segment before it is surveyed.
+/// The facts about a segment that a survey starts from.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SurveyContext {
-    /// The sound batches with which it begins, without the last one.
+    /// The prefix that is already validated, excluding its last batch.
     pub run: ValidRun,
-    /// What the next one must be.
+    /// The constraints on the batch after that prefix.
     pub expected: BatchConstraints,
-    /// In which leader epoch the next segment begins that has a sound batch.
+    /// The first leader epoch of the next segment that starts with a valid batch.
     pub next_epoch: Option<LeaderEpoch>,
-    /// A crash may have torn the last batch, if it is no larger than this.
+    /// An incomplete last batch up to this size may be a torn write.
     pub torn_bytes_max: u64,
-    /// The largest batch that may be there.
+    /// The maximum size of a batch in this log, in bytes.
     pub batch_bytes_max: u64,
-    /// Whether offsets are missing between any batches, for the topic is compacted.
+    /// Whether an offset gap may precede any batch because the topic is compacted.
     pub compacted: bool,
 }
 
 impl LogLoader {
-    /// The entries of a segment's gap index as its file has them: recovery checks the batches against those before it writes new ones.
+    /// Reads a segment's gap index from its file. Recovery validates the batches against these entries before it
+    /// rebuilds the index.
     pub(super) fn stored_gap_entries(&self, segment: &Segment, size: u64) -> Result<GapEntries, LogError> {
         if !self.gaps {
             return Ok(GapEntries::default());
@@ -92,7 +93,7 @@ impl LogLoader {
         GapIndex::open(&self.disk, segment.stem())?.entries(segment.stem(), 0..size)
     }
 
-    /// Finds all that is sound in a segment's file of this size.
+    /// Finds all valid batches in the first `size` bytes of a segment file.
     pub(super) fn survey(
         &self,
         segment: &Segment,
@@ -113,7 +114,7 @@ struct Surveyor<'a> {
     size: u64,
     context: &'a SurveyContext,
     gap_entries: GapEntries,
-    /// A piece of the file, and where it begins.
+    /// The search window: its file position and its bytes.
     window: (u64, Vec<u8>),
 }
 
@@ -125,13 +126,13 @@ impl Surveyor<'_> {
         let mut found = VecDeque::new();
         while at < self.size {
             expected.allow_gaps = true;
-            // What is here may only follow a gap.
+            // The batch at this position may be valid and merely follow an offset gap.
             let here = if is_invalid { None } else { self.valid_batch_at(at, &expected)? };
             found.retain(|position| *position > at);
             if here.is_none() {
                 match found.front() {
                     None => found = self.resume(at, &expected)?.into(),
-                    // A batch whose length is right, among those that were found.
+                    // Length fields may lead to a valid batch before the next run that the search found.
                     Some(next) => {
                         let next = *next;
                         if let SkipResult::To(position) = self.skip(at, &expected)?
@@ -158,7 +159,8 @@ impl Surveyor<'_> {
         Ok(SegmentSurvey { first, rest, size: self.size })
     }
 
-    /// Whether a run is a part of the file that was written to another place of it: more that is sound follows, from an earlier offset on.
+    /// Returns whether a run is a misdirected write, that is, a copy of another part of the file: a longer valid run
+    /// follows it and restarts at a lower offset.
     fn is_misdirected_write(&mut self, run: &ValidRun, before: &BatchConstraints) -> io::Result<bool> {
         let mut expected = *before;
         let other = self.run(empty_run_at(run.end, before), &mut expected)?;
@@ -166,7 +168,8 @@ impl Surveyor<'_> {
         Ok(regresses && other.end - other.position > run.end - run.position)
     }
 
-    /// Whether something beside a batch's own header says at which offset a run begins: another batch of it, or a neighbour.
+    /// Returns whether a run's base offset is confirmed by a second source: another batch of the run, or an adjacent
+    /// batch or segment.
     fn is_offset_confirmed(
         &mut self,
         invalid_at: u64,
@@ -189,7 +192,7 @@ impl Surveyor<'_> {
         Ok(follows || self.header(invalid_at)?.is_some_and(continues))
     }
 
-    /// The sound batches that continue a run.
+    /// Extends `run` over the valid batches that follow it.
     fn run(&mut self, mut run: ValidRun, expected: &mut BatchConstraints) -> io::Result<ValidRun> {
         let initial_end = run.end;
         let (mut before, mut is_exact) = ((run, *expected), false);
@@ -208,8 +211,9 @@ impl Surveyor<'_> {
         Ok(run)
     }
 
-    /// Whether what lies at a position follows what was there before the last batch, and not that batch: its offset and its leader
-    /// epoch are not under its CRC, and one of them rotted. Not its offset, if that is exactly where the batch before it ends.
+    /// Returns whether the data at `position` continues the second-to-last batch rather than the last one. If so, the
+    /// last batch has a corrupt base offset or leader epoch, neither of which the CRC covers. Its base offset is
+    /// trusted if it equals the end offset of the batch before it (`is_exact`).
     fn is_last_batch_corrupt(
         &mut self,
         position: u64,
@@ -241,8 +245,9 @@ impl Surveyor<'_> {
         Ok(self.reader.batch(position)?.and_then(|(header, batch)| validate_batch(&header, batch, expected)).ok())
     }
 
-    /// Where sound batches begin again behind one that is not: by its length, where that is right, or else by looking for them, up to
-    /// those from which lengths lead to the end of the file.
+    /// Returns the positions at which valid batches resume after an invalid one. Follows length fields if they are
+    /// intact. Otherwise it searches for headers until it finds one from which length fields lead to the end of the
+    /// file.
     fn resume(&mut self, invalid_at: u64, expected: &BatchConstraints) -> io::Result<Vec<u64>> {
         match self.skip(invalid_at, expected)? {
             SkipResult::To(position) => return Ok(vec![position]),
@@ -270,20 +275,22 @@ impl Surveyor<'_> {
                 islands.push(run);
             }
         }
-        // Nothing else contradicts what lies within a record here, but its length.
+        // No later run can expose a batch that is embedded in a record's payload, so keep only runs too long to fit in
+        // one batch.
         islands.retain(|run| run.end - run.position > self.context.batch_bytes_max);
         Ok(consistent_runs(islands, Offset(i64::MAX)))
     }
 
-    /// Whether what seems to be a batch is worth reading: records may hold any number of headers, each of which says that it is large.
+    /// Returns whether a candidate batch is worth reading. Record payloads may contain any number of fake headers with
+    /// large lengths.
     fn may_be_batch(&mut self, position: u64) -> io::Result<bool> {
         let Some(header) = self.header(position)? else { return Ok(false) };
         let end = position + header.size() as u64;
         Ok(header.size() as u64 <= LARGE_BYTES || end == self.size || end < self.size && self.header(end)?.is_some())
     }
 
-    /// Where a batch seems to be cut off by the end of the file: if its length rotted, the batch after it is there, and the whole file
-    /// is sound from there on.
+    /// Handles a batch that appears to extend past the end of the file. If only its length field is corrupt, the next
+    /// batch exists and the file is valid from there to its end; returns that position.
     fn resume_exactly(&mut self, invalid_at: u64, expected: &BatchConstraints) -> io::Result<Option<u64>> {
         let (mut from, expected) = (invalid_at + 1, BatchConstraints { allow_gaps: false, ..*expected });
         while let Some(position) = self.search(from, &expected)? {
@@ -296,7 +303,7 @@ impl Surveyor<'_> {
         Ok(None)
     }
 
-    /// Goes by the lengths of unsound batches to the next that is sound.
+    /// Follows the length fields of invalid batches to the next valid batch.
     fn skip(&mut self, invalid_at: u64, expected: &BatchConstraints) -> io::Result<SkipResult> {
         let mut at = invalid_at;
         while let Some(header) = self.header(at)? {
@@ -314,8 +321,8 @@ impl Surveyor<'_> {
         Ok(SkipResult::NotFound)
     }
 
-    /// Follows sound batches, and unsound ones by their lengths. Answers how far that went, and whether to the end of the file: what
-    /// only looks like a batch lies within a record, and leads nowhere.
+    /// Follows valid batches, and skips invalid ones by their length fields. Returns the range covered and whether it
+    /// reaches the end of the file, which a batch embedded in a record's payload does not.
     fn follow(&mut self, position: u64, expected: &BatchConstraints) -> io::Result<(ValidRun, bool)> {
         let (mut at, mut expected) = (position, *expected);
         let mut followed = empty_run_at(position, &expected);
@@ -345,7 +352,7 @@ impl Surveyor<'_> {
         Ok(BatchHeader::parse(&bytes).ok())
     }
 
-    /// The next position at which a batch might begin: with the right magic and an offset that may follow.
+    /// Returns the next position that could be a batch header: it has magic 2 and a plausible base offset.
     fn search(&mut self, from: u64, expected: &BatchConstraints) -> io::Result<Option<u64>> {
         let highest = expected.next.unwrap_or(expected.first.plus(i64::from(i32::MAX)));
         let mut from = from;
@@ -369,8 +376,8 @@ impl Surveyor<'_> {
     }
 }
 
-/// Where the runs begin that can all be true, before an offset: what only looks like batches has offsets that others have, and the longer
-/// ones are believed.
+/// Returns the positions of a mutually consistent set of runs below the offset `before`. A run that is embedded in a
+/// record's payload conflicts with the offsets of real runs; in a conflict, the longer run wins.
 fn consistent_runs(mut runs: Vec<ValidRun>, before: Offset) -> Vec<u64> {
     runs.retain(|run| run.next_offset <= before);
     runs.sort_by_key(|run| (Reverse(run.end - run.position), run.position));
@@ -387,18 +394,18 @@ fn consistent_runs(mut runs: Vec<ValidRun>, before: Offset) -> Vec<u64> {
     positions
 }
 
-/// A run that begins at a position.
+/// Returns an empty run at `position`.
 fn empty_run_at(position: u64, expected: &BatchConstraints) -> ValidRun {
     ValidRun { base_offset: expected.offset, next_offset: expected.offset, position, end: position }
 }
 
-/// Where the lengths of unsound batches lead.
+/// The result of following the length fields of invalid batches.
 enum SkipResult {
-    /// To a sound one here.
+    /// A valid batch starts at this position.
     To(u64),
-    /// To the end of the file.
+    /// The last batch ends exactly at the end of the file.
     ToEnd,
-    /// Past the end of the file, with a batch after which this offset follows: a crash may have torn it.
+    /// A batch extends past the end of the file and may be a torn write. Holds the offset after that batch.
     Torn(Offset),
     NotFound,
 }

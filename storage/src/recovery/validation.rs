@@ -1,28 +1,29 @@
-//! Pure. Whether a batch that recovery finds is where it belongs and what was written.
+//! Pure. Batch validation during log recovery: offsets, leader epoch and CRC.
 
 use protocol::{
     ids::{LeaderEpoch, Offset},
     record_batch::{BatchHeader, check_crc},
 };
 
-/// What the next batch of a segment must be.
+/// The constraints that the next batch of a segment must satisfy.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BatchConstraints {
-    /// Where the batch before it ended.
+    /// The offset after the previous batch.
     pub offset: Offset,
-    /// The segment's first offset.
+    /// The segment's base offset.
     pub first: Offset,
-    /// Where the next segment begins, if there is one.
+    /// The base offset of the next segment, if any.
     pub next: Option<Offset>,
-    /// The leader epoch of the batch before it.
+    /// The leader epoch of the previous batch.
     pub last_epoch: Option<LeaderEpoch>,
-    /// Whether offsets may be missing before it.
+    /// Whether an offset gap may precede the batch.
     pub allow_gaps: bool,
 }
 
-/// Whether a batch continues its segment, or why not.
+/// Validates a batch's header and CRC. Returns the header, or the reason why the batch is invalid.
 ///
-/// The offset of a batch is not under its CRC: where offsets may be missing, only the next segment and the gap index show that it is corrupt.
+/// The CRC does not cover the base offset. If gaps are allowed, only the next segment and the gap index can reveal a
+/// corrupt base offset.
 pub(super) fn validate_batch(
     header: &BatchHeader,
     batch: &[u8],
@@ -33,7 +34,7 @@ pub(super) fn validate_batch(
     Ok(*header)
 }
 
-/// Whether a batch would continue its segment by what its header says.
+/// Checks a batch's offsets and leader epoch against `expected`, without verifying its CRC.
 pub(super) fn validate_header(header: &BatchHeader, expected: &BatchConstraints) -> Result<(), String> {
     let BatchConstraints { offset, first, next, last_epoch, allow_gaps } = *expected;
     if header.base_offset != offset && !(allow_gaps && header.base_offset > offset) {

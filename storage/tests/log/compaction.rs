@@ -1,4 +1,5 @@
-//! A cleaned log says of every key what it said before; and whatever is left of an interrupted cleaning, it opens.
+//! Log compaction tests: compaction preserves the latest value of every key, and a log recovers from an interrupted
+//! compaction.
 
 use crate::support::*;
 use proptest::prelude::*;
@@ -33,7 +34,7 @@ fn compacted() -> LogConfig {
     }
 }
 
-/// A batch as it lies, with its records.
+/// A stored batch with its decoded records.
 #[derive(Clone, Debug, PartialEq)]
 struct StoredBatch {
     header: BatchHeader,
@@ -41,7 +42,7 @@ struct StoredBatch {
     records: Vec<Record>,
 }
 
-/// Everything in a log, every CRC checked.
+/// Reads all batches of a log and verifies their CRCs.
 fn contents(log: &Log) -> Vec<StoredBatch> {
     let (mut stored, mut at) = (Vec::<StoredBatch>::new(), log.log_start_offset());
     while at < log.log_end_offset() {
@@ -65,13 +66,13 @@ fn contents(log: &Log) -> Vec<StoredBatch> {
 
 type Key = Vec<u8>;
 
-/// Records of data, each with the producer of its batch.
+/// Returns the data records, each with its batch.
 fn data(stored: &[StoredBatch]) -> impl Iterator<Item = (&StoredBatch, &Record)> + Clone {
     let data_batches = stored.iter().filter(|batch| !batch.header.is_control());
     data_batches.flat_map(|batch| batch.records.iter().map(move |record| (batch, record)))
 }
 
-/// Which records were aborted, as a consumer finds out: by the marker that follows.
+/// Returns the offsets of aborted records, determined from the transaction markers that follow them.
 fn aborted(stored: &[StoredBatch]) -> BTreeSet<Offset> {
     let (mut aborted_offsets, mut open): (BTreeSet<Offset>, BTreeMap<ProducerId, Vec<Offset>>) = Default::default();
     for batch in stored.iter().filter(|batch| batch.header.is_transactional()) {
@@ -88,14 +89,14 @@ fn aborted(stored: &[StoredBatch]) -> BTreeSet<Offset> {
     aborted_offsets
 }
 
-/// The newest record of each key, without what was aborted.
+/// Returns the latest record of each key, excluding aborted records.
 fn latest_records(stored: &[StoredBatch]) -> BTreeMap<Key, Record> {
     let aborted = aborted(stored);
     let visible = data(stored).filter(|(_, record)| !aborted.contains(&record.offset));
     visible.map(|(_, record)| (record.key.clone().expect("a key").to_vec(), record.clone())).collect()
 }
 
-/// What it says to whoever only wants values.
+/// Like [`latest_records`], but without tombstones.
 fn values(stored: &[StoredBatch]) -> BTreeMap<Key, Record> {
     latest_records(stored).into_iter().filter(|(_, record)| record.value.is_some()).collect()
 }
@@ -134,7 +135,7 @@ fn marker(producer: (i64, i16), committed: bool, timestamp: i64) -> Vec<u8> {
     bytes
 }
 
-/// Appends a batch at the end as it came from the leader.
+/// Appends a batch at the log end offset as a follower.
 fn append_as_follower(log: &mut Log, mut batch: Vec<u8>) {
     patch(&mut batch, log.log_end_offset(), LeaderEpoch(0));
     log.append_as_follower(&batch).expect("a healthy disk");
@@ -146,7 +147,7 @@ async fn swap(log: &mut Log, disk: &Disk, segment: CleanedSegment) -> Result<(),
     Ok(())
 }
 
-/// What the broker does with a log that is due.
+/// Runs one compaction as the broker does. Returns `None` if the log is not due for compaction.
 async fn clean(
     log: &mut Log,
     disk: &Disk,
@@ -167,7 +168,7 @@ async fn clean(
     Some(cleaning)
 }
 
-/// As [`clean`], of a log that is committed to its end.
+/// Like [`clean`], with the high watermark at the log end offset.
 async fn compact_all(log: &mut Log, disk: &Disk, cleaner: CleanerConfig, now: i64) -> Option<LogCompaction> {
     let high_watermark = log.log_end_offset();
     clean(log, disk, cleaner, high_watermark, now).await
@@ -199,11 +200,11 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     proptest::collection::vec(step, 1..70)
 }
 
-/// What is known of the log's past.
+/// The test's clock and its record of earlier compactions.
 #[derive(Default)]
 struct CompactionHistory {
     now: i64,
-    /// When each tombstone was first come across by a cleaning.
+    /// The time at which a compaction first saw each tombstone.
     tombstone_seen_at: BTreeMap<Offset, i64>,
     compactions: usize,
 }
@@ -264,7 +265,7 @@ async fn reopen(log: &mut Log, disk: &Disk, clean: bool, without_snapshots: bool
             }
         }
     }
-    // The topic's settings are not known when a log is opened.
+    // The topic configuration is not available when a log is opened.
     let mut opened = open(disk, LogConfig { compacts: false, ..compacted() }, recovery).await.expect("it opens");
     assert_eq!(contents(&opened), before);
     assert_eq!(opened.last_stable_offset(opened.log_end_offset()), stable);
@@ -294,13 +295,13 @@ fn check_compacted(
 ) {
     let (bound, end) = (cleaning.cleanable().first_uncleanable, cleaning.end());
     assert!(bound <= high_watermark.max(cleaning.cleanable().first_dirty) && end <= bound, "{end} <= {bound}");
-    // Nothing at the bound or beyond is touched.
+    // Batches at or above the first uncleanable offset are unchanged.
     let beyond = |stored: &[StoredBatch]| -> Vec<_> {
         let beyond = stored.iter().filter(|batch| batch.header.last_offset() >= bound);
         beyond.map(|batch| (batch.header.base_offset, batch.header.crc)).collect()
     };
     assert_eq!(beyond(after), beyond(before));
-    // What is there was there, as it is.
+    // Every retained record is identical to the original.
     let records_before: BTreeMap<Offset, &Record> = data(before).map(|(_, record)| (record.offset, record)).collect();
     for (_, record) in data(after) {
         assert_eq!(records_before.get(&record.offset), Some(&record));
@@ -325,7 +326,7 @@ fn check_compacted(
     check_transactions(before, after, end);
 }
 
-/// Below where the cleaning came to, a key has one record.
+/// Asserts that each key has at most one record below the end of the compacted range.
 fn check_duplicates(after: &[StoredBatch], end: Offset) {
     let mut seen = BTreeSet::new();
     for (_, record) in data(after).filter(|(_, record)| record.offset < end) {
@@ -337,7 +338,7 @@ fn check_tombstones(before: &[StoredBatch], after: &[StoredBatch], end: Offset, 
     let (retained, aborted) = (data(after).map(|(_, record)| record.offset).collect::<BTreeSet<_>>(), aborted(before));
     let in_range = data(before).filter(|(_, record)| record.offset < end && !aborted.contains(&record.offset));
     let newest: BTreeMap<_, _> = in_range.clone().map(|(_, record)| (&record.key, record.offset)).collect();
-    // A batch has one horizon, and so gets it once it was come across as a whole.
+    // The delete horizon is per batch, so it is set only once the whole batch is in the compacted range.
     let whole = in_range.filter(|(batch, _)| batch.header.last_offset() < end);
     for (_, record) in whole.filter(|(_, record)| record.value.is_none()) {
         if retained.contains(&record.offset) {
@@ -354,7 +355,7 @@ fn check_tombstones(before: &[StoredBatch], after: &[StoredBatch], end: Offset, 
     }
 }
 
-/// A transaction of which something is left has its marker, and nothing that was aborted is left.
+/// Asserts that aborted records are removed, and that a transaction with remaining batches keeps its marker.
 fn check_transactions(before: &[StoredBatch], after: &[StoredBatch], end: Offset) {
     let aborted_offsets = aborted(before);
     assert!(data(after).all(|(_, record)| record.offset >= end || !aborted_offsets.contains(&record.offset)));
@@ -386,7 +387,7 @@ proptest! {
     }
 }
 
-/// A log of several segments in which keys were written again and again, durable, with an active segment that has records.
+/// Creates a flushed log of several segments with many updates per key, and a non-empty active segment.
 async fn dirty_log(disk: &Disk, config: LogConfig) -> Log {
     let mut log = create(disk, config).await;
     for at in 0..60 {
@@ -398,8 +399,8 @@ async fn dirty_log(disk: &Disk, config: LogConfig) -> Log {
     log
 }
 
-/// Cleans until the power goes, at the so-manieth wait for the device and so far into it. Notes what the log was after each
-/// swap, and how many of those are certainly on the device.
+/// Compacts the log until the power fails, `within` nanoseconds into disk wait number `fail_at`. Records the log's
+/// contents after each swap. Returns how many swaps are known to be durable, and whether the power failed.
 async fn compact_until_power_loss(
     log: &mut Log,
     now: i64,
@@ -443,7 +444,8 @@ async fn compact_until_power_loss(
     (states.len() - 1, false)
 }
 
-/// One cleaning with one power loss. Answers whether the power went before its end, and which state was found.
+/// Runs one compaction with a power loss. Returns whether the power failed before it finished, the index of the
+/// recovered state, and whether a swap was interrupted.
 async fn run_with_power_loss(
     disk: Disk,
     device: simulation::disk::SimDisk,
@@ -451,14 +453,14 @@ async fn run_with_power_loss(
     fail_at: u64,
 ) -> (bool, usize, bool) {
     let mut log = dirty_log(&disk, compacted()).await;
-    // Each segment by itself, or some into one.
+    // Cover both cases: segments compacted one by one, and several merged into one.
     if seed.is_multiple_of(2) {
         log.set_config(LogConfig { segment_bytes: 2200, ..compacted() });
     }
     let producers = log.producers().clone();
     let mut states = vec![contents(&log)];
     let within = simulation::draw("within", seed, 0) % 6_000_000;
-    // What is not on the device may be there in part: the power may go right after a swap, too.
+    // Unsynced changes may survive in part: the power may also fail right after a swap.
     let (durable, lost_power) = compact_until_power_loss(&mut log, 5000, (fail_at, within), &mut states).await;
     let recovery = RecoveryMode::Unclean { recovery_point: log.recovery_point() };
     drop(log);
@@ -486,7 +488,7 @@ async fn run_with_power_loss(
     let mut log = open(&disk, config, recovery).await.expect("it opens");
     assert_eq!(contents(&log), found, "once more");
 
-    // And the log goes on: it is cleaned to the end, and says what it said.
+    // The log remains usable: a full compaction preserves its values.
     log.set_config(compacted());
     put(&mut log, &[(0, true)], 9000);
     let before = values(&contents(&log));
@@ -539,7 +541,7 @@ fn compaction_merges_small_segments() {
         put(&mut log, &[(1, true)], 101);
         log.roll(NOW).expect("a healthy disk");
         compact_all(&mut log, &disk, CleanerConfig::default(), 102).await.expect("it is dirty");
-        // Each keeps its last batch, if without records.
+        // Each segment keeps its last batch, even if it is empty.
         assert!(log.segment_count() * 3 <= before.0 * 2, "{} of {}", log.segment_count(), before.0);
         let indexes = |log: &Log| (log.timestamp_lookup(WallMillis(58), log.log_end_offset()).run(), contents(log));
         let (found, stored) = indexes(&log);
@@ -612,7 +614,7 @@ fn compaction_aborts_when_log_is_deleted_or_reopened() {
         let name = log.mark_deleted().expect("a healthy disk");
         assert!(matches!(cleaning.prepare(), Err(CleanError::Changed)));
         storage::directory::remove(&disk, &name).expect("a healthy disk");
-        // Another one of the same name has nothing to do with it.
+        // A reopened log with the same name rejects segments from the earlier compaction.
         let mut log = dirty_log(&disk, compacted()).await;
         let mut cleaning = log.begin_compaction(cleaner, log.log_end_offset(), WallMillis(100)).expect("compacted");
         cleaning.prepare().expect("it can be read");
@@ -681,7 +683,7 @@ fn recovery_does_not_mistake_lost_unflushed_batch_for_compaction_gap() {
             assert!(log.roll(NOW).expect("a healthy disk"));
             put(&mut log, &[(3, true)], 3);
             drop(log);
-            // The second batch is lost whole: what is left of its segment is sound.
+            // The second batch is lost entirely, so the rest of its segment is valid.
             let path = format!("{DIRECTORY}/{:020}.log", 0);
             let first = disk.open(&path, runtime::disk::OpenMode::Existing).expect("it is there");
             first.truncate(first.len().expect("it is there") / 2).expect("a healthy disk");
@@ -734,7 +736,7 @@ fn log_stays_online_when_cleaner_has_no_space_for_leader_epochs() {
 
 #[test]
 fn leader_epoch_keeps_start_offset_after_compaction_and_recovery() {
-    // What no flush has brought to the device yet, the end of the process alone leaves there.
+    // Without a flush, the data survives a process crash but not a power loss.
     for loses_power in [false, true] {
         simulated(1, move |disk, device| async move {
             let mut log = create(&disk, compacted()).await;
@@ -827,7 +829,7 @@ fn recovery_does_not_mistake_corrupt_base_offset_for_compaction_gap() {
         put(&mut log, &[(3, true)], 3);
         let second = contents(&log)[0].bytes.len() as u64;
         drop(log);
-        // 1 becomes 257: no checksum covers it, and it is larger than what was expected.
+        // The base offset changes from 1 to 257: no CRC covers it, and it looks like a compaction gap.
         let corruption = runtime::simulation::disk::FileCorruption::FlipBit { position: second + 6, bit: 0 };
         assert!(device.corrupt(&format!("{DIRECTORY}/{:020}.log", 0), corruption));
         let recovery = RecoveryMode::Unclean { recovery_point: Offset(0) };
@@ -906,7 +908,7 @@ fn compaction_retains_abort_marker_while_transaction_has_batches() {
             .expect("a healthy disk");
         append_as_follower(&mut log, marker((10, 0), false, 3));
         log.roll(NOW).expect("a healthy disk");
-        // The first gives what may go a horizon, and the next one comes when that has passed.
+        // The first compaction sets the delete horizon, and the next one runs after it has passed.
         for (now, key) in [(100, 2), (1000, 3), (2000, 4)] {
             put(&mut log, &[(key, true)], now);
             compact_all(&mut log, &disk, CleanerConfig::default(), now).await.expect("it is dirty");
@@ -915,7 +917,8 @@ fn compaction_retains_abort_marker_while_transaction_has_batches() {
             assert_eq!(all[..3], [(0, 1), (1, 0), (2, 1)], "at {now}");
             log.roll(NOW).expect("a healthy disk");
         }
-        // Once its producer is at a later batch, first what is left of the transaction goes, and then its marker.
+        // Once the producer has a later batch, compaction removes the transaction's empty batch first and its marker
+        // afterwards.
         leader_append(&mut log, keyed(Compression::None, (10, 0, 1), true, &[(5, true)], 3000), 0)
             .expect("a healthy disk");
         append_as_follower(&mut log, marker((10, 0), true, 3000));

@@ -1,4 +1,4 @@
-//! Logs in which something is not what was written any more: everything else is kept.
+//! Corruption tests: recovery removes the corrupt batches of a log and keeps all others.
 
 use crate::support::*;
 use protocol::{
@@ -14,7 +14,7 @@ use storage::{Log, LogConfig, RecoveryMode};
 const BATCHES: i32 = 18;
 const CHECK_ALL: RecoveryMode = RecoveryMode::Unclean { recovery_point: Offset(0) };
 
-/// A log of several segments and leader epochs, closed, and what it holds.
+/// Writes and closes a log with several segments and leader epochs. Returns its model.
 async fn write_log(disk: &Disk) -> LogModel {
     let (mut log, mut model) = (create(disk, tiny_config()).await, LogModel::default());
     for at in 0..BATCHES {
@@ -27,7 +27,7 @@ async fn write_log(disk: &Disk) -> LogModel {
     model
 }
 
-/// The first offsets of the batches of a log, offsets missing or not; all are sound.
+/// Returns the base offsets of all batches, skipping gaps, and asserts that each batch is valid.
 fn base_offsets(log: &Log) -> Vec<i64> {
     let (mut at, mut found) = (log.log_start_offset(), Vec::new());
     while at < log.log_end_offset() {
@@ -40,7 +40,7 @@ fn base_offsets(log: &Log) -> Vec<i64> {
     found
 }
 
-/// The first offset that another replica may have.
+/// Returns the first missing offset, which another replica may still have.
 fn missing_from(log: &Log) -> Option<Offset> {
     log.is_missing_records().then(|| log.complete_end_offset())
 }
@@ -61,7 +61,8 @@ fn stray_count(device: &simulation::disk::SimDisk) -> usize {
         .count()
 }
 
-/// A follower truncates its log to the first missing record, gets the rest again, and has what it had.
+/// Re-replicates as a follower does: truncates to the first missing record and appends the rest again. Asserts that the
+/// log is complete.
 async fn assert_re_replicates(mut log: Log, model: &LogModel) {
     while let Some(step) = log.truncate_to_missing().expect("a healthy disk") {
         step.await.expect("a healthy disk");
@@ -74,7 +75,7 @@ async fn assert_re_replicates(mut log: Log, model: &LogModel) {
     assert_eq!(base_offsets(&log), offsets(model));
 }
 
-/// Flips a bit of a segment and opens the log: all batches but the one that holds it are there, in this life and the next.
+/// Flips one bit of a segment and asserts that recovery keeps every other batch, also after further restarts.
 fn check_bit_flip(segment: usize, position: u64, recovery: RecoveryMode) {
     simulated(1, move |disk, device| async move {
         let model = write_log(&disk).await;
@@ -95,7 +96,7 @@ fn check_bit_flip(segment: usize, position: u64, recovery: RecoveryMode) {
             let recovery = if restart == 0 { recovery } else { CHECK_ALL };
             let log = open(&disk, tiny_config(), recovery).await.expect("it opens");
             assert_eq!(base_offsets(&log), offsets(&intact), "{context}");
-            // What a crash tears is at the log's end.
+            // A corrupt last batch is indistinguishable from a torn write.
             let is_torn = corrupt + 1 == BATCHES as usize;
             let missing = model.batches[corrupt].0.base_offset;
             assert!(is_torn || missing_from(&log) == Some(missing), "{context}: {:?}", missing_from(&log));
@@ -116,7 +117,7 @@ fn recovery_drops_only_affected_batch_after_bit_flip() {
 
 #[test]
 fn recovery_keeps_next_segment_when_last_batch_is_corrupt() {
-    // Offset, length, leader epoch, magic, CRC, and what that covers.
+    // Bytes of the base offset, length, leader epoch, magic, CRC, and the fields that the CRC covers.
     for byte in [0, 7, 8, 11, 12, 15, 16, 17, 21, 23, 30, 60] {
         for bit in [0, 7] {
             simulated(1, move |disk, device| async move {
@@ -164,7 +165,7 @@ fn recovery_keeps_batches_after_gap_when_leader_epoch_before_it_is_corrupt() {
             if is_repaired_first {
                 drop(open(&disk, tiny_config(), CHECK_ALL).await.expect("it opens"));
             }
-            // Its leader epoch becomes 16384.
+            // The leader epoch of the first segment's last batch becomes 16384.
             let position = first_positions.last().expect("it has batches") + 14;
             assert!(device.corrupt(&first, FileCorruption::FlipBit { position, bit: 6 }));
             model.batches.drain(first_positions.len() - 1..first_positions.len() + second_positions.len());
@@ -185,13 +186,13 @@ fn leader_epoch_starts_at_gap_when_its_first_records_are_lost() {
         let path = segments(&device)[0].clone();
         let position: usize = model.batches[..5].iter().map(|(_, bytes)| bytes.len()).sum();
         assert!(device.corrupt(&path, FileCorruption::FlipBit { position: position as u64 + 30, bit: 0 }));
-        // Nothing has told the device of this epoch yet.
+        // Simulate an epoch that was not checkpointed yet.
         disk.remove_file(&format!("{DIRECTORY}/leader-epoch-checkpoint")).expect("a healthy disk");
         let log = open(&disk, tiny_config(), CHECK_ALL).await.expect("it opens");
         let epoch_entry =
             |log: &Log| log.epochs().iter().find(|entry| entry.leader_epoch == lost.leader_epoch).copied();
         assert_eq!(epoch_entry(&log).expect("it has more of it").start_offset, lost.base_offset);
-        // A replica that copies it knows no better.
+        // A follower that replicates the log derives the same start offset.
         let sent: Vec<u8> =
             [&model.batches[..5], &model.batches[6..]].concat().into_iter().flat_map(|(_, bytes)| bytes).collect();
         let mut other =
@@ -247,7 +248,7 @@ fn recovery_keeps_other_segments_when_one_is_missing_empty_or_short() {
                 let (path, next) = (segments(&device)[1].clone(), segments(&device)[2].clone());
                 let base = |path: &str| Offset(path[DIRECTORY.len() + 1..][..20].parse().expect("an offset"));
                 assert!(device.corrupt(&path, corruption));
-                // Indexes that do not fit are no hindrance.
+                // An index that does not match must not prevent recovery.
                 device.corrupt(&path.replace(".log", ".index"), FileCorruption::LoseTail { length: 0 });
                 let log = open(&disk, tiny_config(), recovery).await.expect("it opens");
                 let present = base_offsets(&log);
@@ -393,7 +394,7 @@ fn log_ignores_gap_below_log_start_offset() {
 
 #[test]
 fn recovery_keeps_valid_batches_when_several_are_corrupt() {
-    // By their payloads, by their magics, and both.
+    // Corrupt two payloads, a magic byte and a payload, or a payload and a magic byte.
     for (first, second) in [(80, 80), (16, 80), (80, 16)] {
         simulated(1, move |disk, device| async move {
             let model = write_log(&disk).await;
@@ -435,7 +436,7 @@ fn recovery_keeps_valid_batches_between_unreadable_headers() {
     });
 }
 
-/// A message of magic 1, as Kafka wrote it before 0.11.
+/// A message with magic 1, the format before Kafka 0.11.
 const OLD_MESSAGE: &[u8] = b"\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x1b\xb9\xa7\xb7\xc5\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\xff\xff\xff\xff\x00\x00\x00\x05hello";
 
 #[test]
@@ -459,7 +460,7 @@ fn cleanly_closed_log_opens_after_bit_flip_in_last_batch_of_segment() {
         simulated(1, move |disk, device| async move {
             write_log(&disk).await;
             let path = segments(&device)[1].clone();
-            // The last batch of a closed segment, which the index leads to.
+            // The last batch of a closed segment, which is read when its index is opened.
             let last = device.written(&path).expect("a file").len() as u64 - 99;
             device.corrupt(&path, FileCorruption::FlipBit { position: last + position, bit: (position % 8) as u8 });
             let log = open(&disk, tiny_config(), RecoveryMode::Clean).await.expect("it opens");
@@ -473,7 +474,7 @@ fn recovery_prefers_next_segment_when_crash_undid_truncation() {
     simulated(1, |disk, device| async move {
         let model = write_log(&disk).await;
         let (first, second) = (segments(&device)[0].clone(), segments(&device)[1].clone());
-        // The first segment has records of the second again, as they were in an earlier leader epoch.
+        // The first segment overlaps the second with a stale batch from an earlier leader epoch.
         let mut tail = model.batches[7].1.clone();
         protocol::record_batch::patch(&mut tail, model.batches[7].0.base_offset, protocol::ids::LeaderEpoch(0));
         assert_eq!(second[DIRECTORY.len() + 1..][..20].parse::<i64>(), Ok(model.batches[7].0.base_offset.0));
@@ -496,7 +497,7 @@ fn recovery_drops_only_overwritten_batches_after_misdirected_write() {
             }
             log.flush().await.expect("a healthy disk");
             drop(log);
-            // A sector with the batches from offset 30 on, over some that come before.
+            // Write a sector with batches from offset 30 on over earlier batches.
             device.corrupt(&segments(&device)[0], FileCorruption::Misdirect { from: 1485 + from, to: 600 });
             let log = open(&disk, config, CHECK_ALL).await.expect("it opens");
             let present = base_offsets(&log);
@@ -509,7 +510,7 @@ fn recovery_drops_only_overwritten_batches_after_misdirected_write() {
 
 #[test]
 fn accepted_gap_stays_accepted_after_restart() {
-    // In the middle of a segment, and at its end.
+    // Corruption inside a segment, and in its last batch.
     for position in [80, 6 * 99 + 80] {
         simulated(1, move |disk, device| async move {
             write_log(&disk).await;
@@ -544,7 +545,7 @@ fn recovery_accepts_compacted_log_without_marker_file() {
                 log.append_as_follower(&batch).expect("a healthy disk");
             }
             log.close().expect("a healthy disk").await.expect("a healthy disk");
-            // As Kafka leaves it.
+            // Kafka writes no such marker file.
             disk.remove_file(&format!("{DIRECTORY}/compacted")).expect("it is there");
             let log = open(&disk, tiny_config(), recovery).await.expect("it opens");
             assert_eq!((base_offsets(&log), log.is_missing_records()), (vec![0, 5, 9, 30, 31, 50], false));

@@ -1,4 +1,5 @@
-//! The power goes, at every sync in turn: what comes back is a sound beginning of the log with everything that was synced.
+//! Crash recovery tests: a power loss is injected at each fsync in turn, and the recovered log must be a valid prefix
+//! that contains all synced records.
 
 use crate::support::*;
 use protocol::ids::{LeaderEpoch, Offset, ProducerId, WallMillis};
@@ -10,13 +11,12 @@ use runtime::{
 use std::future::Future;
 use storage::{AppendError, Log, LogConfig, LogError, RecoveryMode};
 
-/// What the log was, since it was last wholly on the device.
+/// The states that the log has had since its last complete flush.
 struct History {
     states: Vec<LogModel>,
-    /// What is certainly on the device: no state since has less than this in common with it. Nothing while the log begins
-    /// anew.
+    /// The prefix that is known to be durable, which all later states share. `None` during a full truncation.
     durable: Option<LogModel>,
-    /// What the broker's checkpoint file says.
+    /// The recovery point in the broker's checkpoint file.
     stored_recovery_point: Offset,
 }
 
@@ -55,17 +55,17 @@ impl History {
     }
 }
 
-/// Awaits the tasks of a script until the one at which the power goes, or the disk fails.
+/// Awaits a script's disk tasks until the power fails at task number `fail_at`, or a task returns an error.
 struct PowerFailure {
     fail_at: u64,
     tasks: u64,
     lost_power: bool,
-    /// How far into that task, in nanoseconds.
+    /// The delay from the start of that task to the power loss, in nanoseconds.
     within: u64,
 }
 
 impl PowerFailure {
-    /// Whether the task came to its end; the power may go instead, or the disk may fail.
+    /// Returns whether the task completed successfully before the power failed.
     async fn completes(&mut self, task: impl Future<Output = Result<(), LogError>>) -> bool {
         self.tasks += 1;
         if self.tasks < self.fail_at {
@@ -82,7 +82,8 @@ impl PowerFailure {
     }
 }
 
-/// A busy follower and leader: appends, rolls, flushes, truncations. Ends early when the power goes or the disk fails.
+/// Runs random leader and follower operations: appends, rolls, flushes and truncations. Stops at a power loss or a disk
+/// error.
 async fn script(disk: &Disk, device: &simulation::disk::SimDisk, seed: u64, power: &mut PowerFailure) -> History {
     let mut log = create(disk, tiny_config()).await;
     if seed % 4 == 1 {
@@ -108,7 +109,8 @@ async fn script(disk: &Disk, device: &simulation::disk::SimDisk, seed: u64, powe
     history
 }
 
-/// Runs the script in a process of its own, which ends with it, and whatever it had begun. Answers also whether the power went.
+/// Runs the script in a separate simulated process, whose background tasks end with it. Also returns whether the power
+/// failed.
 async fn run_script(
     disk: &Disk,
     device: &simulation::disk::SimDisk,
@@ -188,7 +190,7 @@ async fn take_step(
 
 fn check(log: &Log, history: &History) -> LogModel {
     let found = LogModel::from_log(log);
-    // A log that was about to begin anew may be found empty, before it got its new beginning.
+    // A crash during a full truncation may leave an empty log that does not have its new start offset yet.
     let emptied = history.durable.is_none() && found.batches.is_empty();
     assert!(
         emptied || history.states.iter().any(|state| found.is_prefix_of(state)),
@@ -202,7 +204,7 @@ fn check(log: &Log, history: &History) -> LogModel {
     found
 }
 
-/// One run of the script with one power loss. Answers whether the power went before the script ended.
+/// Runs the script once with a power loss. Returns whether the power failed before the script ended.
 async fn run_with_power_loss(disk: Disk, device: simulation::disk::SimDisk, seed: u64, fail_at: u64) -> bool {
     let within = simulation::draw("within", seed, 0) % 8_000_000;
     let power = PowerFailure { fail_at, tasks: 0, lost_power: false, within };
@@ -210,7 +212,7 @@ async fn run_with_power_loss(disk: Disk, device: simulation::disk::SimDisk, seed
     device.power_loss();
     let recovery = RecoveryMode::Unclean { recovery_point: history.stored_recovery_point };
 
-    // The power goes again somewhere in the recovery, perhaps.
+    // In some runs, the power fails again during recovery.
     if seed.is_multiple_of(3) {
         let until = now_ns() + simulation::draw("within", seed, 1) % 4_000_000;
         runtime::select! {
@@ -223,7 +225,7 @@ async fn run_with_power_loss(disk: Disk, device: simulation::disk::SimDisk, seed
     let found = check(&log, &history);
     drop(log);
 
-    // A second recovery changes nothing, and nor does another power loss after it.
+    // Recovery is idempotent, also across another power loss.
     let log = open_as_follower(&disk, tiny_config(), recovery).await.expect("it opens");
     assert_eq!(check(&log, &history), found);
     drop(log);
@@ -231,7 +233,7 @@ async fn run_with_power_loss(disk: Disk, device: simulation::disk::SimDisk, seed
     let mut log = open_as_follower(&disk, tiny_config(), recovery).await.expect("it opens");
     assert_eq!(check(&log, &history), found);
 
-    // It goes on, stops cleanly, and is the same.
+    // The log accepts appends again and survives a clean shutdown.
     let mut model = found;
     let batch = plain_batch(4, 0);
     let epoch = log.latest_epoch().map_or(0, |epoch| epoch.0);
@@ -263,7 +265,7 @@ fn log_loses_no_records_after_process_crash() {
             let (history, _) = run_script(&disk, &device, seed, power).await;
             let recovery = RecoveryMode::Unclean { recovery_point: history.stored_recovery_point };
             let log = open_as_follower(&disk, tiny_config(), recovery).await.expect("it opens");
-            // A truncation that was under way may have left what it was to remove, and nothing else may differ.
+            // The only allowed difference: an interrupted truncation may leave the records that it was about to remove.
             let found = check(&log, &history);
             let failed = seed % 4 == 1;
             assert!(failed || history.model().is_prefix_of(&found));

@@ -1,4 +1,4 @@
-//! A failing disk, broken files, broken batches.
+//! Tests with disk errors, corrupt files and invalid batches.
 
 use crate::support::*;
 use protocol::{
@@ -153,7 +153,8 @@ fn recovery_tolerates_missing_and_corrupt_indexes() {
                     assert_matches_model(&log, &model);
                     for timestamp in 0..40 {
                         let found = log.timestamp_lookup(protocol::ids::WallMillis(timestamp), model.end()).run();
-                        // A time index that lies too early costs time, one that lies too late is found out or rebuilt.
+                        // A time index entry that is too low only slows the lookup; one that is too high is detected or
+                        // rebuilt.
                         if suffix == "index" || corruption == FileCorruption::Remove {
                             assert!(found.expect("sound").is_some());
                         }
@@ -294,7 +295,7 @@ fn mutant_z13_loses_producer_state_after_last_snapshot() {
     assert_eq!(outcome.diverged.get("Z13"), Some(&2));
 }
 
-/// Every batch from the beginning, read and checked in pieces of so many bytes; or the first damage.
+/// Reads and validates the whole log in chunks of `chunk_bytes` bytes. Returns the bytes, or the first error.
 fn read_all(log: &Log, chunk_bytes: usize) -> Result<Vec<u8>, ReadError> {
     let (mut bytes, mut at) = (Vec::new(), Offset(0));
     while at < log.log_end_offset() {
@@ -307,7 +308,7 @@ fn read_all(log: &Log, chunk_bytes: usize) -> Result<Vec<u8>, ReadError> {
     Ok(bytes)
 }
 
-/// The one batch that a reader at an offset gets.
+/// Reads and validates the batch that contains an offset.
 fn read_batch(log: &Log, at: i64) -> Result<LogSlice, ReadError> {
     let found = log.read(Offset(at), log.log_end_offset(), 1, true)?;
     found.check()?;
@@ -344,7 +345,7 @@ fn read_detects_every_bit_flip_in_closed_segment() {
                     other => panic!("bit {bit} of byte {position} of {path}: {other:?}"),
                 }
             }
-            // Whoever asks for any offset gets the batch that holds it as it was, or nothing.
+            // A read at any offset returns either the original batch or an error.
             for (at, (original, bytes)) in (0..).zip(originals.iter().zip(&bytes)) {
                 let Ok(found) = read_batch(&log, at) else { continue };
                 let offsets = |batch: &LogSlice| (batch.base_offset, batch.next_offset);
@@ -357,14 +358,14 @@ fn read_detects_every_bit_flip_in_closed_segment() {
     });
 }
 
-/// A batch of one record of a mebibyte.
+/// Returns a batch with one record of 1 MiB.
 fn large_batch() -> Vec<u8> {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.push(WallMillis(0), None, Some(&vec![7; 1 << 20]), &[]);
     builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE).to_vec()
 }
 
-/// A log whose checkpointed recovery point lies above its end, as after a truncation.
+/// Creates a truncated log whose checkpointed recovery point is above its log end offset.
 async fn log_with_stale_recovery_point(disk: &Disk) -> Log {
     let mut log = create(disk, LogConfig { segment_bytes: 2 << 20, ..tiny_config() }).await;
     for at in 0..50 {
@@ -448,7 +449,7 @@ fn truncated_records_do_not_reappear_before_newer_ones_after_power_loss() {
             for at in 0..10 {
                 leader_append(&mut log, plain_batch(2, at), 0).expect("a healthy disk");
             }
-            // The kernel has written everything back, which the log does not know.
+            // Simulate kernel writeback of all files, without a flush by the log.
             for path in device.files() {
                 disk.open(&path, OpenMode::Existing).expect("a file").sync().await.expect("a healthy disk");
             }
@@ -486,7 +487,7 @@ fn batches_appended_after_truncation_survive_earlier_failed_fsync() {
         assert!(log.flush().await.is_err());
         device.set_faults(DiskFaults::default());
         drop(log);
-        // The system still gives what it has dropped to whoever reads, until the power goes.
+        // After the failed fsync, the page cache still serves the unwritten data until the power fails.
         let mut log = open(&disk, tiny_config(), recovery).await.expect("it opens");
         log.flush().await.expect("a healthy disk");
         log.recovery_point_stored(log.recovery_point());

@@ -1,4 +1,5 @@
-//! A flipped bit that moves a batch within a gap is detected, and a corrupt gap index does not make a sound log corrupt.
+//! Gap index tests: a bit flip that moves a batch within an offset gap is detected, and a corrupt gap index never
+//! invalidates an intact log.
 
 use crate::support::*;
 use protocol::{
@@ -13,7 +14,8 @@ use runtime::{
 use storage::{CleanError, CleanerConfig, Log, LogConfig, ReadError, RecoveryMode};
 
 const CHECK_ALL: RecoveryMode = RecoveryMode::Unclean { recovery_point: Offset(0) };
-/// The offsets of the closed segment's batches, which have one record each. Each stays in order when its lowest bit flips.
+/// The offsets of the closed segment's batches, which have one record each. Each stays in order when its lowest bit
+/// flips.
 const OFFSETS: [i64; 6] = [0, 3, 4, 8, 12, 15];
 
 fn compacted() -> LogConfig {
@@ -36,7 +38,7 @@ fn append_as_follower(log: &mut Log, offset: i64) {
     log.append_as_follower(&batch).expect("a healthy disk");
 }
 
-/// A follower's log with a closed segment of [`OFFSETS`], and offset 16 in the active one.
+/// Creates a follower's log with a closed segment of [`OFFSETS`], and offset 16 in the active segment.
 async fn replicated(disk: &Disk) -> Log {
     let mut log = create(disk, compacted()).await;
     OFFSETS.into_iter().for_each(|offset| append_as_follower(&mut log, offset));
@@ -45,7 +47,7 @@ async fn replicated(disk: &Disk) -> Log {
     log
 }
 
-/// The same offsets, with gaps that the cleaner made.
+/// Creates a log with the same offsets, whose gaps the cleaner produced.
 async fn cleaned(disk: &Disk) -> Log {
     let mut log = create(disk, compacted()).await;
     for offset in 0..16 {
@@ -79,7 +81,7 @@ fn is_corrupt_at(log: &Log, offset: i64) -> bool {
     }
 }
 
-/// The base offsets of all batches, which must be sound.
+/// Returns the base offsets of all batches, and asserts that each batch is valid.
 fn base_offsets(log: &Log) -> Vec<i64> {
     let (mut at, mut found) = (log.log_start_offset(), Vec::new());
     while at < log.log_end_offset() {
@@ -220,7 +222,7 @@ fn log_stays_valid_when_gap_index_is_corrupt_or_lost() {
 fn log_stays_valid_when_another_program_compacted_segment() {
     simulated(1, |disk, device| async move {
         close(replicated(&disk).await).await;
-        // The batch at offset 8 goes, and the one at 12, which differs in one bit, takes its position.
+        // Remove the batch at offset 8, so that the one at 12, which differs in one bit, takes its position.
         let (bytes, size) = (device.written(&path("log")).expect("a file"), keyed(0).len());
         let rewritten = [&bytes[..3 * size], &bytes[4 * size..]].concat();
         disk.write_atomically(&path("log"), &rewritten).await.expect("a healthy disk");

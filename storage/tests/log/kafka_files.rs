@@ -1,11 +1,12 @@
-//! Directories that Kafka 4.1.0 wrote, read by us; and ours, file by file as Kafka names and lays them out.
+//! On-disk compatibility tests: gregor reads directories that Kafka 4.1.0 wrote, and writes files with Kafka's names
+//! and formats.
 
 use crate::support::*;
 use protocol::ids::{LeaderEpoch, Offset, ProducerId, WallMillis};
 use runtime::disk::{Disk, OpenMode};
 use storage::{Log, LogConfig, RecoveryMode};
 
-/// The files of one partition's directory, as they lie in `tests/fixtures`.
+/// Embeds the files of one partition directory from `tests/fixtures`.
 macro_rules! fixture {
     ($directory:literal, $($file:literal),* $(,)?) => {
         ($directory, &[$(($file, include_bytes!(concat!("../fixtures/", $directory, "/", $file)).as_slice())),*])

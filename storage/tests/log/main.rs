@@ -1,4 +1,5 @@
-//! A log on a simulated disk: against simple models, through crashes, on a failing disk, and with Kafka's own files.
+//! Log tests on a simulated disk: model-based tests, compaction, crash recovery, corruption, disk errors, and
+//! compatibility with Kafka's files.
 
 #[cfg(not(madsim))]
 compile_error!("these tests need the simulator: build without RUSTFLAGS in the environment");

@@ -1,4 +1,4 @@
-//! A log does what a list of batches would.
+//! Model-based tests: a log behaves like an in-memory list of batches.
 
 use crate::support::*;
 use proptest::prelude::*;
@@ -31,7 +31,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     proptest::collection::vec(step, 1..40)
 }
 
-/// Carries out steps on a log and on the model; they agree after each.
+/// Applies the steps to a log and to the model, and asserts after each step that they agree.
 async fn run_steps(disk: runtime::disk::Disk, steps: Vec<Step>) {
     let (mut log, mut model) = (create(&disk, tiny_config()).await, LogModel::default());
     let mut epoch = 0;
@@ -91,7 +91,7 @@ async fn run_steps(disk: runtime::disk::Disk, steps: Vec<Step>) {
     check_reads(&log, &model);
 }
 
-/// Every way to read from every offset agrees with the model.
+/// Asserts that reads from every offset, and timestamp lookups, agree with the model.
 fn check_reads(log: &storage::Log, model: &LogModel) {
     let end = model.end();
     for from in 0..=end.0 {
@@ -197,7 +197,7 @@ fn new_leader_checkpoints_epoch_at_log_end_offset() {
         assert_eq!(device.durable("orders-3/leader-epoch-checkpoint").as_deref(), Some(&b"0\n2\n1 0\n4 3\n"[..]));
         assert_eq!(log.end_offset_for(LeaderEpoch(1)).map(|end| end.end_offset), Some(Offset(3)));
         assert_eq!(log.end_offset_for(LeaderEpoch(4)).map(|end| end.end_offset), Some(Offset(3)));
-        // Nothing was appended in it: a truncation to the log's end or past it takes it away.
+        // The epoch has no records, so a truncation at or past the log end offset removes it.
         assert!(log.truncate_to(Offset(10)).expect("a healthy disk").is_done());
         assert_eq!(log.latest_epoch(), Some(LeaderEpoch(1)));
     });

@@ -1,4 +1,4 @@
-//! Batches, disks and the simplest model of a log.
+//! Test support: batch builders, simulated disks, and a reference model of a log.
 
 use protocol::{
     compression::Compression,
@@ -19,18 +19,18 @@ pub fn topic_id() -> TopicId {
     TopicId(uuid::Uuid::from_u128(42))
 }
 
-/// Small segments, and an index entry for nearly every batch.
+/// Returns a config with small segments and an index entry for nearly every batch.
 pub fn tiny_config() -> LogConfig {
     LogConfig {
         segment_bytes: 700,
         index_interval_bytes: 100,
-        // The timestamps of these tests lie in 1970.
+        // Test timestamps are in 1970, so producer ids must not expire.
         producer_id_expiration_ms: i64::MAX,
         ..LogConfig::default()
     }
 }
 
-/// Runs a scenario as the harness of a simulated world, on a fresh disk.
+/// Runs a test body in a simulation with an empty disk.
 pub fn simulated<T, F>(seed: u64, scenario: impl FnOnce(Disk, simulation::disk::SimDisk) -> F + Send + 'static) -> T
 where
     T: Send + 'static,
@@ -62,7 +62,7 @@ pub async fn open(disk: &Disk, config: LogConfig, recovery: RecoveryMode) -> Res
     Log::open(disk, DIRECTORY, config, recovery, NOW).await
 }
 
-/// Opens a log as a follower does: what comes after missing records is truncated.
+/// Opens a log as a follower does, truncating it at the first missing record.
 pub async fn open_as_follower(disk: &Disk, config: LogConfig, recovery: RecoveryMode) -> Result<Log, LogError> {
     let mut log = open(disk, config, recovery).await?;
     while let Some(step) = log.truncate_to_missing()? {
@@ -71,7 +71,7 @@ pub async fn open_as_follower(disk: &Disk, config: LogConfig, recovery: Recovery
     Ok(log)
 }
 
-/// A batch as a producer sends it: records of about 20 bytes, stamped from `timestamp` on.
+/// Builds a batch as a producer sends it: records of about 20 bytes, with timestamps that increase from `timestamp`.
 pub fn producer_batch(producer: (i64, i16, i32), records: usize, timestamp: i64) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Compression::None);
     for at in 0..records {
@@ -80,7 +80,7 @@ pub fn producer_batch(producer: (i64, i16, i32), records: usize, timestamp: i64)
     builder.finish(ProducerId(producer.0), ProducerEpoch(producer.1), Sequence(producer.2)).to_vec()
 }
 
-/// A batch of nobody.
+/// Builds a batch without a producer id.
 pub fn plain_batch(records: usize, timestamp: i64) -> Vec<u8> {
     producer_batch((-1, -1, -1), records, timestamp)
 }
@@ -99,7 +99,7 @@ pub fn leader_append(
     log.append_as_leader(&mut batch, &[header], LeaderEpoch(leader_epoch), NOW)
 }
 
-/// What retention does, but for writing the log start offset down. Answers how many segments went.
+/// Applies retention without checkpointing the log start offset. Returns the number of deleted segments.
 pub fn delete_old_segments(log: &mut Log, now: WallMillis, high_watermark: Offset) -> usize {
     let before = log.segment_count();
     log.apply_retention(now, high_watermark).expect("a healthy disk");
@@ -108,7 +108,7 @@ pub fn delete_old_segments(log: &mut Log, now: WallMillis, high_watermark: Offse
     before + rolled - log.segment_count()
 }
 
-/// A log as a list of batches, each with its final bytes.
+/// The reference model of a log: a list of batches, each with its stored bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogModel {
     pub batches: Vec<(BatchHeader, Vec<u8>)>,
@@ -124,7 +124,7 @@ impl LogModel {
         self.batches.iter().flat_map(|(_, bytes)| bytes.clone()).collect()
     }
 
-    /// Adds a batch with the log's next offset and an epoch.
+    /// Appends a batch at the end offset with the given leader epoch. Returns its stored bytes.
     pub fn append(&mut self, batch: &[u8], leader_epoch: i32) -> Vec<u8> {
         let mut bytes = batch.to_vec();
         protocol::record_batch::patch(&mut bytes, self.end(), LeaderEpoch(leader_epoch));
@@ -140,7 +140,7 @@ impl LogModel {
         self.start_offset == other.start_offset && other.batches.starts_with(&self.batches)
     }
 
-    /// The epochs that the batches themselves show.
+    /// Derives the leader epochs from the batches.
     pub fn epochs(&self) -> LeaderEpochs {
         let mut epochs = LeaderEpochs::default();
         for (header, _) in &self.batches {
@@ -149,14 +149,14 @@ impl LogModel {
         epochs
     }
 
-    /// The producers that the batches themselves show.
+    /// Derives the producer state from the batches.
     pub fn producers(&self) -> ProducerState {
         let mut producers = ProducerState::new(self.start_offset);
         self.batches.iter().for_each(|(header, _)| producers.apply(header, None));
         producers
     }
 
-    /// What the log holds: read from its start to its end, every CRC checked, without a gap.
+    /// Reads a whole log into a model, and asserts that all CRCs match and that there are no offset gaps.
     pub fn from_log(log: &Log) -> Self {
         let mut model = Self { batches: Vec::new(), start_offset: log.log_start_offset() };
         let mut at = log.log_start_offset();
@@ -178,7 +178,7 @@ impl LogModel {
     }
 }
 
-/// Asserts that the log is the model, in every way in which it can be looked at.
+/// Asserts that the log matches the model in end offset, size, batches, producer state and leader epochs.
 pub fn assert_matches_model(log: &Log, model: &LogModel) {
     assert_eq!(log.log_end_offset(), model.end());
     assert_eq!(log.size(), model.bytes().len() as u64);
