@@ -1,8 +1,8 @@
-//! Pure. Who of a group's members is to read which partitions: the assignors that the coordinator itself runs (KIP-848).
+//! Pure. Server-side partition assignors of the consumer protocol (KIP-848).
 //!
-//! An assignor sees what each member asks for and what it was to have before, and answers what each is to have now. It never
-//! looks at what members hold at the moment: to get from there to here without reading twice is `consumer::reconcile`'s. It
-//! ignores racks, as Kafka's do since 4.0.
+//! An assignor takes each member's subscription and previous target assignment, and returns the new target assignment.
+//! It never looks at current assignments: `consumer::reconcile` moves members to their targets so that no partition has
+//! two owners. Like Kafka's assignors since 4.0, these are not rack-aware.
 
 mod heterogeneous;
 mod range;
@@ -16,18 +16,18 @@ use crate::record::TopicPartitions;
 use protocol::ids::{PartitionIndex, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An assignor, by what `group.consumer.assignors` and a member's `group.remote.assignor` call it.
+/// A server-side assignor, as named in `group.consumer.assignors` and in a member's `group.remote.assignor`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Assignor {
-    /// Spreads partitions evenly and leaves them where they are if it can (`UniformAssignor`).
+    /// Spreads partitions evenly, and keeps them with their previous member where possible (`UniformAssignor`).
     Uniform,
-    /// Gives each member a range of each topic, so that topics with equally many partitions are read together
+    /// Gives each member a range of each topic, so that topics with the same partition count are co-partitioned
     /// (`RangeAssignor`).
     Range,
 }
 
 impl Assignor {
-    /// Its name.
+    /// Returns the name used in configuration and requests.
     pub fn name(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",
@@ -35,15 +35,15 @@ impl Assignor {
         }
     }
 
-    /// The assignor of that name, if there is one.
+    /// Returns the assignor with this name, if any.
     pub fn from_name(name: &str) -> Option<Self> {
         [Self::Uniform, Self::Range].into_iter().find(|assignor| assignor.name() == name)
     }
 
-    /// What each member is to have. Every member of `group` is in the answer.
+    /// Computes the target assignment. The result has an entry for every member of `group`.
     ///
-    /// Each partition of a topic that somebody asks for is given to one member that asks for it. A topic that
-    /// `group.partition_counts` does not know has no partitions.
+    /// Each partition of a subscribed topic goes to exactly one of its subscribers. A topic that is missing from
+    /// `group.partition_counts` has no partitions.
     pub fn assign(self, group: &GroupSpec) -> BTreeMap<MemberId, TopicPartitions> {
         match self {
             Self::Uniform if group.is_homogeneous() => uniform::assign(group),
@@ -53,41 +53,41 @@ impl Assignor {
     }
 }
 
-/// What an assignor is told of a member (`MemberSubscription`, `MemberAssignment`).
+/// An assignor's input for one member (`MemberSubscription`, `MemberAssignment`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberSpec {
-    /// Its name over restarts, if it has one.
+    /// The `group.instance.id` of a static member.
     pub instance: Option<InstanceId>,
-    /// The topics that it asks for.
+    /// The subscribed topics.
     pub topics: BTreeSet<TopicId>,
-    /// What it was to have before.
+    /// The previous target assignment.
     pub target: TopicPartitions,
 }
 
-/// What an assignor is told of a group (`GroupSpec`, `SubscribedTopicDescriber`).
+/// An assignor's input for a group (`GroupSpec`, `SubscribedTopicDescriber`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupSpec {
-    /// The members.
+    /// The members, by member id.
     pub members: BTreeMap<MemberId, MemberSpec>,
-    /// How many partitions each topic has.
+    /// The partition count of each topic.
     pub partition_counts: BTreeMap<TopicId, usize>,
 }
 
 impl GroupSpec {
-    /// Whether all members ask for the same topics (`SubscriptionType`).
+    /// Whether all members subscribe to the same topics (`SubscriptionType`).
     fn is_homogeneous(&self) -> bool {
         let mut members = self.members.values();
         members.next().is_none_or(|first| members.all(|member| member.topics == first.topics))
     }
 
-    /// The topic's partitions.
+    /// Returns the partitions of the topic; an unknown topic has none.
     fn partitions(&self, topic: TopicId) -> impl Iterator<Item = PartitionIndex> + use<> {
         let count = self.partition_counts.get(&topic).copied().unwrap_or(0);
         (0..count).map(|index| PartitionIndex(i32::try_from(index).expect("a topic has fewer than 2^31 partitions")))
     }
 
-    /// What each member may keep of what it was to have: partitions that exist, of topics that it asks for, and that no member
-    /// before it keeps.
+    /// Returns, for each member, the partitions of its previous target that it can keep: they exist, the member still
+    /// subscribes to their topic, and no earlier member keeps them.
     fn retained(&self) -> Vec<Vec<(TopicId, PartitionIndex)>> {
         let mut taken = BTreeSet::new();
         let keep = |member: &MemberSpec| {
@@ -106,7 +106,7 @@ impl GroupSpec {
     }
 }
 
-/// Partitions one by one, by topic.
+/// Groups partitions by topic.
 fn by_topic(partitions: impl IntoIterator<Item = (TopicId, PartitionIndex)>) -> TopicPartitions {
     let mut by_topic = TopicPartitions::new();
     for (topic, partition) in partitions {

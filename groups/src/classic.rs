@@ -1,22 +1,21 @@
-//! Pure. A group of the classic protocol, in which the clients assign the partitions: who is a member, which generation it is,
-//! whose request waits for the others.
+//! Pure. The classic group protocol, in which a client assigns the partitions: membership, generations and rebalances.
 //!
-//! It never reads a clock, draws a number or keeps a timer: [`ClassicGroup::next_deadline`] says when [`ClassicGroup::expire`]
-//! has something to do. The broker's coordinator drives it, one request after the other, and loads it from its last record
-//! when it takes the group over. The rules are those of Kafka's `ClassicGroup` and of the `classicGroup...` methods of
+//! The state machine uses no clock, random numbers or timers: [`ClassicGroup::next_deadline`] returns when to call
+//! [`ClassicGroup::expire`]. The broker's coordinator passes it one request at a time, and loads it from its latest
+//! record after a coordinator failover. Source: Kafka's `ClassicGroup` and the `classicGroup...` methods of
 //! `GroupMetadataManager`.
 //!
 //! ```text
-//!            first join                 all have joined, or time is up            the leader's assignment
+//!            first join                 all joined, or timeout                  leader's SyncGroup
 //!   Empty -------------> PreparingRebalance ---------------------> CompletingRebalance --------------> Stable
 //!     ^                    |    ^     ^                               |                                  |
 //!     +--------------------+    |     +-------------------------------+                                  |
-//!          nobody is left       +-------------------------------------------------------------------------+
-//!                                  somebody joins, leaves or falls silent
+//!         no members left       +------------------------------------------------------------------------+
+//!                                  a member joins or leaves, or its session expires
 //! ```
 //!
-//! There is no way back from an append that fails: whoever drives it then drops the group, tells whoever waits
-//! ([`ClassicGroup::unload`]), and loads it again.
+//! A state change cannot be rolled back. If an append fails, the caller fails the pending requests
+//! ([`ClassicGroup::unload`]), drops the group and reloads it from the log.
 
 mod describe;
 mod heartbeat;
@@ -52,25 +51,26 @@ use rebalance::JoinPhase;
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// The protocol type of consumers, whose metadata the coordinator can read (`ConsumerProtocol.PROTOCOL_TYPE`).
+/// The protocol type of consumers, whose member metadata the coordinator can parse (`ConsumerProtocol.PROTOCOL_TYPE`).
 pub const CONSUMER: &str = "consumer";
 
-/// What a broker's settings say of classic groups.
+/// The broker configuration for classic groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClassicGroupConfig {
-    /// How long an empty group waits for more members after the first: `group.initial.rebalance.delay.ms` (KIP-134).
+    /// How long the first rebalance of an empty group waits for more members: `group.initial.rebalance.delay.ms`
+    /// (KIP-134).
     pub initial_rebalance_delay_ms: i32,
-    /// The least session timeout that a member may ask for: `group.min.session.timeout.ms`.
+    /// The minimum session timeout that a member may request: `group.min.session.timeout.ms`.
     pub min_session_timeout_ms: i32,
-    /// The greatest: `group.max.session.timeout.ms`.
+    /// The maximum session timeout that a member may request: `group.max.session.timeout.ms`.
     pub max_session_timeout_ms: i32,
-    /// How many members a group may have: `group.max.size` (KIP-389).
+    /// The maximum number of members: `group.max.size` (KIP-389).
     pub max_size: usize,
-    /// How long the first join of a member may wait: five minutes in Kafka, where it is no setting
+    /// How long a new member's first JoinGroup may stay pending. Kafka fixes this at five minutes
     /// (`CLASSIC_GROUP_NEW_MEMBER_JOIN_TIMEOUT_MS`).
     pub new_member_join_timeout_ms: i32,
-    /// How large the record of a group may be, in bytes: a segment of `__consumer_offsets` must hold it
-    /// (`offsets.topic.segment.bytes`). More than that the members cannot say together.
+    /// The maximum size of a group's record in bytes, which limits the total metadata of its members. The record must
+    /// fit into one segment of `__consumer_offsets` (`offsets.topic.segment.bytes`).
     pub record_bytes_max: usize,
 }
 
@@ -87,30 +87,30 @@ impl Default for ClassicGroupConfig {
     }
 }
 
-/// When something happens, on both clocks.
+/// One instant on both the monotonic clock and the wall clock.
 #[derive(Clone, Copy, Debug)]
 struct Timestamps {
     now: MonotonicMillis,
     wall: WallMillis,
 }
 
-/// What a group is doing (`ClassicGroupState`).
+/// The state of a classic group, as in Kafka's `ClassicGroupState`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ClassicGroupState {
-    /// Nobody is a member. Offsets may be kept, and members may be on their way.
+    /// The group has no members. It may have committed offsets and pending members.
     Empty,
-    /// It waits for its members to join.
+    /// The group waits for its members to join.
     PreparingRebalance,
-    /// All have joined, and it waits for the leader's assignment.
+    /// The join phase is complete, and the group waits for the leader's assignment.
     CompletingRebalance,
-    /// Each member has its assignment.
+    /// The leader has provided the assignment of this generation.
     Stable,
-    /// It is deleted, or another broker coordinates it.
+    /// The group was deleted, or moved to another coordinator.
     Dead,
 }
 
 impl ClassicGroupState {
-    /// Kafka's name, as it is told to clients.
+    /// Returns Kafka's name of the state, as used in responses.
     pub fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -121,7 +121,7 @@ impl ClassicGroupState {
         }
     }
 
-    /// Whether this state may follow on that (`ClassicGroupState.validPreviousStates`).
+    /// Whether the transition from `previous` to this state is valid (`ClassicGroupState.validPreviousStates`).
     fn may_follow(self, previous: Self) -> bool {
         match self {
             Self::Empty | Self::CompletingRebalance => previous == Self::PreparingRebalance,
@@ -140,38 +140,37 @@ impl fmt::Display for ClassicGroupState {
     }
 }
 
-/// A group of the classic protocol.
+/// The state machine of one group that uses the classic protocol.
 #[derive(Clone, Debug)]
 pub struct ClassicGroup {
     group: GroupId,
     config: ClassicGroupConfig,
     state: ClassicGroupState,
-    /// Since when the state is what it is; nothing where an old record did not say.
+    /// The time of the last state change; `None` if loaded from an old record version without it.
     state_since: Option<WallMillis>,
-    /// Of the members there are, or of those that were there last.
+    /// The protocol type of the current members, or of the last members if the group is empty.
     protocol_type: Option<String>,
-    /// What this generation speaks. Until a rebalance is complete, what the one before spoke.
+    /// The protocol selected for this generation. It changes when the join phase of a rebalance completes.
     protocol: Option<String>,
     generation: Generation,
-    /// One of the members, as soon as there are any.
+    /// The group leader; set whenever the group has members.
     leader: Option<MemberId>,
     members: Members,
-    /// Which topics this generation's members subscribed to, if that can be known.
+    /// The topics that this generation's members subscribe to; `None` if they cannot be determined.
     subscribed: Option<BTreeSet<TopicName>>,
-    /// What ends the wait for joins; there while the group prepares a rebalance.
+    /// The condition that ends the join phase; set only in `PreparingRebalance`.
     join_phase: Option<JoinPhase>,
-    /// Who has joined this generation and has not asked for its assignment yet.
+    /// The members of this generation that have not sent SyncGroup yet.
     pending_sync: BTreeSet<MemberId>,
-    /// When whoever still has not is removed; there while there is somebody.
+    /// When the members in `pending_sync` are removed; set only while there are any.
     sync_deadline: Option<MonotonicMillis>,
 }
 
 impl ClassicGroup {
-    /// A group that nobody has joined. A JoinGroup creates it only if it names no member: for one that does, a group that is
-    /// not there is `UNKNOWN_MEMBER_ID` (`GroupMetadataManager.classicGroupJoinToClassicGroup`).
+    /// Creates an empty group. Only a JoinGroup without a member id creates a group; one with a member id gets
+    /// `UNKNOWN_MEMBER_ID` if the group does not exist (`GroupMetadataManager.classicGroupJoinToClassicGroup`).
     ///
-    /// Nothing is recorded of it until its first rebalance is complete: what is known before is lost with the coordinator in
-    /// any case.
+    /// No record is written until the first rebalance completes: a coordinator failover loses any earlier state anyway.
     pub fn new(group: GroupId, config: ClassicGroupConfig, wall: WallMillis) -> Self {
         Self {
             group,
@@ -190,14 +189,17 @@ impl ClassicGroup {
         }
     }
 
-    /// A group whose last consumer left at this time, from which the retention of its offsets counts (KIP-211).
+    /// Creates an empty group of consumers whose last member left at `empty_since`, when offset retention starts
+    /// (KIP-211).
     pub(crate) fn new_empty_since(group: GroupId, config: ClassicGroupConfig, empty_since: WallMillis) -> Self {
         Self { protocol_type: Some(CONSUMER.to_owned()), ..Self::new(group, config, empty_since) }
     }
 
-    /// The group as its last record says, coordinated here from now on: every member's session starts anew. If it has more
-    /// members than are allowed, it is rebalanced, and whoever joins last is turned away (`GroupMetadataManager.replay`,
-    /// `onLoaded`). It is rebalanced too if it had just been a consumer group.
+    /// Loads a group from its latest record and restarts every member's session (`GroupMetadataManager.replay`,
+    /// `onLoaded`).
+    ///
+    /// A rebalance starts if the group was just downgraded from a consumer group, or if it exceeds the maximum size. In
+    /// the second case the members that rejoin last are rejected.
     pub fn from_value(
         group: GroupId,
         value: &ClassicGroupValue,
@@ -222,7 +224,8 @@ impl ClassicGroup {
             loaded.state = ClassicGroupState::Stable;
             let protocol = loaded.protocol.get_or_insert_default().clone();
             for member in &value.members {
-                // What is in a log need not be what a coordinator wrote: the first of two that claim one name has it.
+                // The log may hold records that no coordinator wrote. If two members share a member id or instance id,
+                // the first wins.
                 let taken = member.instance.as_ref().is_some_and(|name| loaded.members.by_instance(name).is_some());
                 if taken || loaded.members.get(&member.member).is_some() {
                     continue;
@@ -234,17 +237,18 @@ impl ClassicGroup {
             loaded.leader = leader.or(loaded.members.first()).cloned();
         }
         loaded.subscribed = loaded.subscribed_topics();
-        // Members without a leader were those of a consumer group, and were about to share what others had left.
+        // Members without a leader mark a downgrade whose rebalance had yet to reassign the partitions of departed
+        // members.
         let was_downgraded = value.leader.is_none() && !loaded.members.is_empty();
         if was_downgraded || loaded.members.len() > config.max_size {
-            // Nobody's join or sync waits yet, so that nothing has to be answered.
+            // No JoinGroup or SyncGroup is pending yet, so there are no responses to send.
             loaded.prepare_rebalance(Timestamps { now, wall }, &mut Effects::default());
         }
         loaded.assert_invariants();
         loaded
     }
 
-    /// What is recorded of the group, and loaded again (`GroupCoordinatorRecordHelpers.newGroupMetadataRecord`).
+    /// Returns the value of the group's metadata record (`GroupCoordinatorRecordHelpers.newGroupMetadataRecord`).
     pub fn to_value(&self) -> ClassicGroupValue {
         let member = |(id, member): (&MemberId, &Member)| ClassicMemberValue {
             member: id.clone(),
@@ -266,45 +270,46 @@ impl ClassicGroup {
         }
     }
 
-    /// Which group it is.
+    /// Returns the group id.
     pub fn group(&self) -> &GroupId {
         &self.group
     }
 
-    /// What it is doing.
+    /// Returns the current rebalance state.
     pub fn state(&self) -> ClassicGroupState {
         self.state
     }
 
-    /// Its generation.
+    /// Returns the current generation id.
     pub fn generation(&self) -> Generation {
         self.generation
     }
 
-    /// The member that assigns, if there are members.
+    /// Returns the member that computes the assignment; `None` if the group has no members.
     pub fn leader(&self) -> Option<&MemberId> {
         self.leader.as_ref()
     }
 
-    /// How many members it has.
+    /// Returns the number of members, excluding pending members.
     pub fn size(&self) -> usize {
         self.members.len()
     }
 
-    /// How many have been given a member id and have not joined with it yet (KIP-394).
+    /// Returns the number of pending members: clients that received a member id and have not joined with it yet
+    /// (KIP-394).
     pub fn pending(&self) -> usize {
         self.members.pending()
     }
 
-    /// Whether it was only ever used to keep offsets (`ClassicGroup.isSimpleGroup`).
+    /// Whether the group has only ever been used to store offsets (`ClassicGroup.isSimpleGroup`).
     pub fn is_simple(&self) -> bool {
         self.protocol_type.is_none() && self.state == ClassicGroupState::Empty && self.members.pending() == 0
     }
 
-    /// Whether it may be deleted (`ClassicGroup.validateDeleteGroup`).
+    /// Checks that the group can be deleted (`ClassicGroup.validateDeleteGroup`).
     ///
     /// # Errors
-    /// `NON_EMPTY_GROUP` while it has members, `GROUP_ID_NOT_FOUND` once it is dead.
+    /// `NON_EMPTY_GROUP` if it has members, `GROUP_ID_NOT_FOUND` if it is dead.
     pub fn check_delete(&self) -> Result<(), ErrorCode> {
         match self.state {
             ClassicGroupState::Empty => Ok(()),
@@ -315,7 +320,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Ends an empty group: the record that deletes it. Asserts that [`Self::check_delete`] has nothing against it.
+    /// Marks an empty group as dead and returns its tombstone. Asserts that [`Self::check_delete`] passes.
     pub fn delete(&mut self, wall: WallMillis) -> Record {
         assert_eq!(self.check_delete(), Ok(()), "group {} is {}", self.group, self.state);
         self.transition(ClassicGroupState::Dead, wall);
@@ -323,13 +328,13 @@ impl ClassicGroup {
         Record::ClassicGroup { group: self.group.clone(), value: None }
     }
 
-    /// Ends the group here, because another broker coordinates it, or because an append failed: whoever waits is told
-    /// `NOT_COORDINATOR` (`GroupMetadataManager.onUnloaded`).
+    /// Unloads the group after a coordinator change or a failed append. Pending requests fail with `NOT_COORDINATOR`
+    /// (`GroupMetadataManager.onUnloaded`).
     pub fn unload(&mut self, wall: WallMillis) -> Effects<DelayedResponse> {
         self.close(ErrorCode::NotCoordinator, wall)
     }
 
-    /// Ends the group here: whoever waits is told why.
+    /// Marks the group as dead, and fails all pending requests with the given error.
     fn close(&mut self, error: ErrorCode, wall: WallMillis) -> Effects<DelayedResponse> {
         let mut out = Effects::default();
         for id in self.members.ids() {
@@ -344,7 +349,7 @@ impl ClassicGroup {
         out
     }
 
-    /// Goes to another state. Asserts that it may follow on this one.
+    /// Changes the state. Asserts that the transition is valid.
     fn transition(&mut self, to: ClassicGroupState, wall: WallMillis) {
         assert!(to.may_follow(self.state), "group {}: {} -> {to}", self.group, self.state);
         match to {
@@ -358,12 +363,12 @@ impl ClassicGroup {
         self.state_since = Some(wall);
     }
 
-    /// The record that says what the group is.
+    /// Returns the group's metadata record.
     fn record(&self) -> Record {
         Record::ClassicGroup { group: self.group.clone(), value: Some(self.to_value()) }
     }
 
-    /// What a member said for the chosen protocol.
+    /// Returns the member's metadata for the selected protocol.
     fn metadata(&self, member: &Member) -> Bytes {
         self.protocol.as_deref().and_then(|protocol| member.metadata(protocol)).cloned().unwrap_or_default()
     }
@@ -372,8 +377,8 @@ impl ClassicGroup {
         self.leader.as_ref() == Some(member)
     }
 
-    /// Takes a member out, or one that was to come. If it led, another leads (`ClassicGroup.remove`). Asserts that none of
-    /// its requests waits.
+    /// Removes a member or a pending member, and picks a new leader if it was the leader (`ClassicGroup.remove`).
+    /// Asserts that it has no pending request.
     fn remove_member(&mut self, member: &MemberId) {
         self.members.remove(member);
         if self.is_leader(member) {
@@ -381,7 +386,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The member need not ask for its assignment any more; once nobody need, nothing is waited for.
+    /// Stops waiting for the member's SyncGroup, and cancels the sync deadline if it was the last one.
     fn remove_pending_sync(&mut self, member: &MemberId) {
         self.pending_sync.remove(member);
         if self.pending_sync.is_empty() {
@@ -394,7 +399,8 @@ impl ClassicGroup {
         self.sync_deadline = None;
     }
 
-    /// Answers what a member waits for with an error. `named` is the member id that an answer to a join gives back.
+    /// Fails the member's pending JoinGroup or SyncGroup. `response_id` is the member id to put in the JoinGroup
+    /// response.
     fn fail_pending(
         &mut self,
         member: &MemberId,
@@ -410,7 +416,7 @@ impl ClassicGroup {
         }
     }
 
-    /// What holds between any two calls.
+    /// Asserts the invariants that hold between any two calls.
     fn assert_invariants(&self) {
         let Self { group, state, leader, members, .. } = self;
         assert_eq!(
@@ -451,7 +457,7 @@ impl ClassicGroup {
     }
 }
 
-/// A member as a record says. A record from before there were rebalance timeouts has none: it is the session timeout then.
+/// Builds a member from its record. Old record versions have no rebalance timeout; the session timeout is used instead.
 fn loaded_member(value: &ClassicMemberValue, protocol: &str) -> Member {
     Member {
         instance: value.instance.clone(),
@@ -465,7 +471,7 @@ fn loaded_member(value: &ClassicMemberValue, protocol: &str) -> Member {
     }
 }
 
-/// A timeout from the wire or from a setting, where what is negative is none at all.
+/// Converts a timeout from a request or the configuration; a negative value becomes zero.
 fn millis(timeout_ms: i32) -> u64 {
     u64::try_from(timeout_ms).unwrap_or(0)
 }

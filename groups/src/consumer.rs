@@ -1,10 +1,11 @@
-//! Pure. One consumer group of KIP-848: who its members are, what each is to read, what each may read at the moment.
+//! Pure. A consumer group (KIP-848): its members, their target assignments and their current assignments.
 //!
-//! A group never moves a partition by itself: it decides what each member is to have, and a member gets a partition once the
-//! one before has said that it gave it back. What is replicated changes only through [`ConsumerGroup::apply`]; a decision
-//! borrows the group and answers with the records that would make it so. Clocks of members are kept beside, are never written
-//! down, and start anew when a group is loaded. The broker's coordinator drives it: after each decision it applies the records
-//! that it appended, then passes on what the decision says of clocks.
+//! The coordinator never takes a partition from a live member. It computes a target assignment, and a member receives a
+//! partition only after the previous owner has acknowledged its revocation.
+//!
+//! The replicated state changes only through [`ConsumerGroup::apply`]: request handlers borrow the group and return the
+//! records to append. Member timers are not persisted, and restart when the group is loaded. After each request the
+//! broker's coordinator applies the appended records, and then updates the timers.
 
 mod classic;
 mod describe;
@@ -50,27 +51,27 @@ use std::time::Duration;
 use timers::MemberTimers;
 use uuid::Uuid;
 
-/// What the group's configuration says.
+/// The configuration of a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerGroupConfig {
-    /// How long a member may be silent: `group.consumer.session.timeout.ms`.
+    /// How long a member may go without a heartbeat: `group.consumer.session.timeout.ms`.
     pub session_timeout: Duration,
-    /// How often a member is to speak: `group.consumer.heartbeat.interval.ms`.
+    /// How often members must send a heartbeat: `group.consumer.heartbeat.interval.ms`.
     pub heartbeat_interval: Duration,
-    /// How many members a group may have: `group.consumer.max.size`.
+    /// The maximum number of members: `group.consumer.max.size`.
     pub size_max: usize,
-    /// Which assignors members may choose; the first is for groups whose members choose none: `group.consumer.assignors`.
+    /// The assignors that members may choose; the first is the default: `group.consumer.assignors`.
     pub assignors: Vec<Assignor>,
-    /// After how long regular expressions are resolved again though no topic is new, since what a client may see can change:
-    /// `group.consumer.regex.refresh.interval.ms`.
+    /// How often regular expressions are resolved again when no topic was created, because a client's permissions can
+    /// change: `group.consumer.regex.refresh.interval.ms`.
     pub regex_refresh_interval: Duration,
-    /// How large the record of a member may be, in bytes: a segment of `__consumer_offsets` must hold it
+    /// The maximum size of a member's record in bytes. The record must fit into one segment of `__consumer_offsets`
     /// (`offsets.topic.segment.bytes`).
     pub record_bytes_max: usize,
 }
 
 impl Default for ConsumerGroupConfig {
-    /// Kafka's defaults.
+    /// Returns Kafka's defaults.
     fn default() -> Self {
         Self {
             session_timeout: Duration::from_secs(45),
@@ -83,7 +84,7 @@ impl Default for ConsumerGroupConfig {
     }
 }
 
-/// The timeouts that one group sets for itself; `None` leaves the broker's value (`GroupConfig`, KIP-848).
+/// Per-group overrides of the timeouts; `None` keeps the broker's value (`GroupConfig`, KIP-848).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GroupTimeouts {
     /// `consumer.session.timeout.ms`
@@ -92,52 +93,53 @@ pub struct GroupTimeouts {
     pub heartbeat_interval: Option<Duration>,
 }
 
-/// What a decision depends on besides the group and the request.
+/// The inputs of a heartbeat other than the group and the request.
 #[derive(Clone, Copy)]
 pub struct HeartbeatContext<'a> {
-    /// The topics: the same for all clients, except that a regular expression matches only what this one may describe.
+    /// The topic metadata. It is the same for all clients, except that a regular expression matches only topics that
+    /// this client may describe.
     pub topics: &'a dyn Topics,
     /// The group's configuration.
     pub config: &'a ConsumerGroupConfig,
-    /// The time that is written into records.
+    /// The wall clock time to write into records.
     pub wall: WallMillis,
-    /// A number that nobody had before, for the id of a member that brings none.
+    /// A random UUID, used as the member id if the request has none.
     pub random: Uuid,
 }
 
-/// A timeout from the wire, where what is negative is none at all.
+/// Converts a timeout from a request; a negative value becomes zero.
 fn millis(timeout_ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0))
 }
 
-/// One consumer group.
+/// The state machine of one group that uses the consumer protocol.
 #[derive(Clone, Debug)]
 pub struct ConsumerGroup {
     state: ReplicatedGroupState,
     timers: MemberTimers,
-    /// Whether something about its topics may have changed since its metadata hash was last computed. Not written down: a
-    /// group that was just loaded looks.
+    /// Whether the subscribed topics may have changed since the metadata hash was last computed. Not persisted: it is
+    /// always set after loading.
     needs_refresh: bool,
 }
 
 impl ConsumerGroup {
-    /// A group of which nothing is recorded yet.
+    /// Creates a group that has no records yet.
     pub fn new(id: GroupId) -> Self {
         Self { state: ReplicatedGroupState::new(id), timers: MemberTimers::default(), needs_refresh: true }
     }
 
-    /// What is replicated of it.
+    /// Returns the replicated state.
     pub fn state(&self) -> &ReplicatedGroupState {
         &self.state
     }
 
-    /// Takes what was appended. Records of one key in the order of the log, and of several keys in any order: a log that is
-    /// compacted while it is read has gaps (KAFKA-17306, KAFKA-19862).
+    /// Applies an appended record, and cancels the timers of a removed member.
     ///
-    /// Clocks of whoever is gone stop.
+    /// Records with the same key must arrive in log order. Records with different keys may arrive in any order, because
+    /// a log that is compacted while it is loaded has gaps (KAFKA-17306, KAFKA-19862).
     ///
     /// # Panics
-    /// When the record is another group's.
+    /// If the record belongs to another group.
     pub fn apply(&mut self, record: &Record) {
         self.state.apply(record);
         match record {
@@ -154,12 +156,13 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether nothing is recorded of it, so that it can be dropped.
+    /// Whether the group has no live records, and can be dropped.
     pub fn is_absent(&self) -> bool {
         self.state.is_absent()
     }
 
-    /// Starts every member's clocks: when all records were read, nobody knows who spoke when (`onLoaded`).
+    /// Starts the timers of all members after loading, because the times of their last heartbeats are not persisted
+    /// (`onLoaded`).
     pub fn on_loaded(&mut self, now: MonotonicMillis, config: &ConsumerGroupConfig) {
         (self.needs_refresh, self.timers) = (true, MemberTimers::default());
         let members: Vec<_> = self.state.members().keys().cloned().collect();
@@ -168,10 +171,10 @@ impl ConsumerGroup {
         }
     }
 
-    /// Takes note of a heartbeat, once the records of its decision are applied: the member's session starts again, and so does
-    /// the time that it has to give partitions back, if it is asked for others than before. A member whose clocks were never
-    /// started, here or by [`Self::on_loaded`], stays for ever
-    /// (`scheduleConsumerGroupSessionTimeout`, `scheduleConsumerGroupRebalanceTimeout`).
+    /// Restarts a member's session timeout after the records of its heartbeat are applied. Also restarts its revocation
+    /// timeout if the partitions to revoke have changed. A member never expires unless this method or
+    /// [`Self::on_loaded`] has started its timers (`scheduleConsumerGroupSessionTimeout`,
+    /// `scheduleConsumerGroupRebalanceTimeout`).
     pub fn refresh_session(&mut self, session: &SessionRefresh, now: MonotonicMillis, config: &ConsumerGroupConfig) {
         self.needs_refresh &= !session.refreshed;
         self.start_timers(&session.member, now, config);
@@ -187,19 +190,20 @@ impl ConsumerGroup {
         let Some(value) = self.state.members().get(member) else { return };
         let session =
             value.classic.as_ref().map_or(config.session_timeout, |classic| millis(classic.session_timeout_ms));
-        // Members that speak the classic protocol give partitions back by joining again, under timers of their own.
+        // Classic members revoke partitions by rejoining, which the join and sync timeouts cover.
         let revokes = value.classic.is_none() && self.state.is_revoking(member);
         let revocation = revokes.then(|| millis(value.rebalance_timeout_ms));
         self.timers.start(member, now, session, revocation);
     }
 
-    /// When [`Self::expire`] has something to do, if nothing happens before.
+    /// Returns the next time at which [`Self::expire`] must run. Any other call may change it.
     pub fn next_deadline(&self) -> Option<MonotonicMillis> {
         self.timers.next_deadline()
     }
 
-    /// Takes note that these topics were created, deleted or given more partitions. If the group reads any, its next heartbeat
-    /// looks whether its assignment is still right (`onNewMetadataImage`, `requestMetadataRefresh`); whether that is so.
+    /// Notes that these topics were created, deleted or expanded, and returns whether the group subscribes to any of
+    /// them. If so, the next heartbeat checks whether the assignment must change (`onNewMetadataImage`,
+    /// `requestMetadataRefresh`).
     pub fn on_metadata_change(&mut self, changed: &BTreeSet<TopicName>) -> bool {
         let affected = changed.iter().any(|topic| self.state.is_subscribed_to(topic));
         self.needs_refresh |= affected;

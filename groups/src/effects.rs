@@ -1,19 +1,19 @@
-//! Pure. What a machine decided: records to append, and answers to requests that are complete.
+//! Pure. The output of a group state machine: records to append, and responses to completed requests.
 
 use crate::record::Record;
 
-/// Names a request until it is answered. Whoever drives the machine makes them.
+/// Identifies a pending request until it gets its response. The caller of the state machine allocates tickets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// What is to be done, in order: the records are appended as one batch, and the answers leave once that and everything that
-/// the decision had seen is committed.
+/// The work that the caller must do, in order: append the records as one batch, then send the responses once that batch
+/// and all records that the operation observed are committed.
 #[derive(Clone, Debug, PartialEq)]
 #[must_use]
 pub struct Effects<Response> {
-    /// To append.
+    /// The records to append.
     pub records: Vec<Record>,
-    /// Whoever gets an answer now.
+    /// The responses to send, each with the ticket of its request.
     pub responses: Vec<(Ticket, Response)>,
 }
 
@@ -24,12 +24,12 @@ impl<Response> Default for Effects<Response> {
 }
 
 impl<Response> Effects<Response> {
-    /// Only this answer.
+    /// Creates effects with one response and no records.
     pub fn response(ticket: Ticket, response: Response) -> Self {
         Self { records: Vec::new(), responses: vec![(ticket, response)] }
     }
 
-    /// Both, one after the other.
+    /// Appends the records and responses of `more`.
     pub fn extend(&mut self, more: Self) {
         self.records.extend(more.records);
         self.responses.extend(more.responses);

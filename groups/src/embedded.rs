@@ -1,8 +1,9 @@
-//! Pure. What consumers of the classic protocol say to each other through the coordinator, where it has to understand them: it
-//! assigns for them while their group is a consumer group, and takes over what their leader assigned when it becomes one.
+//! Pure. The embedded consumer protocol: the subscriptions and assignments that classic consumers exchange through the
+//! coordinator. The coordinator must parse them to assign partitions to classic members of a consumer group, and to
+//! take over the leader's assignment in an upgrade.
 //!
-//! Both are a version and then the message of that version (`ConsumerProtocol`). A version that is not known yet is read as the
-//! highest that is: fields are only ever added.
+//! Each is a version number followed by a message of that version (`ConsumerProtocol`). A newer version is parsed as
+//! the highest known one, because versions only add fields.
 
 use crate::{
     consumer::Topics,
@@ -16,23 +17,23 @@ use bytes::{BufMut, Bytes};
 use protocol::ids::PartitionIndex;
 use std::collections::BTreeSet;
 
-/// The highest version of both messages.
+/// The highest known version of both messages.
 const HIGHEST_VERSION: i16 = 3;
-/// The first version that says what a member owns (KIP-429).
+/// The first version with the owned partitions (KIP-429).
 const OWNED_SINCE: i16 = 1;
-/// The first version that says since which generation (KIP-792).
+/// The first version with the generation of the owned partitions (KIP-792).
 const GENERATION_SINCE: i16 = 2;
-/// The first version that says where a member stands (KIP-881).
+/// The first version with the member's rack (KIP-881).
 const RACK_SINCE: i16 = 3;
 
-/// What a member would read, and what it has.
+/// A parsed `ConsumerProtocolSubscription`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Subscription {
-    /// The topics that it wants.
+    /// The subscribed topics.
     pub topics: BTreeSet<TopicName>,
-    /// The partitions that it has not given up, of topics that exist.
+    /// The partitions that the member still owns, omitting topics that do not exist.
     pub owned: TopicPartitions,
-    /// Its rack, if it said.
+    /// The member's rack, if set.
     pub rack: Option<String>,
 }
 
@@ -42,7 +43,7 @@ fn versioned(bytes: &[u8]) -> Result<(RecordReader<'_>, i16), RecordError> {
     if version < 0 { Err(RecordError::UnknownValue(version)) } else { Ok((reader, version.min(HIGHEST_VERSION))) }
 }
 
-/// Partitions by the names of their topics; of topics that do not exist, none.
+/// Reads partitions by topic name and maps them to topic ids, omitting topics that do not exist.
 fn partitions(reader: &mut RecordReader<'_>, topics: &dyn Topics) -> Result<TopicPartitions, RecordError> {
     let named = reader.list(|reader| {
         let name = TopicName::from(reader.string()?);
@@ -58,18 +59,18 @@ fn partitions(reader: &mut RecordReader<'_>, topics: &dyn Topics) -> Result<Topi
     Ok(known)
 }
 
-/// The version in which a member speaks (`ConsumerProtocol.deserializeVersion`).
+/// Returns the version of a message, capped at the highest known one (`ConsumerProtocol.deserializeVersion`).
 ///
 /// # Errors
-/// Where there is none.
+/// If the version is missing or negative.
 pub(crate) fn version(bytes: &[u8]) -> Result<i16, RecordError> {
     versioned(bytes).map(|(_, version)| version)
 }
 
-/// Reads what a member says (`ConsumerProtocol.deserializeConsumerProtocolSubscription`).
+/// Parses a subscription (`ConsumerProtocol.deserializeConsumerProtocolSubscription`).
 ///
 /// # Errors
-/// Where it is no subscription.
+/// If the bytes are malformed.
 pub(crate) fn subscription(bytes: &[u8], topics: &dyn Topics) -> Result<Subscription, RecordError> {
     let (mut reader, version) = versioned(bytes)?;
     let names = reader.list(|reader| reader.string().map(TopicName::from))?;
@@ -83,20 +84,20 @@ pub(crate) fn subscription(bytes: &[u8], topics: &dyn Topics) -> Result<Subscrip
     Ok(Subscription { topics: names.into_iter().collect(), owned, rack })
 }
 
-/// What a leader gave a member.
+/// A parsed `ConsumerProtocolAssignment`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Assignment {
-    /// The partitions, of topics that exist.
+    /// The assigned partitions, omitting topics that do not exist.
     pub partitions: TopicPartitions,
-    /// Whether its assignor has something to say beside.
+    /// Whether the assignor attached user data.
     pub has_user_data: bool,
 }
 
-/// Reads what a leader gave a member (`ConsumerProtocol.deserializeConsumerProtocolAssignment`). No bytes are no partitions:
-/// the member has not been given any yet.
+/// Parses an assignment (`ConsumerProtocol.deserializeConsumerProtocolAssignment`). Empty bytes mean that the member
+/// has not been assigned partitions yet.
 ///
 /// # Errors
-/// Where it is no assignment.
+/// If the bytes are malformed.
 pub(crate) fn assignment(bytes: &[u8], topics: &dyn Topics) -> Result<Assignment, RecordError> {
     if bytes.is_empty() {
         return Ok(Assignment::default());
@@ -107,8 +108,8 @@ pub(crate) fn assignment(bytes: &[u8], topics: &dyn Topics) -> Result<Assignment
     Ok(Assignment { partitions, has_user_data })
 }
 
-/// The bytes of an assignment, for a member that speaks this version; topics that are gone are left out
-/// (`Utils.toConsumerProtocolAssignment`, `ConsumerProtocol.serializeAssignment`).
+/// Serializes an assignment in the given version, omitting deleted topics (`Utils.toConsumerProtocolAssignment`,
+/// `ConsumerProtocol.serializeAssignment`).
 pub(crate) fn encode_assignment(partitions: &TopicPartitions, version: i16, topics: &dyn Topics) -> Bytes {
     let named: Vec<_> =
         partitions.iter().filter_map(|(topic, partitions)| Some((topics.name(*topic)?, partitions))).collect();
@@ -117,7 +118,7 @@ pub(crate) fn encode_assignment(partitions: &TopicPartitions, version: i16, topi
         writer.string(&topic);
         writer.list(partitions.iter(), |writer, partition| writer.bytes.put_i32(partition.0));
     });
-    // Nobody's user data.
+    // The user data is null.
     writer.bytes.put_i32(-1);
     writer.finish()
 }
@@ -130,7 +131,7 @@ mod tests {
     use protocol::ids::{MetadataOffset, TopicId};
     use uuid::Uuid;
 
-    /// One topic, `t`.
+    /// Topic metadata with the single topic `t`.
     struct OneTopic;
 
     const T: TopicId = TopicId(Uuid::from_u128(1));
@@ -157,7 +158,8 @@ mod tests {
         }
     }
 
-    /// Version 3: reads `t`, has user data, owns `t-2` and `u-0` since generation 5, and stands in `r`.
+    /// A version 3 subscription to `t`, with user data, the owned partitions `t-2` and `u-0`, generation 5 and rack
+    /// `r`.
     const SUBSCRIPTION: &[u8] = &[
         0, 3, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 7, 0, 0, 0, 2, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 2, 0, 1, b'u', 0, 0,
         0, 1, 0, 0, 0, 0, 0, 0, 0, 5, 0, 1, b'r',

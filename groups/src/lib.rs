@@ -1,8 +1,9 @@
-//! Consumer groups as Kafka knows them: who is a member, who reads what, how far each group has come. Machines only: a request
-//! and the time go in, records and answers come out.
+//! The group coordinator's logic: group membership, rebalancing, partition assignment and committed offsets, for the
+//! classic and the consumer protocol. The crate contains only state machines, which take a request and the time, and
+//! return records and responses.
 //!
-//! Nothing here waits, reads a clock or draws a random number. The broker's coordinator drives it: it appends the records to a
-//! partition of `__consumer_offsets` and sends the answers once they are committed.
+//! Nothing here blocks, reads a clock or generates random numbers. The broker's coordinator appends the records to a
+//! partition of `__consumer_offsets`, and sends the responses once the records are committed.
 
 pub mod assignors;
 pub mod classic;

@@ -1,25 +1,25 @@
-//! Pure. Groups that go over from one protocol to the other while they have members (KIP-848): whether they may, and what of a
-//! member goes with it.
+//! Pure. Online migration of non-empty groups between the classic and the consumer protocol (KIP-848): the migration
+//! policy, and the member state that is carried over.
 
 use crate::ids::{InstanceId, MemberId};
 use bytes::Bytes;
 
-/// Which way groups with members may go: `group.consumer.migration.policy` (`ConsumerGroupMigrationPolicy`).
+/// The permitted directions of online migration: `group.consumer.migration.policy` (`ConsumerGroupMigrationPolicy`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MigrationPolicy {
-    /// Both.
+    /// Both upgrades and downgrades are allowed.
     #[default]
     Bidirectional,
-    /// A classic group may become a consumer group.
+    /// Only upgrades from a classic group to a consumer group are allowed.
     Upgrade,
-    /// A consumer group may become a classic group.
+    /// Only downgrades from a consumer group to a classic group are allowed.
     Downgrade,
-    /// Neither.
+    /// Online migration is not allowed.
     Disabled,
 }
 
 impl MigrationPolicy {
-    /// The policy of that name, in whichever case, if there is one.
+    /// Returns the policy with this name, ignoring case.
     pub fn from_name(name: &str) -> Option<Self> {
         let all = [
             ("bidirectional", Self::Bidirectional),
@@ -30,34 +30,34 @@ impl MigrationPolicy {
         all.into_iter().find(|(known, _)| name.eq_ignore_ascii_case(known)).map(|(_, policy)| policy)
     }
 
-    /// Whether a classic group may become a consumer group.
+    /// Whether a classic group may be converted to a consumer group.
     pub fn may_upgrade(self) -> bool {
         matches!(self, Self::Bidirectional | Self::Upgrade)
     }
 
-    /// Whether a consumer group may become a classic group.
+    /// Whether a consumer group may be converted to a classic group.
     pub fn may_downgrade(self) -> bool {
         matches!(self, Self::Bidirectional | Self::Downgrade)
     }
 }
 
-/// A member that speaks the classic protocol, as both kinds of groups know it.
+/// The state of a classic protocol member that an upgrade or downgrade carries over.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ConvertedMember {
-    /// Its id.
+    /// The member id.
     pub member: MemberId,
-    /// Its name over restarts, if it has one.
+    /// The `group.instance.id` of a static member.
     pub instance: Option<InstanceId>,
-    /// What its client calls itself.
+    /// The member's `client.id`.
     pub client_id: String,
-    /// From where it came.
+    /// The host that the member connected from.
     pub client_host: String,
-    /// How long a rebalance waits for it, in milliseconds.
+    /// How long a rebalance waits for the member, in milliseconds.
     pub rebalance_timeout_ms: i32,
-    /// How long it may be silent, in milliseconds.
+    /// How long the member may go without a heartbeat, in milliseconds.
     pub session_timeout_ms: i32,
-    /// Its protocols, best first, with what it says for each.
+    /// The supported protocols in order of preference, each with its metadata.
     pub protocols: Vec<(String, Bytes)>,
-    /// What it has, as a leader would have given it.
+    /// The member's partitions, serialized as a `ConsumerProtocolAssignment`.
     pub assignment: Bytes,
 }

@@ -1,6 +1,6 @@
-//! Pure. How far each group has come in each partition, when that is forgotten, and what is refused.
+//! Pure. Committed offsets: storage, offset retention and deletion.
 //!
-//! It holds what the records say. Whether a member may commit at all is its group's to say. Source: Kafka's
+//! This module holds the replayed offset records. The group decides whether a member may commit. Source: Kafka's
 //! `OffsetMetadataManager`, `OffsetExpirationConditionImpl`.
 
 use crate::{
@@ -13,25 +13,25 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The committed offsets of one group.
 pub type GroupOffsets = BTreeMap<TopicName, BTreeMap<PartitionIndex, CommittedOffset>>;
 
-/// From when on a group's offsets grow old (KIP-211).
+/// When the retention period of a group's offsets starts (KIP-211).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExpirationCondition {
-    /// They do not: it has members, or is about to.
+    /// The offsets do not expire in the group's current state.
     Never,
-    /// From when each was committed on.
+    /// At each offset's commit time.
     SinceCommit,
-    /// From when the group lost its last member on, or from a later commit.
+    /// At this time, when the last member left, or at the offset's commit time if that is later.
     Since(WallMillis),
 }
 
-/// The offsets of all groups of one partition of `__consumer_offsets`.
+/// The committed offsets of all groups of one `__consumer_offsets` partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OffsetStore {
     groups: BTreeMap<GroupId, GroupOffsets>,
 }
 
 impl OffsetStore {
-    /// Takes one record's word for it. What is deleted need not be there.
+    /// Applies an offset record. A tombstone for an absent offset is ignored.
     pub fn apply(
         &mut self,
         group: &GroupId,
@@ -63,30 +63,31 @@ impl OffsetStore {
         }
     }
 
-    /// Everything that a group has committed, if it has.
+    /// Returns all committed offsets of a group; `None` if it has none.
     pub fn for_group(&self, group: &str) -> Option<&GroupOffsets> {
         self.groups.get(group)
     }
 
-    /// One committed offset.
+    /// Returns the group's committed offset for a partition.
     pub fn get(&self, group: &str, topic: &str, partition: PartitionIndex) -> Option<&CommittedOffset> {
         self.groups.get(group)?.get(topic)?.get(&partition)
     }
 
-    /// The groups that have committed anything.
+    /// Returns the groups that have committed offsets.
     pub fn groups(&self) -> impl Iterator<Item = &GroupId> {
         self.groups.keys()
     }
 
-    /// The records that forget everything of a group.
+    /// Returns tombstones for all offsets of a group.
     pub fn group_tombstones(&self, group: &str) -> Vec<Record> {
         let Some((group, topics)) = self.groups.get_key_value(group) else { return Vec::new() };
         let keys = topics.iter().flat_map(|(topic, partitions)| partitions.keys().map(move |at| (topic, *at)));
         keys.map(|(topic, partition)| tombstone(group, topic, partition)).collect()
     }
 
-    /// The records that forget everything of topics that are gone (`OffsetMetadataManager.onPartitionsDeleted`).
-    /// `current_id` returns the id of the topic that has a name now; `gone` decides for offsets without a topic id.
+    /// Returns tombstones for the offsets of deleted topics (`OffsetMetadataManager.onPartitionsDeleted`). `current_id`
+    /// returns the id of the topic that now has a given name. An offset without a topic id is deleted if its topic is
+    /// in `deleted`.
     pub fn topic_tombstones(
         &self,
         deleted: &BTreeSet<TopicName>,
@@ -106,8 +107,8 @@ impl OffsetStore {
         records
     }
 
-    /// The records that forget what of a group has grown too old; a topic that it reads does not. Says too whether nothing
-    /// is left then (`OffsetMetadataManager.cleanupExpiredOffsets`).
+    /// Returns tombstones for a group's expired offsets, and whether all its offsets expired. Offsets of subscribed
+    /// topics never expire (`OffsetMetadataManager.cleanupExpiredOffsets`).
     pub fn expired_tombstones(
         &self,
         group: &str,
@@ -131,7 +132,7 @@ impl OffsetStore {
     }
 }
 
-/// The record that forgets one committed offset.
+/// Returns the tombstone for one committed offset.
 pub fn tombstone(group: &GroupId, topic: &TopicName, partition: PartitionIndex) -> Record {
     Record::Offset { group: group.clone(), topic: topic.clone(), partition, value: None }
 }

@@ -1,7 +1,7 @@
-//! Pure. The records of `__consumer_offsets`, in Kafka's own schemas: what is known of groups, and nothing else.
+//! Pure. The records of `__consumer_offsets`, in Kafka's schemas: committed offsets and group metadata.
 //!
-//! A key says by its version what its value is; a value that is absent deletes (`CoordinatorRecordType`, the JSON files of
-//! Kafka's group-coordinator module).
+//! The key's version determines the record type, and a null value is a tombstone (`CoordinatorRecordType`, the JSON
+//! schemas of Kafka's group-coordinator module).
 
 use crate::ids::{Generation, GroupEpoch, GroupId, InstanceId, MemberEpoch, MemberId, TopicName};
 use bytes::Bytes;
@@ -13,89 +13,89 @@ pub(crate) mod wire;
 
 pub use codec::RecordError;
 
-/// Partitions by topic.
+/// A set of partitions, grouped by topic id.
 pub type TopicPartitions = BTreeMap<TopicId, BTreeSet<PartitionIndex>>;
 
-/// What changed, for one key. No value deletes what was there.
+/// A record of `__consumer_offsets`. A `value` of `None` is a tombstone.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Record {
-    /// How far a group has come in a partition: key versions 0 and 1.
+    /// A group's committed offset for one partition: key versions 0 and 1.
     Offset {
-        /// Whose.
+        /// The group id.
         group: GroupId,
-        /// Of which topic.
+        /// The topic name.
         topic: TopicName,
-        /// Of which partition.
+        /// The partition index.
         partition: PartitionIndex,
-        /// How far.
+        /// The committed offset, or `None` to delete it.
         value: Option<CommittedOffset>,
     },
-    /// A classic group as its last rebalance left it: key version 2.
+    /// The metadata of a classic group after its last rebalance: key version 2.
     ClassicGroup {
-        /// Which.
+        /// The group id.
         group: GroupId,
-        /// What it is.
+        /// The group's metadata, or `None` to delete the group.
         value: Option<ClassicGroupValue>,
     },
-    /// A consumer group's epoch: key version 3.
+    /// The epoch of a consumer group: key version 3.
     ConsumerGroup {
-        /// Which.
+        /// The group id.
         group: GroupId,
-        /// What it is.
+        /// The epoch and metadata hash, or `None` to delete the group.
         value: Option<ConsumerGroupValue>,
     },
-    /// What earlier versions of Kafka remembered of the topics: key version 4. Only ever deleted.
+    /// The topic metadata that earlier Kafka versions stored for a group: key version 4. Written only as a tombstone.
     PartitionMetadata {
-        /// Whose.
+        /// The group id.
         group: GroupId,
     },
-    /// A member of a consumer group, by what it said of itself: key version 5.
+    /// The metadata and subscription of a consumer group member: key version 5.
     Member {
-        /// Of which group.
+        /// The group id.
         group: GroupId,
-        /// Which.
+        /// The member id.
         member: MemberId,
-        /// What it is.
+        /// The member's metadata, or `None` to remove the member.
         value: Option<MemberValue>,
     },
     /// The epoch of a consumer group's target assignment: key version 6.
     TargetEpoch {
-        /// Which group's.
+        /// The group id.
         group: GroupId,
-        /// Which epoch.
+        /// The group epoch for which the target assignment was computed.
         value: Option<GroupEpoch>,
     },
-    /// What a member is to get: key version 7.
+    /// A member's target assignment: key version 7.
     TargetAssignment {
-        /// In which group.
+        /// The group id.
         group: GroupId,
-        /// Who.
+        /// The member id.
         member: MemberId,
-        /// What.
+        /// The partitions that the member should eventually own.
         value: Option<TopicPartitions>,
     },
-    /// What a member has: key version 8.
+    /// A member's current assignment: key version 8.
     CurrentAssignment {
-        /// In which group.
+        /// The group id.
         group: GroupId,
-        /// Who.
+        /// The member id.
         member: MemberId,
-        /// What, and under which epoch.
+        /// The member's partitions, epoch and reconciliation state.
         value: Option<CurrentAssignmentValue>,
     },
-    /// Which topics a regular expression was resolved to: key version 16.
+    /// A resolved regular expression: key version 16.
     RegularExpression {
-        /// In which group.
+        /// The group id.
         group: GroupId,
-        /// The expression.
+        /// The subscribed regular expression.
         regex: String,
-        /// The topics.
+        /// The matching topics.
         value: Option<RegularExpressionValue>,
     },
 }
 
 impl Record {
-    /// Whose it is.
+    /// Returns the id of the group that the record belongs to.
     pub fn group(&self) -> &GroupId {
         match self {
             Self::Offset { group, .. }
@@ -111,139 +111,140 @@ impl Record {
     }
 }
 
-/// How far a group has come in a partition.
+/// A group's committed offset for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
-    /// The next offset to read.
+    /// The offset of the next record to consume.
     pub offset: Offset,
-    /// Of the last record that was read, if the client said.
+    /// The leader epoch of the last consumed record, if the client sent it.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// What the client wants to be told again.
+    /// An opaque string from the client, returned by OffsetFetch.
     pub metadata: String,
-    /// When it was committed.
+    /// The time of the commit.
     pub committed_at: WallMillis,
-    /// When it ends, where a client of an old version asked for it (OffsetCommit before version 5).
+    /// The expiration time, if the client requested a retention time (OffsetCommit before version 5).
     pub expires_at: Option<WallMillis>,
-    /// The topic that had the name at the commit. Unknown in records of Kafka, of older versions, and with `expires_at`.
+    /// The topic id at the time of the commit. `None` in records written by Kafka or by older versions, and if
+    /// `expires_at` is set.
     pub topic_id: Option<TopicId>,
 }
 
-/// A classic group as its last rebalance left it.
+/// The metadata of a classic group after its last rebalance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassicGroupValue {
-    /// `consumer`, or another kind of members.
+    /// The protocol type, such as `consumer` or `connect`.
     pub protocol_type: String,
-    /// The generation.
+    /// The generation id.
     pub generation: Generation,
-    /// The protocol that was chosen, where there are members.
+    /// The selected protocol; `None` if the group is empty.
     pub protocol: Option<String>,
-    /// The member that assigns.
+    /// The member that computes the assignment.
     pub leader: Option<MemberId>,
-    /// Since when its state has been what it is.
+    /// The time of the last state change.
     pub state_since: Option<WallMillis>,
-    /// The members.
+    /// The members of this generation.
     pub members: Vec<ClassicMemberValue>,
 }
 
-/// A member of a classic group.
+/// A member's entry in the record of a classic group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassicMemberValue {
-    /// Its id.
+    /// The member id.
     pub member: MemberId,
-    /// Its name over restarts, if it has one.
+    /// The `group.instance.id` of a static member.
     pub instance: Option<InstanceId>,
-    /// What its client calls itself.
+    /// The member's `client.id`.
     pub client_id: String,
-    /// From where it came.
+    /// The host that the member connected from.
     pub client_host: String,
-    /// How long a rebalance waits for it, in milliseconds.
+    /// How long a rebalance waits for the member, in milliseconds.
     pub rebalance_timeout_ms: i32,
-    /// How long it may be silent, in milliseconds.
+    /// How long the member may go without a heartbeat, in milliseconds.
     pub session_timeout_ms: i32,
-    /// What it said for the chosen protocol.
+    /// The member's metadata for the selected protocol.
     pub subscription: Bytes,
-    /// What the leader gave it.
+    /// The assignment that the leader provided for the member.
     pub assignment: Bytes,
 }
 
-/// A consumer group.
+/// The group-level metadata of a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerGroupValue {
-    /// Its epoch.
+    /// The group epoch.
     pub epoch: GroupEpoch,
-    /// A hash of what is known of its topics, zero where nothing is; a tagged field since Kafka 4.1.
+    /// A hash of the subscribed topics' metadata, or zero if there is none; a tagged field since Kafka 4.1.
     pub metadata_hash: i64,
     /// When an offset retention check first found the group empty in this epoch.
     pub empty_since: Option<WallMillis>,
 }
 
-/// What a member of a consumer group said of itself.
+/// The metadata and subscription of a consumer group member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberValue {
-    /// Its name over restarts, if it has one.
+    /// The `group.instance.id` of a static member.
     pub instance: Option<InstanceId>,
-    /// Its rack, if it said.
+    /// The member's `client.rack`, if set.
     pub rack: Option<String>,
-    /// What its client calls itself.
+    /// The member's `client.id`.
     pub client_id: String,
-    /// From where it came.
+    /// The host that the member connected from.
     pub client_host: String,
-    /// The topics that it named.
+    /// The names of the subscribed topics.
     pub topics: Vec<TopicName>,
-    /// The regular expression that it gave.
+    /// The subscribed regular expression.
     pub regex: Option<String>,
-    /// How long it may take to give partitions back, in milliseconds.
+    /// How long the member may take to revoke partitions, in milliseconds.
     pub rebalance_timeout_ms: i32,
-    /// The assignor that it wants.
+    /// The name of the preferred server-side assignor.
     pub assignor: Option<String>,
-    /// For a member that speaks the classic protocol.
+    /// Set only if the member uses the classic protocol.
     pub classic: Option<ClassicMemberMetadata>,
 }
 
-/// What a consumer group keeps of a member that speaks the classic protocol.
+/// The additional metadata that a consumer group stores for a classic protocol member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassicMemberMetadata {
-    /// How long it may be silent, in milliseconds.
+    /// How long the member may go without a heartbeat, in milliseconds.
     pub session_timeout_ms: i32,
-    /// Its protocols, best first, with what it said for each.
+    /// The supported protocols in order of preference, each with its metadata.
     pub protocols: Vec<(String, Bytes)>,
 }
 
-/// What a member has.
+/// The current assignment of a consumer group member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CurrentAssignmentValue {
-    /// Its epoch.
+    /// The current member epoch.
     pub member_epoch: MemberEpoch,
-    /// Its epoch before, for an answer that was lost.
+    /// The previous member epoch, which a member still sends if a response was lost.
     pub previous_member_epoch: MemberEpoch,
-    /// How far it is on its way to its target.
+    /// The member's reconciliation state.
     pub state: MemberState,
-    /// What it may read.
+    /// The partitions that the member may consume.
     pub assigned: TopicPartitions,
-    /// What it is to give back.
+    /// The partitions that the member must revoke.
     pub pending_revocation: TopicPartitions,
 }
 
-/// How far a member is on its way to its target (`MemberState`).
+/// The reconciliation state of a member (`MemberState`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberState {
-    /// It has what it is to have.
+    /// The member has reached the target assignment of its epoch.
     Stable,
-    /// It is to give partitions back, and has not said yet that it did.
+    /// The member must revoke partitions, and has not acknowledged the revocation yet.
     UnrevokedPartitions,
-    /// It waits for partitions that others are to give back.
+    /// The member waits for other members to revoke partitions of its target assignment.
     UnreleasedPartitions,
-    /// A newer version of Kafka wrote something that this one does not know.
+    /// A state written by a newer Kafka version.
     Unknown,
 }
 
-/// Which topics a regular expression was resolved to.
+/// The result of resolving a regular expression.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegularExpressionValue {
-    /// Their names.
+    /// The names of the matching topics.
     pub topics: BTreeSet<TopicName>,
-    /// The metadata offset at which it was resolved.
+    /// The metadata offset at which the expression was resolved.
     pub version: i64,
-    /// When it was resolved.
+    /// The time at which the expression was resolved.
     pub resolved_at: WallMillis,
 }

@@ -1,9 +1,9 @@
-//! Pure. All groups of one partition of `__consumer_offsets`: which there are, which request goes to which, and what time does
-//! to them.
+//! Pure. A group coordinator shard: all groups of one `__consumer_offsets` partition, with request routing, timeouts
+//! and offset expiration.
 //!
-//! Requests are decided one after another. The records of a decision are appended and then brought back by
-//! [`GroupShard::apply`]; if that fails the shard is thrown away and made anew from the log by [`GroupShard::load`]. Driven by
-//! the broker's coordinator. Source: Kafka's `GroupCoordinatorShard`.
+//! The broker's coordinator passes it one request at a time, appends the resulting records, and applies them with
+//! [`GroupShard::apply`]. If an append fails, it discards the shard and rebuilds it from the log with
+//! [`GroupShard::load`]. Source: Kafka's `GroupCoordinatorShard`.
 
 mod group;
 mod migration;
@@ -36,34 +36,35 @@ use protocol::{
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
-/// How many protocols a JoinGroup may name. Clients name a few, and matching them between members is quadratic.
+/// The maximum number of protocols in a JoinGroup. Clients send only a few, and matching them between members is
+/// quadratic.
 const PROTOCOLS_MAX: usize = 100;
 
-/// The instant at which something is decided, by both clocks.
+/// The time of a coordinator operation, on each clock that the shard uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CoordinatorTime {
-    /// For timeouts.
+    /// The monotonic time, for timeouts.
     pub now: MonotonicMillis,
-    /// For what is written down.
+    /// The wall clock time, for timestamps in records.
     pub wall: WallMillis,
-    /// For what is deleted because it is old: a clock that was just set ahead does not count.
+    /// The wall clock time for offset expiration, which ignores a recent forward jump of the clock.
     pub expiry: WallMillis,
 }
 
-/// What a broker's settings say of groups.
+/// The broker configuration for the group coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupCoordinatorConfig {
-    /// Of classic groups.
+    /// The configuration of classic groups.
     pub classic: classic::ClassicGroupConfig,
-    /// Of consumer groups (KIP-848).
+    /// The configuration of consumer groups (KIP-848).
     pub consumer: ConsumerGroupConfig,
-    /// Which way groups with members may go over from one protocol to the other.
+    /// The permitted directions of online migration between the two protocols.
     pub migration: MigrationPolicy,
-    /// How long the offsets of a group without members are kept, in milliseconds: `offsets.retention.minutes`.
+    /// How long the offsets of an empty group are retained, in milliseconds: `offsets.retention.minutes`.
     pub offsets_retention_ms: i64,
-    /// How often that is looked at: `offsets.retention.check.interval.ms`.
+    /// How often the shard checks for expired offsets: `offsets.retention.check.interval.ms`.
     pub offsets_retention_check_interval_ms: u64,
-    /// How long the text beside a committed offset may be, in bytes: `offset.metadata.max.bytes`.
+    /// The maximum size of a committed offset's metadata, in bytes: `offset.metadata.max.bytes`.
     pub offset_metadata_bytes_max: usize,
 }
 
@@ -80,28 +81,28 @@ impl Default for GroupCoordinatorConfig {
     }
 }
 
-/// See the module.
+/// The state machine for the groups and committed offsets of one `__consumer_offsets` partition.
 pub struct GroupShard {
     config: GroupCoordinatorConfig,
-    /// Replaces `config.consumer` for the groups that have timeouts of their own.
+    /// Replaces `config.consumer` for the groups that override the broker's timeouts.
     overrides: BTreeMap<GroupId, ConsumerGroupConfig>,
     groups: BTreeMap<GroupId, Group>,
     offsets: OffsetStore,
-    /// What the log says of classic groups, while it is read.
+    /// The latest record of each classic group; used only while the log is loaded.
     loading: BTreeMap<GroupId, ClassicGroupValue>,
-    /// Whose heartbeat was decided, until its records are applied.
+    /// The session to refresh once the records of the last request are applied.
     pending_refresh: Option<(GroupId, SessionRefresh)>,
-    /// Whether by that a classic group became a consumer group.
+    /// Whether that request upgraded a classic group to a consumer group.
     upgraded: bool,
-    /// When which group has something to do, and the other way round.
+    /// The next deadline of each group, ordered by time; `due_by_group` holds the same entries by group.
     due: BTreeSet<(MonotonicMillis, GroupId)>,
     due_by_group: BTreeMap<GroupId, MonotonicMillis>,
-    /// When old offsets are looked for.
+    /// The time of the next check for expired offsets.
     expiry_at: Option<MonotonicMillis>,
 }
 
 impl GroupShard {
-    /// One without groups.
+    /// Creates an empty shard.
     pub fn new(config: GroupCoordinatorConfig) -> Self {
         Self {
             config,
@@ -117,10 +118,10 @@ impl GroupShard {
         }
     }
 
-    // -------------------------------------------------------------------------------------------------- from the log
+    // ------------------------------------------------------------------------------------------------------- loading
 
-    /// Takes the next record of the log, before [`Self::loaded`]. Any order is good: what a compaction has left begins
-    /// anywhere.
+    /// Replays the next record of the log; call before [`Self::loaded`]. Keys may arrive in any order, because a
+    /// compacted log can start at any point of a group's history.
     pub fn load(&mut self, record: Record) {
         match record {
             Record::Offset { group, topic, partition, value } => {
@@ -138,10 +139,11 @@ impl GroupShard {
         }
     }
 
-    /// The log was read to its end: groups are what it says, and the sessions of their members begin.
+    /// Completes loading after the last record: builds the groups, and starts their members' sessions.
     pub fn loaded(&mut self, clock: CoordinatorTime) -> Effects<DelayedResponse> {
         for (group, value) in std::mem::take(&mut self.loading) {
-            // What is recorded of a consumer group was written after the classic group of that name was given up.
+            // If both exist, the consumer group is newer: its records were written after the classic group was
+            // replaced.
             if self.groups.contains_key(&group) {
                 continue;
             }
@@ -158,7 +160,8 @@ impl GroupShard {
         Effects::default()
     }
 
-    /// Restarts the timers of all members of consumer groups, after a time in which the coordinator took no heartbeats.
+    /// Restarts the timers of all consumer group members, after a period in which the coordinator accepted no
+    /// heartbeats.
     pub fn restart_consumer_sessions(&mut self, now: MonotonicMillis) {
         for (id, group) in &mut self.groups {
             if let Group::Consumer(group) = group {
@@ -169,8 +172,8 @@ impl GroupShard {
         all.iter().for_each(|group| self.schedule(group));
     }
 
-    /// Takes a record that was decided here and is in the log now. What a classic group is has changed already when it was
-    /// decided.
+    /// Applies a record that this shard produced and that is now in the log. A classic group's metadata record has no
+    /// effect, because that group was updated when the request was handled.
     pub fn apply(&mut self, record: &Record) {
         match record {
             Record::Offset { group, topic, partition, value } => {
@@ -195,7 +198,8 @@ impl GroupShard {
 
     // ------------------------------------------------------------------------------------------------------- members
 
-    /// JoinGroup. `fresh` is what a new member's id is made of. A consumer group that has members takes it, and stays what it is.
+    /// Handles a JoinGroup. `random` is a random UUID for a new member's id. A non-empty consumer group admits the
+    /// member as a classic member; an empty one is replaced by a classic group.
     pub fn join(
         &mut self,
         group: &GroupId,
@@ -216,7 +220,8 @@ impl GroupShard {
             Some(Group::Consumer(existing)) if existing.validate_delete().is_err() => {
                 return self.join_consumer_group(group, request, ticket, random, topics, clock);
             }
-            // Nobody is left in it, and whoever comes now speaks the other protocol (`maybeDeleteEmptyConsumerGroup`).
+            // The consumer group is empty and the new member uses the classic protocol
+            // (`maybeDeleteEmptyConsumerGroup`).
             Some(Group::Consumer(existing)) => {
                 effects.records = existing.delete();
                 let empty_since = existing.state().value().and_then(|value| value.empty_since);
@@ -232,7 +237,7 @@ impl GroupShard {
         }
         let joining = self.get_or_create(group, clock.wall).classic_mut().expect("any other was given up above");
         effects.extend(joining.join(request, ticket, random, clock.now, clock.wall));
-        // A refused join changes nothing.
+        // A rejected join must not replace the consumer group.
         if let Some(replaced) = replaced.filter(|_| joining.size() + joining.pending() == 0) {
             effects.records.clear();
             self.groups.insert(group.clone(), replaced);
@@ -242,7 +247,7 @@ impl GroupShard {
         effects
     }
 
-    /// SyncGroup.
+    /// Handles a SyncGroup for a group of either type.
     pub fn sync(
         &mut self,
         group: &GroupId,
@@ -266,10 +271,10 @@ impl GroupShard {
         effects
     }
 
-    /// Heartbeat.
+    /// Handles a classic Heartbeat for a group of either type.
     ///
     /// # Errors
-    /// What the member is told (`GroupMetadataManager.classicGroupHeartbeat`).
+    /// The error code for the response (`GroupMetadataManager.classicGroupHeartbeat`).
     pub fn heartbeat(
         &mut self,
         group: &GroupId,
@@ -286,10 +291,10 @@ impl GroupShard {
         outcome
     }
 
-    /// LeaveGroup.
+    /// Handles a LeaveGroup for a group of either type.
     ///
     /// # Errors
-    /// Where there is no such group.
+    /// `UNKNOWN_MEMBER_ID` if the group does not exist.
     pub fn leave(
         &mut self,
         group: &GroupId,
@@ -316,17 +321,17 @@ impl GroupShard {
 
     // -------------------------------------------------------------------------------------------------------- groups
 
-    /// Every group.
+    /// Returns all groups, for ListGroups.
     pub fn list(&self) -> Vec<GroupListing> {
         self.groups.values().map(Group::list).collect()
     }
 
-    /// One classic group, if there is one.
+    /// Describes a classic group; `None` if no classic group has this id.
     pub fn describe(&self, group: &str) -> Option<ClassicGroupDescription> {
         self.groups.get(group).and_then(Group::classic).map(ClassicGroup::describe)
     }
 
-    /// DeleteGroups, of one group: it is forgotten with all that it has committed.
+    /// Handles DeleteGroups for one group: tombstones the group and all its committed offsets.
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`, `NON_EMPTY_GROUP`.
@@ -341,15 +346,16 @@ impl GroupShard {
         (Ok(()), effects)
     }
 
-    /// Removes the offsets of deleted topics at once, and returns their tombstones. An offset without a topic id is removed if
-    /// its topic's name is in `deleted`.
+    /// Removes the offsets of deleted topics immediately, and returns their tombstones. An offset without a topic id is
+    /// removed if its topic's name is in `deleted`.
     pub fn remove_deleted_topics(&mut self, deleted: &BTreeSet<TopicName>, topics: &dyn Topics) -> Vec<Record> {
         let tombstones = self.offsets.topic_tombstones(deleted, |name| topics.topic(name).map(|topic| topic.id));
         tombstones.iter().for_each(|tombstone| self.apply(tombstone));
         tombstones
     }
 
-    /// Topics are new, gone, or have more partitions: the consumer groups that read them look at their assignments again.
+    /// Notes that topics were created, deleted or expanded, so that the consumer groups that subscribe to them recheck
+    /// their assignments.
     pub fn on_topics_changed(&mut self, changed: &BTreeSet<TopicName>) {
         for group in self.groups.values_mut() {
             if let Group::Consumer(group) = group {
@@ -358,20 +364,20 @@ impl GroupShard {
         }
     }
 
-    /// Everything that a group has committed.
+    /// Returns all committed offsets of a group.
     pub fn offsets_of(&self, group: &str) -> Option<&GroupOffsets> {
         self.offsets.for_group(group)
     }
 
-    // ---------------------------------------------------------------------------------------------------------- time
+    // ------------------------------------------------------------------------------------------------------ timeouts
 
-    /// When [`Self::expire`] has something to do.
+    /// Returns the next time at which [`Self::expire`] must run.
     pub fn next_deadline(&self) -> Option<MonotonicMillis> {
         let first = self.due.first().map(|(due, _)| *due);
         first.into_iter().chain(self.expiry_at).min()
     }
 
-    /// Time has passed.
+    /// Processes the expired timeouts of all groups, and runs the offset retention check if it is due.
     pub fn expire(&mut self, clock: CoordinatorTime, topics: &dyn Topics) -> Effects<DelayedResponse> {
         let mut effects = Effects::default();
         while let Some((due, group)) = self.due.first().cloned()
@@ -379,7 +385,7 @@ impl GroupShard {
         {
             match self.groups.get_mut(&group) {
                 Some(Group::Classic(found)) => effects.extend(found.expire(clock.now, clock.wall)),
-                // Its clocks stop when what is decided here is applied.
+                // The group's timers are cancelled when these records are applied.
                 Some(Group::Consumer(found)) => {
                     let expired = found.expire(clock.now, topics);
                     let expired_ids = expired.members.into_keys().collect();
@@ -400,7 +406,8 @@ impl GroupShard {
         effects
     }
 
-    /// Offsets that have grown too old, and groups of which nothing is left (`cleanupGroupMetadata`).
+    /// Returns tombstones for expired offsets and for empty groups that have no offsets left, and starts the retention
+    /// of newly empty consumer groups (`cleanupGroupMetadata`).
     fn expire_offsets(&mut self, clock: CoordinatorTime) -> Vec<Record> {
         let mut records = Vec::new();
         let retention = (clock.expiry, self.config.offsets_retention_ms);
@@ -422,7 +429,7 @@ impl GroupShard {
         MonotonicMillis(now.0.saturating_add(self.config.offsets_retention_check_interval_ms.max(1)))
     }
 
-    /// Keeps in mind when a group has something to do next.
+    /// Updates the group's entry in the deadline index.
     fn schedule(&mut self, group: &GroupId) {
         let next = self.groups.get(group).and_then(Group::next_deadline);
         if self.due_by_group.get(group).copied() == next {
@@ -447,7 +454,7 @@ impl GroupShard {
         self.groups.entry(group.clone()).or_insert_with(new)
     }
 
-    /// A group that nobody has ever joined and that keeps nothing takes no room: whoever was refused leaves none behind.
+    /// Drops a classic group that never had a member and has no offsets, so that rejected joins do not leak groups.
     fn drop_if_unused(&mut self, group: &GroupId) {
         let unused = |found: &ClassicGroup| found.is_simple() && found.generation() == Generation(0);
         if self.groups.get(group).and_then(Group::classic).is_some_and(unused)

@@ -1,8 +1,8 @@
-//! Pure. Partitions spread as evenly as can be over members that ask for different topics:
-//! `UniformHeterogeneousAssignmentBuilder`.
+//! Pure. The uniform assignor for heterogeneous subscriptions. Source: Kafka's `UniformHeterogeneousAssignmentBuilder`.
 //!
-//! What can stay stays; what is free goes to whoever has least; then partitions move, one topic at a time, from who has most to
-//! who has least, until no single move makes anything more even.
+//! Members keep their previous partitions where possible, and each unassigned partition goes to the least loaded
+//! subscriber. Then partitions move, one topic at a time, from the most loaded to the least loaded subscriber until no
+//! single move improves the balance.
 
 use super::{GroupSpec, by_topic};
 use crate::ids::MemberId;
@@ -11,23 +11,23 @@ use protocol::ids::{PartitionIndex, TopicId};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How often all topics are gone through to make things more even (`MAX_ITERATION_COUNT`): one round is nearly always enough,
-/// and a bound is better than a coordinator that does nothing else.
+/// The maximum number of balancing passes over all topics (`MAX_ITERATION_COUNT`). One pass is nearly always enough;
+/// the limit bounds the time for which an assignment blocks the coordinator.
 const ROUNDS_MAX: usize = 16;
 
-/// A member, by its place among the members.
+/// A member's position in the order of member ids.
 type MemberIndex = usize;
 
-/// An assignment in the making.
+/// An assignment under construction.
 struct AssignmentBuilder {
-    /// How many partitions each member has.
+    /// The number of partitions assigned to each member.
     loads: Vec<usize>,
-    /// Whose each partition is.
+    /// The member that each partition is assigned to.
     owners: BTreeMap<TopicId, BTreeMap<PartitionIndex, MemberIndex>>,
 }
 
 impl AssignmentBuilder {
-    /// What can stay where it is.
+    /// Starts with the partitions that members can keep from their previous targets.
     fn retained(group: &GroupSpec) -> Self {
         let retained = group.retained();
         let mut builder = Self { loads: vec![0; retained.len()], owners: BTreeMap::new() };
@@ -46,12 +46,12 @@ impl AssignmentBuilder {
         }
     }
 
-    /// The members, ordered by how much they have.
+    /// Returns the members ordered by load.
     fn ranked(&self, members: impl IntoIterator<Item = MemberIndex>) -> BTreeSet<(usize, MemberIndex)> {
         members.into_iter().map(|member| (self.loads[member], member)).collect()
     }
 
-    /// Gives the topic's partitions that nobody has to whoever has least.
+    /// Assigns each unassigned partition of the topic to the least loaded subscriber.
     fn assign_remaining(&mut self, group: &GroupSpec, topic: TopicId, subscribers: &[MemberIndex]) {
         let mut ranked = self.ranked(subscribers.iter().copied());
         for partition in group.partitions(topic) {
@@ -64,7 +64,8 @@ impl AssignmentBuilder {
         }
     }
 
-    /// Moves partitions of the topic from who has most to who has least while that makes things more even; whether any moved.
+    /// Moves partitions of the topic from the most loaded owner to the least loaded subscriber while that improves the
+    /// balance. Returns whether any partition moved.
     fn balance_topic(&mut self, topic: TopicId, subscribers: &[MemberIndex]) -> bool {
         let mut held: BTreeMap<MemberIndex, Vec<PartitionIndex>> = BTreeMap::new();
         for (partition, member) in self.owners.get(&topic).into_iter().flatten() {
@@ -94,7 +95,7 @@ impl AssignmentBuilder {
     }
 }
 
-/// As even a spread as the subscriptions allow.
+/// Computes an assignment that is as balanced as the subscriptions allow.
 pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, TopicPartitions> {
     let mut builder = AssignmentBuilder::retained(group);
     let topics = ordered_topics(group);
@@ -119,8 +120,8 @@ pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, TopicPartitions> {
     group.members.keys().cloned().zip(assignment.into_iter().map(by_topic)).collect()
 }
 
-/// The topics that somebody asks for, each with who does: first those with many partitions for each who asks, then those with
-/// few who ask, so that what can go to many is left for the end.
+/// Returns the subscribed topics with their subscribers, ordered by descending partitions per subscriber and then by
+/// ascending subscriber count. The topics with the most placement choices are thus assigned last.
 fn ordered_topics(group: &GroupSpec) -> Vec<(TopicId, Vec<MemberIndex>)> {
     let mut subscribers: BTreeMap<TopicId, Vec<MemberIndex>> = BTreeMap::new();
     for (member, spec) in group.members.values().enumerate() {
@@ -131,7 +132,7 @@ fn ordered_topics(group: &GroupSpec) -> Vec<(TopicId, Vec<MemberIndex>)> {
     let mut topics: Vec<_> = subscribers.into_iter().collect();
     let count = |topic: &TopicId| group.partition_counts.get(topic).copied().unwrap_or(0);
     topics.sort_by(|(a, members_a), (b, members_b)| {
-        // Partitions a subscriber, compared without a division.
+        // Cross-multiply to compare partitions per subscriber without a division.
         let each_a = count(a) * members_b.len();
         let each_b = count(b) * members_a.len();
         Reverse(each_a).cmp(&Reverse(each_b)).then(members_a.len().cmp(&members_b.len())).then(a.cmp(b))

@@ -1,7 +1,8 @@
-//! Pure. Each topic cut into ranges, one for each member that asks for it: `RangeAssignor`, KIP-848.
+//! Pure. The range assignor: splits each topic into one contiguous range per subscriber (`RangeAssignor`, KIP-848).
 //!
-//! Members stand in one order for all topics, so members with the same subscription get the same range of topics with equally
-//! many partitions. It does not look at what was before: members that stay keep their place in the order, and little else.
+//! All topics use the same member order, so members with the same subscription get the same range of topics that have
+//! the same partition count. The previous assignment is ignored: the stable member order is the only source of
+//! stickiness.
 
 use super::{GroupSpec, MemberSpec, by_topic};
 use crate::ids::MemberId;
@@ -9,7 +10,8 @@ use crate::record::TopicPartitions;
 use protocol::ids::TopicId;
 use std::collections::BTreeMap;
 
-/// Ranges of each topic: as long for each of its members as can be, the first few one longer.
+/// Assigns ranges of equal length for each topic. If the partitions do not divide evenly, the first subscribers get one
+/// more.
 pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, TopicPartitions> {
     let members = ordered(group);
     let mut assignment: BTreeMap<MemberId, TopicPartitions> =
@@ -26,15 +28,15 @@ pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, TopicPartitions> {
     assignment
 }
 
-/// Static members by their instance id, then the others by their member id (`RangeAssignor.sortMemberIds`): a static member
-/// keeps its place when it comes back under another member id.
+/// Orders static members by instance id, followed by dynamic members by member id (`RangeAssignor.sortMemberIds`). A
+/// static member thus keeps its position when it rejoins with a new member id.
 fn ordered(group: &GroupSpec) -> Vec<(&MemberId, &MemberSpec)> {
     let mut members: Vec<_> = group.members.iter().collect();
     members.sort_by_key(|(member, spec)| (spec.instance.is_none(), spec.instance.as_ref(), *member));
     members
 }
 
-/// How many partitions of the topic the member gets that is the `rank`th of `members`.
+/// Returns the number of partitions for the subscriber at position `rank`, out of `members` subscribers of the topic.
 fn quota(group: &GroupSpec, topic: TopicId, members: usize, rank: usize) -> usize {
     let count = group.partition_counts.get(&topic).copied().unwrap_or(0);
     count / members + usize::from(rank < count % members)

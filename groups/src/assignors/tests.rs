@@ -1,4 +1,4 @@
-//! What is true of every assignment, and a few by hand.
+//! Example-based and property tests of the assignors.
 
 use super::{Assignor, GroupSpec, MemberSpec};
 use crate::ids::{InstanceId, MemberId};
@@ -15,7 +15,7 @@ fn topic(id: u128) -> TopicId {
     TopicId(Uuid::from_u128(id))
 }
 
-/// A group of members by name and topics, over topics with so many partitions.
+/// Builds a group from the partition count of each topic and the subscription of each member.
 fn group(counts: &[(u128, usize)], members: &[(&str, &[u128])]) -> GroupSpec {
     GroupSpec {
         members: members
@@ -29,7 +29,7 @@ fn group(counts: &[(u128, usize)], members: &[(&str, &[u128])]) -> GroupSpec {
     }
 }
 
-/// The group once it is to have that.
+/// Returns the group with `assignment` as its previous target assignment.
 fn with_targets(mut group: GroupSpec, assignment: &Assignment) -> GroupSpec {
     for (member, spec) in &mut group.members {
         spec.target = assignment.get(member).cloned().unwrap_or_default();
@@ -137,7 +137,7 @@ fn from_name_matches_exact_name_only() {
     assert_eq!(Assignor::from_name("Range"), None);
 }
 
-/// Up to seven members over up to five topics, with whatever targets, even impossible ones.
+/// Generates up to seven members and up to five topics, with arbitrary previous targets, including invalid ones.
 fn groups(homogeneous: bool) -> impl Strategy<Value = GroupSpec> {
     let counts = prop::collection::vec(0usize..9, 1..6);
     let members = prop::collection::vec((any::<u8>(), prop::collection::vec((0u128..6, 0i32..10), 0..12)), 1..8);
@@ -160,7 +160,8 @@ fn groups(homogeneous: bool) -> impl Strategy<Value = GroupSpec> {
     })
 }
 
-/// Each partition that somebody asks for is given to one who asks for it, and nothing else is given.
+/// Asserts that each partition of a subscribed topic is assigned to one of its subscribers, and that no other partition
+/// is assigned.
 fn assert_complete(group: &GroupSpec, assignment: &Assignment) {
     assert_eq!(group.members.keys().collect::<Vec<_>>(), assignment.keys().collect::<Vec<_>>());
     let owners = owners(assignment);
@@ -227,7 +228,7 @@ proptest! {
         let mut changed = with_targets(group.clone(), &Assignor::Uniform.assign(&group));
         let topics = changed.members.values().next().expect("somebody").topics.clone();
         let absent = if newcomer {
-            // Between the others, so that no order of members helps.
+            // The id sorts between the others, so that the member order cannot make the test pass.
             let member = MemberId::from(format!("m{which}+"));
             changed.members.insert(member.clone(), MemberSpec { topics, ..MemberSpec::default() });
             member

@@ -1,18 +1,18 @@
-//! Pure. Partitions spread evenly over members that all ask for the same topics: `UniformHomogeneousAssignmentBuilder`.
+//! Pure. The uniform assignor for homogeneous subscriptions. Source: Kafka's `UniformHomogeneousAssignmentBuilder`.
 //!
-//! Balance comes first: no member has two more than another. A partition moves only where balance needs it. It differs from
-//! Kafka in whom it lets have one more where not all can have equally many: first those who had more before, so that a member
-//! that joins or leaves moves nothing between the others.
+//! Balance takes priority over stickiness: partition counts differ by at most one, and a partition moves only if
+//! balance requires it. Unlike Kafka, the extra partitions of an uneven division go first to members that already had
+//! more, so a join or a leave moves no partition between the other members.
 
 use super::{GroupSpec, by_topic};
 use crate::ids::MemberId;
 use crate::record::TopicPartitions;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An even spread of all partitions over all members.
+/// Spreads all partitions evenly over all members.
 ///
 /// # Panics
-/// When the members ask for different topics.
+/// If the members subscribe to different topics.
 pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, TopicPartitions> {
     assert!(group.is_homogeneous(), "members ask for different topics: {group:?}");
     let Some(first) = group.members.values().next() else { return BTreeMap::new() };
@@ -36,7 +36,8 @@ pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, TopicPartitions> {
     group.members.keys().cloned().zip(assignments.into_iter().map(by_topic)).collect()
 }
 
-/// How many partitions each member is to have: all the same, or some one more, and of these first the ones that had more.
+/// Returns the number of partitions for each member. The remainder of an uneven division goes first to members that
+/// already have more than the minimum.
 fn quotas<T>(assignments: &[Vec<T>], partitions: usize) -> Vec<usize> {
     let minimum = partitions / assignments.len();
     let mut extra = partitions % assignments.len();

@@ -1,54 +1,54 @@
-//! Pure. What DescribeGroups and ListGroups tell of a classic group.
+//! Pure. DescribeGroups and ListGroups for classic groups.
 
 use super::{ClassicGroup, ClassicGroupState};
 use crate::ids::{GroupId, InstanceId, MemberId};
 use bytes::Bytes;
 
-/// A group, for ListGroups (`ClassicGroup.asListedGroup`).
+/// A classic group's entry in a ListGroups response (`ClassicGroup.asListedGroup`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassicGroupListing {
-    /// Which.
+    /// The group id.
     pub group: GroupId,
-    /// What kind of members it has, or had last; empty if it never had any.
+    /// The protocol type of the current or last members; empty if the group never had members.
     pub protocol_type: String,
-    /// What it is doing.
+    /// The group's rebalance state.
     pub state: ClassicGroupState,
 }
 
-/// A group, for DescribeGroups (`GroupMetadataManager.describeGroups`).
+/// A classic group's entry in a DescribeGroups response (`GroupMetadataManager.describeGroups`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassicGroupDescription {
-    /// Which.
+    /// The group id.
     pub group: GroupId,
-    /// What it is doing.
+    /// The group's rebalance state.
     pub state: ClassicGroupState,
-    /// What kind of members it has, or had last; empty if it never had any.
+    /// The protocol type of the current or last members; empty if the group never had members.
     pub protocol_type: String,
-    /// What it speaks; empty unless it is stable.
+    /// The selected protocol; empty unless the group is stable.
     pub protocol: String,
-    /// Its members.
+    /// The members, ordered by member id.
     pub members: Vec<ClassicMemberDescription>,
 }
 
-/// A member, for DescribeGroups (`ClassicGroupMember.describe`).
+/// A member's entry in a DescribeGroups response (`ClassicGroupMember.describe`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassicMemberDescription {
-    /// Which.
+    /// The member id.
     pub member: MemberId,
-    /// Its name over restarts, if it has one.
+    /// The `group.instance.id` of a static member.
     pub instance: Option<InstanceId>,
-    /// What its client calls itself.
+    /// The member's `client.id`.
     pub client_id: String,
-    /// From where it came.
+    /// The host that the member connected from.
     pub client_host: String,
-    /// What it said for the protocol; empty unless the group is stable.
+    /// The member's metadata for the selected protocol; empty unless the group is stable.
     pub metadata: Bytes,
-    /// What the leader gave it.
+    /// The assignment that the leader provided for the member.
     pub assignment: Bytes,
 }
 
 impl ClassicGroup {
-    /// The group, for ListGroups.
+    /// Returns the group's entry for ListGroups.
     pub fn listing(&self) -> ClassicGroupListing {
         ClassicGroupListing {
             group: self.group.clone(),
@@ -57,7 +57,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The group, for DescribeGroups. A group that is not there is described as dead.
+    /// Returns the group's entry for DescribeGroups. The caller describes a group that does not exist as dead.
     pub fn describe(&self) -> ClassicGroupDescription {
         let is_stable = self.state == ClassicGroupState::Stable;
         let members = self.members.iter().map(|(id, member)| ClassicMemberDescription {

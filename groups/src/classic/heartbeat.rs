@@ -1,4 +1,4 @@
-//! Pure. Heartbeat: a member lives, and hears whether it has to join again.
+//! Pure. Heartbeat for classic groups: renews a member's session, and notifies the member of a rebalance.
 
 use super::{ClassicGroup, ClassicGroupState};
 use crate::ids::{Generation, InstanceId, MemberId};
@@ -6,11 +6,13 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::MonotonicMillis;
 
 impl ClassicGroup {
-    /// A member says that it lives: its session lasts its whole timeout again
+    /// Handles a Heartbeat and renews the member's session
     /// (`GroupMetadataManager.classicGroupHeartbeatToClassicGroup`).
     ///
     /// # Errors
-    /// `REBALANCE_IN_PROGRESS` where it is to join again, though it was heard; whatever is wrong with who it says it is.
+    /// `REBALANCE_IN_PROGRESS` if the member must rejoin; its session is still renewed. `UNKNOWN_MEMBER_ID`,
+    /// `FENCED_INSTANCE_ID` or `ILLEGAL_GENERATION` if it is not a member of this generation.
+    /// `COORDINATOR_NOT_AVAILABLE` if the group is dead.
     pub fn heartbeat(
         &mut self,
         member: &MemberId,

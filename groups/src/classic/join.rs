@@ -1,4 +1,4 @@
-//! Pure. JoinGroup: somebody becomes a member, or a member says that it is ready for the next generation.
+//! Pure. JoinGroup for classic groups: adds new members, and admits existing members to the next generation.
 
 use super::members::{Member, record_bytes};
 use super::messages::{DelayedResponse, JoinMember, JoinRequest, JoinResponse, rebalance_timeout_ms};
@@ -11,12 +11,12 @@ use protocol::ids::{MonotonicMillis, WallMillis};
 use uuid::Uuid;
 
 impl ClassicGroup {
-    /// Answers a JoinGroup at once, or keeps its ticket until the members are complete.
+    /// Handles a JoinGroup: responds immediately, or holds the ticket until the join phase completes.
     ///
-    /// `fresh` is random, and becomes part of the member id of one that has none yet. A member whose earlier JoinGroup still
-    /// waits is answered there with `REBALANCE_IN_PROGRESS`, which its client may try again; Kafka never answers it.
+    /// `random` is a random UUID that becomes part of a new member's id. If the member already has a pending JoinGroup,
+    /// that request fails with the retriable `REBALANCE_IN_PROGRESS`; Kafka never responds to it.
     ///
-    /// As `GroupMetadataManager.classicGroupJoinToClassicGroup`, with the check of the session timeout that Kafka makes in
+    /// Source: `GroupMetadataManager.classicGroupJoinToClassicGroup`, and the session timeout check of
     /// `GroupCoordinatorService.joinGroup`.
     pub fn join(
         &mut self,
@@ -32,13 +32,13 @@ impl ClassicGroup {
         let mut out = Effects::default();
         match self.check_join(&request) {
             Ok(()) => self.admit(request, ticket, random, at, &mut out),
-            // A member whose request is only too large stays as it was.
+            // An existing member whose request is merely too large does not match this arm, and stays in the group.
             Err(ErrorCode::GroupMaxSizeReached)
                 if !self.has_room_for(&request.member) || self.members.get(&request.member).is_none() =>
             {
                 reject(MemberId::default(), ErrorCode::GroupMaxSizeReached, ticket, &mut out);
                 self.remove_member(&request.member);
-                // Kafka leaves the rest to the rebalance timeout, though nobody else may be waited for.
+                // Kafka waits for the rebalance timeout here, even if all remaining members have joined.
                 self.maybe_complete_join(at, &mut out);
             }
             Err(error) => reject(request.member, error, ticket, &mut out),
@@ -47,7 +47,7 @@ impl ClassicGroup {
         out
     }
 
-    /// Whether somebody with such wishes may be a member at all.
+    /// Validates the session timeout, the group's size limits and the request's protocols.
     fn check_join(&self, request: &JoinRequest) -> Result<(), ErrorCode> {
         let allowed = self.config.min_session_timeout_ms..=self.config.max_session_timeout_ms;
         if !allowed.contains(&request.session_timeout_ms) {
@@ -65,10 +65,11 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Whether one more may join, or this member again (KIP-389, `GroupMetadataManager.acceptJoiningMember`).
+    /// Whether the group's maximum size allows this member to join or rejoin (KIP-389,
+    /// `GroupMetadataManager.acceptJoiningMember`).
     ///
-    /// While a rebalance is prepared, those that wait are counted rather than the members: a group that was loaded with too
-    /// many members loses the ones that join last.
+    /// In `PreparingRebalance` the limit applies to pending joins rather than members, so a group that was loaded with
+    /// too many members drops those that rejoin last.
     fn has_room_for(&self, member: &MemberId) -> bool {
         let known = self.members.get(member);
         match self.state {
@@ -82,15 +83,15 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether what the members say fits into a record together with this. Kafka finds out when the group is stable, and has it
-    /// begin again, for ever.
+    /// Whether the metadata of all members, including this request's, fits into one record. Kafka detects an oversized
+    /// record only when it writes the stable group, and then rebalances indefinitely.
     fn fits_in_record(&self, request: &JoinRequest) -> bool {
         let bytes = record_bytes(&request.client_id, &request.client_host, &request.protocols);
         self.members.record_bytes_without(&request.member) + bytes <= self.config.record_bytes_max
     }
 
-    /// Whether the members could go on together with one that speaks these protocols: it is of their kind, and speaks one
-    /// that they all speak (`ClassicGroup.supportsProtocols`).
+    /// Whether the protocol type matches the group's, and all members support at least one of these protocols
+    /// (`ClassicGroup.supportsProtocols`).
     fn supports(&self, protocol_type: &str, protocols: &[(String, Bytes)]) -> bool {
         match self.state {
             ClassicGroupState::Empty => !protocol_type.is_empty() && !protocols.is_empty(),
@@ -103,7 +104,8 @@ impl ClassicGroup {
         }
     }
 
-    /// A member id, if there is none, and then whatever the request means of somebody with that id.
+    /// Dispatches a valid request for a new, pending, rejoining or restarted static member. Generates a member id if
+    /// the request has none.
     fn admit(
         &mut self,
         request: JoinRequest,
@@ -134,10 +136,10 @@ impl ClassicGroup {
         }
     }
 
-    /// Somebody becomes a member (`GroupMetadataManager.addMemberThenRebalanceOrCompleteJoin`).
+    /// Adds a new member (`GroupMetadataManager.addMemberThenRebalanceOrCompleteJoin`).
     ///
-    /// It does not know its id before it is answered and so cannot say that it lives: its join may wait for as long as
-    /// `new_member_join_timeout_ms`, whatever its session timeout is.
+    /// The member cannot send heartbeats before it receives the response, so its JoinGroup may stay pending for
+    /// `new_member_join_timeout_ms`, regardless of its session timeout.
     fn add(
         &mut self,
         id: MemberId,
@@ -169,10 +171,10 @@ impl ClassicGroup {
         self.prepare_or_complete(at, out);
     }
 
-    /// A member joins again (`GroupMetadataManager.classicGroupJoinExistingMember`).
+    /// Handles the JoinGroup of an existing member (`GroupMetadataManager.classicGroupJoinExistingMember`).
     ///
-    /// Where nothing has changed, it may only have lost the answer, and is told of the generation that there is. A leader of a
-    /// stable group wants another assignment though, for reasons that it need not give.
+    /// If its protocols are unchanged, the member may just have missed the response, and gets the current generation
+    /// again. The leader of a stable group is the exception: its JoinGroup always triggers a rebalance.
     fn rejoin(&mut self, request: JoinRequest, ticket: Ticket, at: Timestamps, out: &mut Effects<DelayedResponse>) {
         let id = request.member.clone();
         if let Err(error) = self.members.check(&id, request.instance.as_ref()) {
@@ -197,12 +199,12 @@ impl ClassicGroup {
         }
     }
 
-    /// A static member has started again, and takes its place under another member id
-    /// (`ClassicGroup.replaceStaticMember`, `GroupMetadataManager.updateStaticMemberThenRebalanceOrCompleteJoin`, KIP-345).
+    /// Replaces a restarted static member's old member id with a new one (`ClassicGroup.replaceStaticMember`,
+    /// `GroupMetadataManager.updateStaticMemberThenRebalanceOrCompleteJoin`, KIP-345).
     ///
-    /// Whoever still waits under the old id is fenced. A stable group need not rebalance, as long as it would still choose the
-    /// same protocol; it records who the member is now. While an assignment is being made, the leader knows the old id only,
-    /// so that it has to be made again.
+    /// Pending requests of the old id are fenced. A stable group only records the new id and does not rebalance, unless
+    /// the selected protocol would change. In `CompletingRebalance` the leader knows only the old id, so the group must
+    /// rebalance again.
     fn replace(
         &mut self,
         old: &MemberId,
@@ -231,7 +233,7 @@ impl ClassicGroup {
                 let response = if may_skip_assignment {
                     JoinResponse { skip_assignment: self.is_leader(&id), ..self.join_response(&id) }
                 } else {
-                    // A client that cannot be told to skip the assignment is not told that it leads.
+                    // A client that does not support skipping the assignment must not learn that it is the leader.
                     JoinResponse { leader: old_leader, members: Vec::new(), ..self.join_response(&id) }
                 };
                 out.responses.push((ticket, DelayedResponse::Join(response)));
@@ -248,17 +250,18 @@ impl ClassicGroup {
         }
     }
 
-    /// Answers what waits under a member id that another takes over.
+    /// Fails the pending requests of a replaced member id with `FENCED_INSTANCE_ID`.
     fn fence(&mut self, old: &MemberId, out: &mut Effects<DelayedResponse>) {
         self.fail_pending(old, old, ErrorCode::FencedInstanceId, out);
     }
 
-    /// What a member says of itself when it joins again.
+    /// Updates the protocols and timeouts of a rejoining member.
     fn update_from(&mut self, id: &MemberId, request: JoinRequest) {
         self.members.update(id, request.protocols, request.session_timeout_ms, request.rebalance_timeout_ms);
     }
 
-    /// Keeps a member's JoinGroup until the next generation begins. An assignment that it waits for never comes.
+    /// Holds the member's JoinGroup until the next generation starts. Its earlier pending JoinGroup or SyncGroup fails
+    /// with `REBALANCE_IN_PROGRESS`.
     fn wait_for_join(&mut self, id: &MemberId, ticket: Ticket, out: &mut Effects<DelayedResponse>) {
         if let Some(earlier) = self.members.begin_join(id, ticket) {
             reject(id.clone(), ErrorCode::RebalanceInProgress, earlier, out);
@@ -269,7 +272,7 @@ impl ClassicGroup {
         }
     }
 
-    /// What a member is told of the generation that there is; the leader of everybody.
+    /// Builds the JoinGroup response for the current generation. Only the leader's response lists the members.
     pub(super) fn join_response(&self, id: &MemberId) -> JoinResponse {
         let member = |(id, member): (&MemberId, &Member)| JoinMember {
             member: id.clone(),
@@ -289,8 +292,8 @@ impl ClassicGroup {
     }
 }
 
-/// An id that nobody had before, with as much of a name before it as clients take for one (`group.instance.id`): the rest of a
-/// longer one would say nothing, and an id must fit into a string.
+/// Generates a unique member id from a prefix and a UUID. The prefix is truncated to the longest `group.instance.id`
+/// that clients accept, because the member id must fit into a protocol string.
 fn generate_member_id(prefix: &str, random: Uuid) -> MemberId {
     let ends = prefix.char_indices().map(|(at, ch)| at + ch.len_utf8());
     let end = ends.take_while(|end| *end <= protocol::topic_name::LENGTH_MAX).last().unwrap_or(0);
@@ -301,7 +304,7 @@ fn reject(member: MemberId, error: ErrorCode, ticket: Ticket, out: &mut Effects<
     out.responses.push((ticket, DelayedResponse::Join(JoinResponse::rejected(member, error))));
 }
 
-/// Protocols with each name once: the first counts, as for whoever looks one up.
+/// Removes protocols with duplicate names. The first occurrence wins, as it does in a lookup.
 pub(crate) fn distinct(protocols: Vec<(String, Bytes)>) -> Vec<(String, Bytes)> {
     let mut distinct: Vec<(String, Bytes)> = Vec::new();
     let mut seen = std::collections::BTreeSet::new();

@@ -1,4 +1,4 @@
-//! Pure. LeaveGroup: members go, or an administrator sends them away.
+//! Pure. LeaveGroup for classic groups: members leave, or an admin client removes them.
 
 use super::messages::{DelayedResponse, MemberIdentity};
 use super::{ClassicGroup, ClassicGroupState, Timestamps};
@@ -6,24 +6,24 @@ use crate::effects::Effects;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{MonotonicMillis, WallMillis};
 
-/// What a LeaveGroup comes to, for one of those that it names.
+/// The result of a LeaveGroup for one of the members that it names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaveResult {
-    /// Who, as the request says.
+    /// The member, as identified in the request.
     pub identity: MemberIdentity,
-    /// Whether it is gone.
+    /// `NONE` if the member was removed.
     pub error: ErrorCode,
 }
 
 impl ClassicGroup {
-    /// Removes members, by member id or by instance alone (KIP-345); a rebalance follows if any was there. Their requests that
-    /// wait are answered with `UNKNOWN_MEMBER_ID`.
+    /// Removes members by member id, or by instance id alone (KIP-345), and rebalances if any was removed. Their
+    /// pending requests fail with `UNKNOWN_MEMBER_ID`.
     ///
-    /// As `GroupMetadataManager.classicGroupLeaveToClassicGroup`, except that there a stable group also rebalances for one
-    /// that was on the way and never joined.
+    /// Source: `GroupMetadataManager.classicGroupLeaveToClassicGroup`. Unlike Kafka, a stable group does not rebalance
+    /// when only a pending member leaves.
     ///
     /// # Errors
-    /// `COORDINATOR_NOT_AVAILABLE` if the group is dead; everything else that can be wrong is said for each that is named.
+    /// `COORDINATOR_NOT_AVAILABLE` if the group is dead. All other errors are reported per member.
     pub fn leave(
         &mut self,
         leaving: Vec<MemberIdentity>,

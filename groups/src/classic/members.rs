@@ -1,7 +1,7 @@
-//! Pure. Who is in a classic group, who is on the way, whose request waits, and when each must be heard of again.
+//! Pure. The members and pending members of a classic group, with their pending requests and session deadlines.
 //!
-//! It keeps its counts and orders true, and knows no rule of the protocol. Beside [`Roster::ids`], what takes longer than the
-//! logarithm of the members says so.
+//! This module keeps its counters and indexes consistent, and contains no protocol rules. Operations are logarithmic in
+//! the number of members, except for [`Members::ids`] and those documented as linear.
 
 use super::millis;
 use crate::effects::Ticket;
@@ -11,84 +11,84 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::MonotonicMillis;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A member (`ClassicGroupMember`).
+/// A member of a classic group (`ClassicGroupMember`).
 #[derive(Clone, Debug, Default)]
 pub(super) struct Member {
-    /// Its name over restarts, if it has one.
+    /// The `group.instance.id` of a static member.
     pub(super) instance: Option<InstanceId>,
     pub(super) client_id: String,
     pub(super) client_host: String,
     pub(super) rebalance_timeout_ms: i32,
     pub(super) session_timeout_ms: i32,
-    /// What it speaks, best first, each name once.
+    /// The supported protocols in order of preference, without duplicate names.
     pub(super) protocols: Vec<(String, Bytes)>,
     pub(super) assignment: Bytes,
-    /// It has not been told of a generation yet.
+    /// Whether the member has yet to complete its first join phase.
     pub(super) is_new: bool,
-    /// Its JoinGroup that waits.
+    /// The member's pending JoinGroup.
     pub(super) join: Option<Ticket>,
-    /// Its SyncGroup that waits.
+    /// The member's pending SyncGroup.
     pub(super) sync: Option<Ticket>,
-    /// When it must have been heard of; nothing while it waits and that time has passed.
+    /// The session deadline; `None` if it passed while the member had a pending request.
     pub(super) session_deadline: Option<MonotonicMillis>,
 }
 
 impl Member {
-    /// What it said for a protocol.
+    /// Returns the member's metadata for a protocol.
     pub(super) fn metadata(&self, protocol: &str) -> Option<&Bytes> {
         self.protocols.iter().find(|(name, _)| name == protocol).map(|(_, metadata)| metadata)
     }
 
-    /// Whether its JoinGroup waits.
+    /// Whether the member has a pending JoinGroup.
     pub(super) fn is_joining(&self) -> bool {
         self.join.is_some()
     }
 
-    /// How many bytes a record of it takes at most, without its assignment.
+    /// Returns an upper bound on the member's size in the group's record, without its assignment.
     fn record_bytes(&self) -> usize {
         let instance = self.instance.as_deref().map_or(0, str::len);
         record_bytes(&self.client_id, &self.client_host, &self.protocols) + 2 * instance
     }
 
-    /// Whether it need not be heard of: its request waits for others. Only what waits for the very first generation may wait
-    /// no longer than it was given (`ClassicGroupMember.hasSatisfiedHeartbeat`).
+    /// Whether the session is exempt from expiration because the member has a pending request. A new member is never
+    /// exempt: its first JoinGroup has a timeout (`ClassicGroupMember.hasSatisfiedHeartbeat`).
     fn is_exempt(&self) -> bool {
         !self.is_new && (self.join.is_some() || self.sync.is_some())
     }
 }
 
-/// How many bytes a record takes at most of a member that says this. Its id is named for it, and has a UUID and a few numbers
-/// beside it.
+/// Returns an upper bound on a member's size in the group's record. The client id counts twice because it is the prefix
+/// of the member id; the overhead covers the UUID and the fixed-size fields.
 pub(crate) fn record_bytes(client_id: &str, client_host: &str, protocols: &[(String, Bytes)]) -> usize {
     const OVERHEAD: usize = 100;
     let protocols: usize = protocols.iter().map(|(name, metadata)| name.len() + metadata.len()).sum();
     OVERHEAD + 2 * client_id.len() + client_host.len() + protocols
 }
 
-/// Why somebody's time is up.
+/// The owner of an expired session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ExpiredSession {
-    /// A member was not heard of.
+    /// A member that sent no heartbeat in time.
     Member(MemberId),
-    /// Somebody did not come back with the member id that it was given. It is forgotten.
+    /// A pending member that did not rejoin with its member id in time. It is already removed.
     Pending,
 }
 
-/// The members of a group, and who is to become one.
+/// The members and pending members of a group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Members {
     members: BTreeMap<MemberId, Member>,
-    /// Who goes by which name over restarts.
+    /// The member id of each static member, by instance id.
     instances: BTreeMap<InstanceId, MemberId>,
-    /// Who has been given a member id, and until when it may come back with it (KIP-394).
+    /// The pending members, each with its deadline for rejoining with the member id (KIP-394).
     pending: BTreeMap<MemberId, MonotonicMillis>,
-    /// How many members speak each protocol.
+    /// The number of members that support each protocol.
     protocol_counts: BTreeMap<String, usize>,
-    /// How many JoinGroups wait.
+    /// The number of pending JoinGroup requests.
     joining: usize,
-    /// How many bytes a record of the members takes at most, without their assignments.
+    /// An upper bound on the members' size in the group's record, in bytes, without their assignments.
     record_bytes: usize,
-    /// Whose time is up when, members and pending ones alike.
+    /// The deadlines of members and pending members, earliest first.
     deadlines: BTreeSet<(MonotonicMillis, MemberId)>,
 }
 
@@ -117,30 +117,31 @@ impl Members {
         self.members.keys().next()
     }
 
-    /// Who goes by a name over restarts.
+    /// Returns the member id of the static member with this instance id.
     pub(super) fn by_instance(&self, instance: &InstanceId) -> Option<&MemberId> {
         self.instances.get(instance)
     }
 
-    /// How many JoinGroups wait.
+    /// Returns the number of pending JoinGroup requests.
     pub(super) fn joining(&self) -> usize {
         self.joining
     }
 
-    /// Whether everybody waits for the next generation, and nobody is on the way (`ClassicGroup.hasAllMembersJoined`).
+    /// Whether every member has a pending JoinGroup, and there are no pending members
+    /// (`ClassicGroup.hasAllMembersJoined`).
     pub(super) fn all_joined(&self) -> bool {
         self.members.len() == self.joining && self.pending.is_empty()
     }
 
-    /// How long a rebalance waits: the longest that a member asks for. Takes as long as there are members.
+    /// Returns the largest rebalance timeout of any member, in milliseconds. Linear in the number of members.
     pub(super) fn rebalance_timeout(&self) -> u64 {
         self.members.values().map(|member| millis(member.rebalance_timeout_ms)).max().unwrap_or(0)
     }
 
-    /// Whether somebody is who it says it is (`ClassicGroup.validateMember`).
+    /// Validates a member id and instance id (`ClassicGroup.validateMember`).
     ///
     /// # Errors
-    /// `FENCED_INSTANCE_ID` if another goes by its name over restarts, `UNKNOWN_MEMBER_ID` if it is no member.
+    /// `FENCED_INSTANCE_ID` if the instance id belongs to another member, `UNKNOWN_MEMBER_ID` if either id is unknown.
     pub(super) fn check(&self, member: &MemberId, instance: Option<&InstanceId>) -> Result<(), ErrorCode> {
         match instance.map(|instance| self.instances.get(instance)) {
             Some(None) => Err(ErrorCode::UnknownMemberId),
@@ -150,23 +151,24 @@ impl Members {
         }
     }
 
-    /// Whether one of these protocols is spoken by every member.
+    /// Whether at least one of these protocols is supported by every member.
     pub(super) fn all_support_one_of(&self, protocols: &[(String, Bytes)]) -> bool {
         protocols.iter().any(|(name, _)| self.protocol_counts.get(name).copied().unwrap_or(0) == self.members.len())
     }
 
-    /// How many bytes a record of the members takes at most, without their assignments.
+    /// Returns an upper bound on the members' size in the group's record, without their assignments.
     pub(super) fn record_bytes(&self) -> usize {
         self.record_bytes
     }
 
-    /// The same without this one.
+    /// Like [`Self::record_bytes`], but excludes this member.
     pub(super) fn record_bytes_without(&self, member: &MemberId) -> usize {
         self.record_bytes - self.members.get(member).map_or(0, Member::record_bytes)
     }
 
-    /// The protocol that most members like best among those that all speak; of several such, the first by name
-    /// (`ClassicGroup.selectProtocol`). Nothing without members. Takes as long as there are members.
+    /// Selects the protocol by vote: each member votes for its most preferred protocol among those that all support,
+    /// and ties go to the first by name (`ClassicGroup.selectProtocol`). Returns `None` without members. Linear in the
+    /// number of members.
     pub(super) fn select_protocol(&self) -> Option<&str> {
         let is_candidate = |name: &str| self.protocol_counts.get(name) == Some(&self.members.len());
         let mut votes = BTreeMap::<&str, usize>::new();
@@ -178,8 +180,8 @@ impl Members {
         votes.into_iter().find(|(_, count)| Some(*count) == most).map(|(name, _)| name)
     }
 
-    /// Takes in a member, pending until now or not. Asserts that it is new, and so is its name over restarts, and that
-    /// neither a request of it waits nor its session has begun.
+    /// Adds a member, which may have been pending. Asserts that its member id and instance id are unused, and that it
+    /// has no pending request and no session deadline.
     pub(super) fn add(&mut self, id: MemberId, member: Member) {
         assert_eq!(
             (member.join, member.sync, member.session_deadline),
@@ -197,7 +199,7 @@ impl Members {
         assert!(other.is_none(), "{id} is a member already");
     }
 
-    /// Takes out a member, or one that was to come. Asserts that none of its requests waits.
+    /// Removes a member or a pending member. Asserts that it has no pending request.
     pub(super) fn remove(&mut self, id: &MemberId) {
         self.remove_pending(id);
         let Some(member) = self.members.remove(id) else { return };
@@ -212,8 +214,8 @@ impl Members {
         self.record_bytes -= member.record_bytes();
     }
 
-    /// Gives a static member another member id, and nothing else; its session is to be kept alive under it. Asserts that it
-    /// is there, and that none of its requests waits.
+    /// Changes a static member's member id. The caller must restart its session under the new id. Asserts that the
+    /// member exists and has no pending request.
     pub(super) fn rename(&mut self, from: &MemberId, to: MemberId) {
         let mut member = self.members.get(from).cloned().expect("a name over restarts leads to a member");
         self.remove(from);
@@ -222,7 +224,7 @@ impl Members {
         self.add(to, member);
     }
 
-    /// Changes what a member speaks, and its timeouts.
+    /// Replaces a member's protocols and timeouts.
     pub(super) fn update(
         &mut self,
         id: &MemberId,
@@ -245,46 +247,46 @@ impl Members {
         self.member(id).assignment = assignment;
     }
 
-    /// The member is told of a generation: from now on it can say that it lives.
+    /// Marks that the member has completed a join phase, and can send heartbeats from now on.
     pub(super) fn clear_new(&mut self, id: &MemberId) {
         self.member(id).is_new = false;
     }
 
-    /// A member's JoinGroup waits. Returns an earlier one that did.
+    /// Registers the member's pending JoinGroup, and returns the one that it replaces.
     pub(super) fn begin_join(&mut self, id: &MemberId, ticket: Ticket) -> Option<Ticket> {
         let earlier = self.member(id).join.replace(ticket);
         self.joining += usize::from(earlier.is_none());
         earlier
     }
 
-    /// A member's JoinGroup waits no more.
+    /// Removes and returns the member's pending JoinGroup.
     pub(super) fn end_join(&mut self, id: &MemberId) -> Option<Ticket> {
         let ticket = self.member(id).join.take();
         self.joining -= usize::from(ticket.is_some());
         ticket
     }
 
-    /// A member's SyncGroup waits. Returns an earlier one that did.
+    /// Registers the member's pending SyncGroup, and returns the one that it replaces.
     pub(super) fn begin_sync(&mut self, id: &MemberId, ticket: Ticket) -> Option<Ticket> {
         self.member(id).sync.replace(ticket)
     }
 
-    /// A member's SyncGroup waits no more.
+    /// Removes and returns the member's pending SyncGroup.
     pub(super) fn end_sync(&mut self, id: &MemberId) -> Option<Ticket> {
         self.member(id).sync.take()
     }
 
-    /// How many are on the way.
+    /// Returns the number of pending members.
     pub(super) fn pending(&self) -> usize {
         self.pending.len()
     }
 
-    /// Whether somebody was given this member id and has not come back with it yet.
+    /// Whether this member id was issued to a client that has not rejoined with it yet.
     pub(super) fn is_pending(&self, id: &MemberId) -> bool {
         self.pending.contains_key(id)
     }
 
-    /// Somebody is to come back with this member id. Asserts that nobody has it.
+    /// Adds a pending member that must rejoin by `until`. Asserts that the member id is unused.
     pub(super) fn add_pending(&mut self, id: MemberId, until: MonotonicMillis) {
         assert!(!self.members.contains_key(&id) && !self.pending.contains_key(&id), "{id} is taken");
         self.deadlines.insert((until, id.clone()));
@@ -297,13 +299,13 @@ impl Members {
         }
     }
 
-    /// A member was heard of: its session lasts its whole timeout again.
+    /// Restarts the member's session timeout.
     pub(super) fn keep_alive(&mut self, id: &MemberId, now: MonotonicMillis) {
         let timeout_ms = self.member(id).session_timeout_ms;
         self.keep_alive_for(id, now, timeout_ms);
     }
 
-    /// A member need not be heard of for so long.
+    /// Sets the member's session deadline to `timeout_ms` from now.
     pub(super) fn keep_alive_for(&mut self, id: &MemberId, now: MonotonicMillis, timeout_ms: i32) {
         let deadline = now.plus(millis(timeout_ms));
         if let Some(before) = self.member(id).session_deadline.replace(deadline) {
@@ -312,12 +314,13 @@ impl Members {
         self.deadlines.insert((deadline, id.clone()));
     }
 
-    /// When somebody's time is up.
+    /// Returns the earliest deadline of a member or pending member.
     pub(super) fn next_deadline(&self) -> Option<MonotonicMillis> {
         self.deadlines.first().map(|(at, _)| *at)
     }
 
-    /// Whose time is up first. A member whose request waits is excused until it is answered. Asserts that there is one.
+    /// Expires the earliest deadline, which must exist. Returns `None` if the member is exempt until its pending
+    /// request completes.
     pub(super) fn expire_next(&mut self) -> Option<ExpiredSession> {
         let (_, id) = self.deadlines.pop_first().expect("somebody's time is up");
         if self.pending.remove(&id).is_some() {
@@ -351,7 +354,7 @@ impl Members {
 
 #[cfg(test)]
 impl Members {
-    /// Checks every count and order against the members themselves.
+    /// Checks all counters and indexes against the members.
     pub(super) fn assert_consistent(&self) {
         let mut protocol_counts = BTreeMap::<String, usize>::new();
         let mut deadlines = BTreeSet::new();
@@ -373,7 +376,7 @@ impl Members {
         assert_eq!(self.instances, instances.collect());
     }
 
-    /// Whose SyncGroup waits.
+    /// Returns the number of pending SyncGroup requests.
     pub(super) fn syncing(&self) -> usize {
         self.members.values().filter(|member| member.sync.is_some()).count()
     }

@@ -1,62 +1,64 @@
-//! Pure. What members ask of a classic group, and what they are told.
+//! Pure. The requests and responses of the classic group protocol, independent of their wire versions.
 
 use crate::ids::{Generation, InstanceId, MemberId};
 use bytes::Bytes;
 use protocol::error_code::ErrorCode;
 
-/// JoinGroup, as a handler has read it. What a version lacks, the handler fills in as Kafka's `JoinGroupRequest` does.
+/// A decoded JoinGroup request. The handler fills in fields that an old version omits, as Kafka's `JoinGroupRequest`
+/// does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinRequest {
-    /// Who it says it is: empty for one that has no member id yet.
+    /// The member id; empty if the client has none yet.
     pub member: MemberId,
-    /// Its name over restarts, if it has one (version 5, KIP-345).
+    /// The `group.instance.id` of a static member (version 5, KIP-345).
     pub instance: Option<InstanceId>,
-    /// What its client calls itself.
+    /// The member's `client.id`.
     pub client_id: String,
-    /// From where it came.
+    /// The host that the request came from.
     pub client_host: String,
-    /// What kind of members these are: `consumer`, `connect`.
+    /// The protocol type, such as `consumer` or `connect`.
     pub protocol_type: String,
-    /// The protocols that it speaks, best first, with what it says for each.
+    /// The supported protocols in order of preference, each with its metadata.
     pub protocols: Vec<(String, Bytes)>,
-    /// How long it may be silent, in milliseconds.
+    /// How long the member may go without a heartbeat, in milliseconds.
     pub session_timeout_ms: i32,
-    /// How long a rebalance waits for it, in milliseconds; where negative, the session timeout.
+    /// How long a rebalance waits for the member, in milliseconds. If negative, the session timeout applies.
     pub rebalance_timeout_ms: i32,
-    /// Whether a new member first gets an id, and joins once it has come back with it (version 4, KIP-394).
+    /// Whether a new member first gets `MEMBER_ID_REQUIRED` and must rejoin with the id in that response (version 4,
+    /// KIP-394).
     pub member_id_required: bool,
-    /// Whether a leader can be told that there is nothing to assign (version 9, KIP-814).
+    /// Whether the client, as leader, supports skipping the assignment (version 9, KIP-814).
     pub may_skip_assignment: bool,
 }
 
-/// The rebalance timeout that counts, for one that was given together with a session timeout.
+/// Returns the effective rebalance timeout: the session timeout replaces a negative value.
 pub(crate) fn rebalance_timeout_ms(rebalance_timeout_ms: i32, session_timeout_ms: i32) -> i32 {
     if rebalance_timeout_ms < 0 { session_timeout_ms } else { rebalance_timeout_ms }
 }
 
-/// What a JoinGroup comes to.
+/// The response to a JoinGroup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinResponse {
-    /// Whether the member has joined.
+    /// `NONE` if the member joined.
     pub error: ErrorCode,
-    /// The generation that it has joined.
+    /// The generation that the member joined.
     pub generation: Generation,
-    /// What kind of members these are (version 7, KIP-559).
+    /// The group's protocol type (version 7, KIP-559).
     pub protocol_type: Option<String>,
-    /// What this generation speaks.
+    /// The protocol selected for this generation.
     pub protocol: Option<String>,
-    /// Who assigns: empty if the member has not joined.
+    /// The member id of the group leader; empty on error.
     pub leader: MemberId,
-    /// Whether the member is the leader of a group that is assigned already (KIP-814).
+    /// Whether the member is the leader and must skip the assignment, because the group already has one (KIP-814).
     pub skip_assignment: bool,
-    /// The member's id.
+    /// The id that the member must use in later requests.
     pub member: MemberId,
-    /// For the leader: everybody.
+    /// All members of the group if the recipient is the leader, otherwise empty.
     pub members: Vec<JoinMember>,
 }
 
 impl JoinResponse {
-    /// The member has not joined.
+    /// Creates an error response.
     pub fn rejected(member: MemberId, error: ErrorCode) -> Self {
         Self {
             error,
@@ -71,68 +73,68 @@ impl JoinResponse {
     }
 }
 
-/// A member, as the leader is told of it.
+/// A member's entry in the leader's JoinGroup response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinMember {
-    /// Which.
+    /// The member id.
     pub member: MemberId,
-    /// Its name over restarts, if it has one.
+    /// The `group.instance.id` of a static member.
     pub instance: Option<InstanceId>,
-    /// What it said for the chosen protocol.
+    /// The member's metadata for the selected protocol.
     pub metadata: Bytes,
 }
 
-/// SyncGroup, as a handler has read it.
+/// A decoded SyncGroup request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyncRequest {
-    /// Who asks.
+    /// The sender's member id.
     pub member: MemberId,
-    /// Its name over restarts, if it has one.
+    /// The `group.instance.id` of a static member.
     pub instance: Option<InstanceId>,
-    /// The generation that it has joined.
+    /// The generation that the member joined.
     pub generation: Generation,
-    /// What kind of member it is, if it says (version 5, KIP-559).
+    /// The protocol type that the member expects, if sent (version 5, KIP-559).
     pub protocol_type: Option<String>,
-    /// What it was told that this generation speaks, if it says (version 5, KIP-559).
+    /// The protocol from the member's JoinGroup response, if sent (version 5, KIP-559).
     pub protocol: Option<String>,
-    /// From the leader: what each member gets.
+    /// The assignment of each member; only the leader sends these.
     pub assignments: Vec<(MemberId, Bytes)>,
 }
 
-/// What a SyncGroup comes to.
+/// The response to a SyncGroup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyncResponse {
-    /// Whether there is an assignment.
+    /// `NONE` if the response carries an assignment.
     pub error: ErrorCode,
-    /// What kind of members these are (version 5, KIP-559).
+    /// The group's protocol type (version 5, KIP-559).
     pub protocol_type: Option<String>,
-    /// What this generation speaks (version 5, KIP-559).
+    /// The protocol selected for this generation (version 5, KIP-559).
     pub protocol: Option<String>,
-    /// What the leader gave this member; empty if nothing.
+    /// The assignment that the leader provided for this member; empty if it provided none.
     pub assignment: Bytes,
 }
 
 impl SyncResponse {
-    /// There is no assignment.
+    /// Creates an error response.
     pub fn rejected(error: ErrorCode) -> Self {
         Self { error, protocol_type: None, protocol: None, assignment: Bytes::new() }
     }
 }
 
-/// An answer that may come long after its request.
+/// A response that may be delayed until a rebalance makes progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DelayedResponse {
-    /// To a JoinGroup.
+    /// A JoinGroup response.
     Join(JoinResponse),
-    /// To a SyncGroup.
+    /// A SyncGroup response.
     Sync(SyncResponse),
 }
 
-/// Who a request speaks of: by member id, by name over restarts, or by both.
+/// Identifies a member in a request by member id, instance id, or both.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberIdentity {
-    /// The member id; empty where only the instance is named.
+    /// The member id; empty if the request gives only the instance id.
     pub member: MemberId,
-    /// The name over restarts, if there is one.
+    /// The `group.instance.id` of a static member.
     pub instance: Option<InstanceId>,
 }

@@ -1,4 +1,4 @@
-//! Pure. A group that becomes a consumer group, or was one, while it has members (KIP-848).
+//! Pure. The classic group's side of an online migration to or from the consumer protocol (KIP-848).
 
 use super::members::{Member, Members};
 use super::messages::{DelayedResponse, JoinResponse};
@@ -10,34 +10,35 @@ use crate::record::{ClassicGroupValue, Record};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{MonotonicMillis, WallMillis};
 
-/// What a consumer group leaves to the classic group that it becomes.
+/// The state that a downgrade carries over from a consumer group to the new classic group.
 pub(crate) struct ClassicConversion {
-    /// Which group it is.
+    /// The group id.
     pub group: GroupId,
-    /// Its epoch.
+    /// The generation to start from, which is the consumer group's epoch.
     pub generation: Generation,
-    /// Its members; there is one at least, and one protocol that all speak.
+    /// The members. There is at least one, and all support a common protocol.
     pub members: Vec<ConvertedMember>,
 }
 
 impl ClassicGroup {
-    /// Ends the group here, because a consumer group takes its place: whoever waits is told to join again, and finds the
-    /// consumer group then (`GroupMetadataManager.convertToConsumerGroup`).
+    /// Closes and tombstones the group because a consumer group replaces it. Pending requests fail with
+    /// `REBALANCE_IN_PROGRESS`, so their members rejoin and reach the consumer group
+    /// (`GroupMetadataManager.convertToConsumerGroup`).
     pub(crate) fn close_for_upgrade(&mut self, wall: WallMillis) -> Effects<DelayedResponse> {
         let mut out = self.close(ErrorCode::RebalanceInProgress, wall);
         out.records.push(Record::ClassicGroup { group: self.group.clone(), value: None });
         out
     }
 
-    /// What the members are to a consumer group: nothing where there is no protocol that they all speak. What they say for it
-    /// comes first, as it is what a consumer group reads.
+    /// Converts the members for an upgrade; `None` if they have no protocol in common. The common protocol is sorted
+    /// first in each member's list, because a consumer group reads only the first.
     pub(crate) fn converted_members(&self) -> Option<Vec<ConvertedMember>> {
         if self.members.is_empty() {
-            // All have left while their first rebalance was prepared.
+            // All members left during the join phase of the first rebalance.
             return Some(Vec::new());
         }
         let all_support = |protocol: &&str| self.members.iter().all(|(_, member)| member.metadata(protocol).is_some());
-        // A group that has never had a generation has chosen none.
+        // A group that never completed a join phase has not selected a protocol.
         let protocol = self.protocol.as_deref().filter(all_support).or_else(|| self.members.common_protocol())?;
         let converted = |(id, member): (&MemberId, &Member)| {
             let mut protocols = member.protocols.clone();
@@ -56,7 +57,8 @@ impl ClassicGroup {
         Some(self.members.iter().map(converted).collect())
     }
 
-    /// A stable group that was a consumer group until now; everybody's session begins anew (`ClassicGroup.fromConsumerGroup`).
+    /// Creates a stable group from a downgraded consumer group, and restarts every member's session
+    /// (`ClassicGroup.fromConsumerGroup`).
     pub(crate) fn from_consumer_group(
         conversion: ClassicConversion,
         config: ClassicGroupConfig,
@@ -77,11 +79,11 @@ impl ClassicGroup {
         successor
     }
 
-    /// Rebalances the group that was a consumer group until now, and records it (`GroupMetadataManager.convertToClassicGroup`).
-    /// With `joining`, a member's JoinGroup waits for the generation that begins.
+    /// Records a downgraded group and starts a rebalance (`GroupMetadataManager.convertToClassicGroup`). If `joining`
+    /// is set, that member's JoinGroup waits for the next generation.
     ///
-    /// The record names no leader. By that a coordinator that takes over before the generation has begun knows that somebody's
-    /// partitions are yet to be given to others; Kafka's leaves them to nobody until the next rebalance.
+    /// The record has no leader. After a failover during this rebalance, the new coordinator recognizes from this that
+    /// partitions still need to be reassigned. Kafka leaves them unassigned until the next rebalance.
     pub(crate) fn rebalance_after_downgrade(
         &mut self,
         joining: Option<(&MemberId, Ticket)>,
@@ -99,8 +101,8 @@ impl ClassicGroup {
         out
     }
 
-    /// Records the group that was a consumer group until now, and tells the member by whose joining it is a classic group that
-    /// it is in: it asks for its assignment, and assigns nothing.
+    /// Records a downgraded group without a rebalance, and responds to the JoinGroup that caused the downgrade. The
+    /// response names no leader, so the member only sends SyncGroup and computes no assignment.
     pub(crate) fn join_after_downgrade(&self, member: &MemberId, ticket: Ticket) -> Effects<DelayedResponse> {
         let response = JoinResponse { leader: MemberId::default(), members: Vec::new(), ..self.join_response(member) };
         Effects { records: vec![self.record()], responses: vec![(ticket, DelayedResponse::Join(response))] }
@@ -123,7 +125,7 @@ impl Members {
         self.keep_alive(&converted.member, now);
     }
 
-    /// A protocol that all members speak.
+    /// Returns a protocol that all members support.
     fn common_protocol(&self) -> Option<&str> {
         let (_, first) = self.iter().next()?;
         let all_support = |name: &&str| self.iter().all(|(_, member)| member.metadata(name).is_some());

@@ -1,45 +1,45 @@
-//! Pure. Which offsets may be committed, deleted and forgotten, as far as that depends on the group.
+//! Pure. A classic group's rules for committing, fetching, deleting and expiring offsets.
 
 use super::{CONSUMER, ClassicGroup, ClassicGroupState};
 use crate::ids::{Generation, InstanceId, MemberId};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{MonotonicMillis, WallMillis};
 
-/// Who says that it may commit offsets.
+/// The identity that an offset commit presents to a classic group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassicCommitter {
-    /// Which member it is: empty for one that is none.
+    /// The member id; empty if the client is not a member.
     pub member: MemberId,
-    /// Its name over restarts, if it has one.
+    /// The `group.instance.id` of a static member.
     pub instance: Option<InstanceId>,
-    /// Its generation: [`Generation::NONE`] for one that has none.
+    /// The generation in the request; [`Generation::NONE`] if the client has none.
     pub generation: Generation,
-    /// Whether it commits in a transaction (TxnOffsetCommit).
+    /// Whether the commit is part of a transaction (TxnOffsetCommit).
     pub is_transactional: bool,
 }
 
-/// From when on the retention of a group's offsets is counted (`ClassicGroup.offsetExpirationCondition`). An offset with an
-/// end of its own ends then.
+/// When the retention period of a group's offsets starts (`ClassicGroup.offsetExpirationCondition`). An offset with an
+/// explicit expiration time expires at that time instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetExpiration {
-    /// Since each was committed.
+    /// At each offset's commit time.
     SinceCommit,
-    /// Since the last member left.
+    /// At this time, when the last member left.
     Since(WallMillis),
 }
 
 impl ClassicGroup {
-    /// Whether somebody may commit offsets (`ClassicGroup.validateOffsetCommit`). A group that is not there has no
-    /// generation: for it, only [`Generation::NONE`] is right, and creates it.
+    /// Validates an offset commit (`ClassicGroup.validateOffsetCommit`). A group that does not exist has no generation:
+    /// only a commit with [`Generation::NONE`] is valid for it, and creates it.
     ///
     /// # Errors
-    /// What an OffsetCommit or a TxnOffsetCommit is answered.
+    /// The error code for the OffsetCommit or TxnOffsetCommit response.
     pub fn check_offset_commit(&self, committer: &ClassicCommitter) -> Result<(), ErrorCode> {
         if self.state == ClassicGroupState::Dead {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
         if committer.generation.0 < 0 && self.state == ClassicGroupState::Empty {
-            // It assigns its partitions by itself, or is an administrator's tool.
+            // The client uses manual partition assignment, or is an admin tool.
             return Ok(());
         }
         if runtime::mutant!("S19") {
@@ -53,13 +53,13 @@ impl ClassicGroup {
             return Err(ErrorCode::UnknownMemberId);
         }
         if !committer.is_transactional && self.state == ClassicGroupState::CompletingRebalance {
-            // It knows of this generation but cannot have an assignment of it yet.
+            // The member has joined this generation, but cannot have received its assignment yet.
             return Err(ErrorCode::RebalanceInProgress);
         }
         Ok(())
     }
 
-    /// Checks a commit, and takes one outside a transaction for a sign of life
+    /// Validates an offset commit. A non-transactional commit also renews the member's session
     /// (`OffsetMetadataManager.validateOffsetCommit`).
     ///
     /// # Errors
@@ -72,7 +72,7 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Whether somebody may read the group's offsets: everybody may (`ClassicGroup.validateOffsetFetch`).
+    /// Validates an offset fetch, which any client may send (`ClassicGroup.validateOffsetFetch`).
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND` if the group is dead.
@@ -80,11 +80,11 @@ impl ClassicGroup {
         if self.state == ClassicGroupState::Dead { Err(ErrorCode::GroupIdNotFound) } else { Ok(()) }
     }
 
-    /// Whether offsets may be deleted, of topics to which nobody is subscribed (`ClassicGroup.validateOffsetDelete`,
-    /// KIP-496).
+    /// Checks that the offsets of unsubscribed topics may be deleted (`ClassicGroup.validateOffsetDelete`, KIP-496).
     ///
     /// # Errors
-    /// `NON_EMPTY_GROUP` if there are members of whom that cannot be known, `GROUP_ID_NOT_FOUND` if the group is dead.
+    /// `NON_EMPTY_GROUP` if the group has members that are not consumers, whose subscriptions are unknown.
+    /// `GROUP_ID_NOT_FOUND` if the group is dead.
     pub fn check_offset_delete(&self) -> Result<(), ErrorCode> {
         match self.state {
             ClassicGroupState::Dead => Err(ErrorCode::GroupIdNotFound),
@@ -102,8 +102,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether a member may be subscribed to a topic. Consumers whose subscriptions cannot be read may be subscribed to
-    /// anything; others to nothing (`ClassicGroup.isSubscribedToTopic`).
+    /// Whether a member may be subscribed to the topic. Consumers whose subscriptions cannot be parsed count as
+    /// subscribed to every topic, and members of other protocol types to none (`ClassicGroup.isSubscribedToTopic`).
     pub fn is_subscribed(&self, topic: &str) -> bool {
         if runtime::mutant!("S31") && self.is_rebalancing() {
             runtime::mutant_diverged!("S31");
@@ -115,8 +115,8 @@ impl ClassicGroup {
         }
     }
 
-    /// From when on the retention of offsets counts that the group has for topics to which it is not subscribed; nothing
-    /// while none may be forgotten (`ClassicGroup.offsetExpirationCondition`, KIP-211).
+    /// Returns when retention starts for the offsets of unsubscribed topics; `None` while no offset may expire
+    /// (`ClassicGroup.offsetExpirationCondition`, KIP-211).
     pub fn offset_expiration(&self) -> Option<OffsetExpiration> {
         if self.protocol_type.is_none() {
             return Some(OffsetExpiration::SinceCommit);
@@ -144,7 +144,7 @@ impl ClassicGroup {
         matches!(self.state, ClassicGroupState::PreparingRebalance | ClassicGroupState::CompletingRebalance)
     }
 
-    /// Whether the members are consumers, whose subscriptions can be read.
+    /// Whether the protocol type is `consumer`, so that the members' subscriptions can be parsed.
     pub(crate) fn has_consumer_protocol_type(&self) -> bool {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }

@@ -1,4 +1,5 @@
-//! Pure. From one generation to the next: what begins a rebalance, what ends the wait for joins, and what time does to it all.
+//! Pure. Rebalances of classic groups: starting a rebalance, completing its join phase, and the session, join and sync
+//! timeouts.
 
 use super::members::{ExpiredSession, Member};
 use super::messages::{DelayedResponse, SyncResponse};
@@ -9,25 +10,26 @@ use bytes::Bytes;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{MonotonicMillis, WallMillis};
 
-/// The least time in milliseconds that absent static members are waited for again, so that members that want no wait at all
-/// do not keep the coordinator busy.
+/// The minimum time, in milliseconds, by which the join phase is extended for absent static members. Without it, a
+/// rebalance timeout of zero would make the coordinator spin.
 const JOIN_EXTENSION_MIN_MS: u64 = 1_000;
 
-/// What ends the wait for joins.
+/// The condition that ends the join phase of a rebalance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum JoinPhase {
-    /// Time alone: the group was empty, and more members may be about to come (KIP-134).
+    /// The initial rebalance delay of a previously empty group, which waits for more members even if all have joined
+    /// (KIP-134).
     Initial {
-        /// When the wait is over, or goes on.
+        /// When the current delay ends. The join phase then completes or is extended.
         deadline: MonotonicMillis,
-        /// How long this part of the wait is, in milliseconds.
+        /// The length of the current delay, in milliseconds.
         delay: u64,
-        /// How much longer the whole may last, in milliseconds.
+        /// The time left for extensions, in milliseconds.
         remaining: u64,
-        /// Whether somebody came in this part, so that another follows.
+        /// Whether a member joined during the current delay, which causes an extension.
         member_added: bool,
     },
-    /// That all have joined, or else time.
+    /// The join phase ends when all members have joined, or at this deadline.
     Until(MonotonicMillis),
 }
 
@@ -38,7 +40,7 @@ impl JoinPhase {
         }
     }
 
-    /// A member was added.
+    /// Notes that a member joined, which extends an initial delay.
     pub(super) fn member_added(&mut self) {
         match self {
             Self::Initial { member_added, .. } => *member_added = true,
@@ -48,14 +50,14 @@ impl JoinPhase {
 }
 
 impl ClassicGroup {
-    /// When [`Self::expire`] has something to do, if nothing happens before.
+    /// Returns the next time at which [`Self::expire`] must run. Any other call may change it.
     pub fn next_deadline(&self) -> Option<MonotonicMillis> {
         let join = self.join_phase.as_ref().map(JoinPhase::deadline);
         [self.members.next_deadline(), join, self.sync_deadline].into_iter().flatten().min()
     }
 
-    /// Does what is due: removes who was silent for too long, begins the generation that was waited for, removes who never
-    /// asked for its assignment. In the order in which it fell due.
+    /// Processes all expired timeouts in deadline order: removes members whose session expired, completes the join
+    /// phase, and removes members that did not send SyncGroup in time.
     pub fn expire(&mut self, now: MonotonicMillis, wall: WallMillis) -> Effects<DelayedResponse> {
         let at = Timestamps { now, wall };
         let mut out = Effects::default();
@@ -72,7 +74,7 @@ impl ClassicGroup {
         out
     }
 
-    /// Somebody's time is up (`GroupMetadataManager.expireClassicGroupMemberHeartbeat`).
+    /// Handles the earliest session expiration (`GroupMetadataManager.expireClassicGroupMemberHeartbeat`).
     fn expire_session(&mut self, at: Timestamps, out: &mut Effects<DelayedResponse>) {
         match self.members.expire_next() {
             None => {}
@@ -92,13 +94,15 @@ impl ClassicGroup {
         }
     }
 
-    /// Removes a member; its client may come back as another (`GroupMetadataManager.removeMemberAndUpdateClassicGroup`).
+    /// Removes a member and fails its pending requests with `UNKNOWN_MEMBER_ID`. The client may rejoin as a new member
+    /// (`GroupMetadataManager.removeMemberAndUpdateClassicGroup`).
     pub(super) fn evict(&mut self, id: &MemberId, out: &mut Effects<DelayedResponse>) {
         self.fail_pending(id, &MemberId::default(), ErrorCode::UnknownMemberId, out);
         self.remove_member(id);
     }
 
-    /// Who never asked for its assignment is removed (`GroupMetadataManager.expirePendingSync`, KAFKA-12890).
+    /// Removes the members that did not send SyncGroup in time, and rebalances
+    /// (`GroupMetadataManager.expirePendingSync`, KAFKA-12890).
     fn expire_sync(&mut self, at: Timestamps, out: &mut Effects<DelayedResponse>) {
         for id in std::mem::take(&mut self.pending_sync) {
             self.remove_member(&id);
@@ -107,7 +111,7 @@ impl ClassicGroup {
         self.prepare_rebalance(at, out);
     }
 
-    /// The wait for joins is over, or a part of it
+    /// Handles the join phase's deadline: extends the initial delay, or completes the join phase
     /// (`GroupMetadataManager.tryCompleteInitialRebalanceElseSchedule`).
     fn expire_join(&mut self, at: Timestamps, out: &mut Effects<DelayedResponse>) {
         match self.join_phase {
@@ -125,7 +129,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Begins a rebalance; if there is one already, ends it once all have joined
+    /// Starts a rebalance or, if one is in its join phase, completes that phase once all members have joined
     /// (`GroupMetadataManager.maybePrepareRebalanceOrCompleteJoin`).
     pub(super) fn prepare_or_complete(&mut self, at: Timestamps, out: &mut Effects<DelayedResponse>) {
         if ClassicGroupState::PreparingRebalance.may_follow(self.state) {
@@ -135,8 +139,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Begins a rebalance: whoever waits for an assignment is sent back to join, and the assignments of this generation are
-    /// void if they were not complete (`GroupMetadataManager.prepareRebalance`).
+    /// Starts a rebalance. In `CompletingRebalance` this clears the assignments and fails pending SyncGroup requests,
+    /// so that their members rejoin (`GroupMetadataManager.prepareRebalance`).
     pub(super) fn prepare_rebalance(&mut self, at: Timestamps, out: &mut Effects<DelayedResponse>) {
         if self.state == ClassicGroupState::CompletingRebalance {
             self.reset_assignment(ErrorCode::RebalanceInProgress, at.now, out);
@@ -156,7 +160,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Nobody has an assignment, and whoever waits for one is told why (`resetAndPropagateAssignmentError`).
+    /// Clears all assignments, and fails pending SyncGroup requests with `error` (`resetAndPropagateAssignmentError`).
     pub(super) fn reset_assignment(
         &mut self,
         error: ErrorCode,
@@ -172,7 +176,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Begins the next generation once all have joined, unless the group was empty and time alone decides
+    /// Completes the join phase if all members have joined, except during the initial delay
     /// (`GroupMetadataManager.maybeCompleteJoinPhase`).
     pub(super) fn maybe_complete_join(&mut self, at: Timestamps, out: &mut Effects<DelayedResponse>) {
         match self.join_phase {
@@ -181,18 +185,18 @@ impl ClassicGroup {
         }
     }
 
-    /// Begins the next generation once all have joined, even if the group was empty: with whoever falls silent goes the
-    /// reason to wait.
+    /// Completes the join phase if all members have joined, even during the initial delay: a session expiration also
+    /// ends that delay.
     fn complete_join_if_all_joined(&mut self, at: Timestamps, out: &mut Effects<DelayedResponse>) {
         if self.state == ClassicGroupState::PreparingRebalance && self.members.all_joined() {
             self.complete_join(at, out);
         }
     }
 
-    /// Begins the next generation, with whoever has joined and with the static members, which may come back
-    /// (`GroupMetadataManager.completeClassicGroupJoin`).
+    /// Removes the dynamic members that have not rejoined, and starts the next generation. Absent static members stay,
+    /// because they may return (`GroupMetadataManager.completeClassicGroupJoin`).
     ///
-    /// If only static members are left and none has joined, they are waited for again, until their sessions end.
+    /// If only absent static members remain, the join phase is extended until one joins or their sessions expire.
     fn complete_join(&mut self, at: Timestamps, out: &mut Effects<DelayedResponse>) {
         let absent = |(id, member): (&MemberId, &Member)| {
             (member.instance.is_none() && !member.is_joining()).then(|| id.clone())
@@ -211,7 +215,8 @@ impl ClassicGroup {
         }
     }
 
-    /// The leader stays if it has joined; else the first that has leads (`ClassicGroup.maybeElectNewJoinedLeader`).
+    /// Keeps the leader if it has rejoined, and otherwise elects the first member that has
+    /// (`ClassicGroup.maybeElectNewJoinedLeader`).
     fn elect_joined_leader(&mut self) {
         let led = self.leader.as_ref().and_then(|leader| self.members.get(leader));
         if !led.is_some_and(Member::is_joining) {
@@ -228,7 +233,7 @@ impl ClassicGroup {
         out.records.push(self.record());
     }
 
-    /// Tells everybody of the next generation, and waits for all to ask for their assignments.
+    /// Starts the next generation: responds to all pending JoinGroup requests, and waits for every member's SyncGroup.
     fn start_generation(&mut self, at: Timestamps, out: &mut Effects<DelayedResponse>) {
         self.generation = self.generation.next();
         self.protocol = self.members.select_protocol().map(ToOwned::to_owned);

@@ -1,4 +1,4 @@
-//! Pure. What consumers say when they join: the topics to which they are subscribed.
+//! Pure. Parses the subscribed topics from the JoinGroup metadata of consumers.
 
 use super::ClassicGroup;
 use crate::ids::TopicName;
@@ -7,8 +7,8 @@ use bytes::{Buf, Bytes};
 use std::collections::BTreeSet;
 
 impl ClassicGroup {
-    /// The topics to which members are subscribed: nothing if they are not consumers, or if what one of them says cannot be
-    /// read (`ClassicGroup.computeSubscribedTopics`).
+    /// Returns the topics that the members subscribe to; `None` if the members are not consumers, or if a subscription
+    /// cannot be parsed (`ClassicGroup.computeSubscribedTopics`).
     pub(super) fn subscribed_topics(&self) -> Option<BTreeSet<TopicName>> {
         if !self.has_consumer_protocol_type() {
             return None;
@@ -22,15 +22,15 @@ impl ClassicGroup {
 }
 
 impl ClassicMemberValue {
-    /// Whether it was subscribed to a topic, if it was a consumer.
+    /// Whether the member's metadata is a consumer subscription that includes the topic.
     pub fn is_subscribed_to(&self, topic: &TopicName) -> bool {
         let mut topics = BTreeSet::new();
         read_topics(self.subscription.clone(), &mut topics).is_some() && topics.contains(topic)
     }
 }
 
-/// Adds the topics of a `ConsumerProtocolSubscription`. Every version begins with what version 0 is, and nothing else of it
-/// is read. Returns nothing if it is not even that.
+/// Adds the topics of a `ConsumerProtocolSubscription` to `topics`. Only the fields of version 0 are read, which are a
+/// prefix of every later version. Returns `None` if they are malformed.
 fn read_topics(mut from: Bytes, topics: &mut BTreeSet<TopicName>) -> Option<()> {
     let _version = from.try_get_i16().ok()?;
     let count = usize::try_from(from.try_get_i32().ok()?).ok()?;
@@ -53,7 +53,7 @@ fn take(from: &mut Bytes, length: usize) -> Option<Bytes> {
     (length <= from.len()).then(|| from.split_to(length))
 }
 
-/// What a consumer says that is subscribed to these topics.
+/// Serializes a version 0 subscription to these topics.
 #[cfg(test)]
 pub(super) fn subscription(topics: &[&str]) -> Bytes {
     use bytes::BufMut;

@@ -1,4 +1,4 @@
-//! Pure. SyncGroup: the leader gives everybody its assignment.
+//! Pure. SyncGroup for classic groups: distributes the leader's assignment to the members.
 
 use super::messages::{DelayedResponse, SyncRequest, SyncResponse};
 use super::{ClassicGroup, ClassicGroupState, Timestamps};
@@ -10,12 +10,15 @@ use protocol::ids::{MonotonicMillis, WallMillis};
 use std::collections::BTreeMap;
 
 impl ClassicGroup {
-    /// Answers a SyncGroup at once, or keeps its ticket until the leader has given the assignment. With the leader's own
-    /// request, the group is stable, and recorded; nobody is answered before that is committed.
+    /// Handles a SyncGroup: responds immediately, or holds the ticket until the leader provides the assignment. The
+    /// leader's request makes the group stable and writes its record; the responses are sent once that record is
+    /// committed.
     ///
-    /// A member whose earlier SyncGroup still waits is answered there with `REBALANCE_IN_PROGRESS`; Kafka never answers it.
+    /// If the member already has a pending SyncGroup, that request fails with `REBALANCE_IN_PROGRESS`; Kafka never
+    /// responds to it.
     ///
-    /// As `GroupMetadataManager.classicGroupSyncToClassicGroup`, where the group is stable only once its record is committed.
+    /// Source: `GroupMetadataManager.classicGroupSyncToClassicGroup`. In Kafka the group becomes stable only after the
+    /// record is committed.
     pub fn sync(
         &mut self,
         request: SyncRequest,
@@ -45,7 +48,8 @@ impl ClassicGroup {
         out
     }
 
-    /// Whether the group has an assignment for this member, or will have (`GroupMetadataManager.validateSyncGroup`).
+    /// Validates the member, its generation and its protocol, and that the join phase is complete
+    /// (`GroupMetadataManager.validateSyncGroup`).
     fn check_sync(&self, request: &SyncRequest) -> Result<(), ErrorCode> {
         if self.state == ClassicGroupState::Dead {
             return Err(ErrorCode::CoordinatorNotAvailable);
@@ -68,9 +72,11 @@ impl ClassicGroup {
         }
     }
 
-    /// The leader has spoken: whoever it did not name has nothing, and whom it named that is no member is nobody.
+    /// Applies the leader's assignment. Members that it omits get an empty assignment, and entries for non-members are
+    /// ignored.
     ///
-    /// Where that is more than a record may hold, everybody is told so, and joins again (`appendGroupMetadataErrorToResponseError`).
+    /// If the record would be too large, pending requests fail with `UNKNOWN_SERVER_ERROR` and the group rebalances
+    /// (`appendGroupMetadataErrorToResponseError`).
     fn stabilize(&mut self, assignments: Vec<(MemberId, Bytes)>, at: Timestamps, out: &mut Effects<DelayedResponse>) {
         let assignment_bytes: usize = assignments.iter().map(|(_, assignment)| assignment.len()).sum();
         if self.members.record_bytes() + assignment_bytes > self.config.record_bytes_max {
@@ -84,7 +90,7 @@ impl ClassicGroup {
             self.members.assign(&id, assignments.remove(&id).unwrap_or_default());
             if let Some(ticket) = self.members.end_sync(&id) {
                 out.responses.push((ticket, DelayedResponse::Sync(self.sync_response(&id))));
-                // Its session may have ended unnoticed while it waited.
+                // The session deadline may have passed while the request was pending.
                 self.members.keep_alive(&id, at.now);
             }
         }

@@ -1,4 +1,4 @@
-//! Claims about classic groups, each a story in which time is a number.
+//! Tests of classic groups, driven by a fixture with a manual clock.
 
 mod joins;
 mod leaves;
@@ -19,7 +19,7 @@ const SESSION: u64 = 10_000;
 const REBALANCE: u64 = 60_000;
 const DELAY: u64 = 3_000;
 
-/// A group, the time, and everything that it said.
+/// A group under test, with its clock and all responses and records that it produced.
 struct Fixture {
     group: ClassicGroup,
     now: u64,
@@ -28,7 +28,7 @@ struct Fixture {
     records: Vec<Record>,
 }
 
-/// What a member says that joins with this id.
+/// Builds the JoinGroup of a consumer with this member id.
 fn consumer(member: &MemberId) -> JoinRequest {
     JoinRequest {
         member: member.clone(),
@@ -44,12 +44,12 @@ fn consumer(member: &MemberId) -> JoinRequest {
     }
 }
 
-/// What a client says that joins for the first time.
+/// Builds the first JoinGroup of a client, which has no member id.
 fn new_member(name: &str) -> JoinRequest {
     JoinRequest { client_id: name.to_owned(), ..consumer(&MemberId::default()) }
 }
 
-/// What a static member says that has just started.
+/// Builds the first JoinGroup of a static member after a start or restart.
 fn static_member(instance: &str) -> JoinRequest {
     JoinRequest { instance: Some(instance.into()), ..new_member("client") }
 }
@@ -58,7 +58,7 @@ fn protocols_named(protocols: &[&str]) -> Vec<(String, Bytes)> {
     protocols.iter().map(|name| ((*name).to_owned(), subscription(&["orders"]))).collect()
 }
 
-/// What the leader gives to a member, so that it can be told whose it is and of which generation.
+/// Returns a test assignment that identifies its member and generation.
 fn assignment_for(member: &MemberId, generation: Generation) -> Bytes {
     format!("{member} in {generation}").into()
 }
@@ -76,7 +76,7 @@ impl Fixture {
         Self { group, now: 0, tickets: 0, responses: BTreeMap::new(), records: Vec::new() }
     }
 
-    /// A stable group of new members with these names, the first of which leads.
+    /// Creates a stable group of new members with these client ids. The first is the leader.
     fn stable(names: &[&str]) -> (Self, Vec<MemberId>) {
         Self::new().stabilized(names.iter().map(|name| new_member(name)).collect())
     }
@@ -90,7 +90,7 @@ impl Fixture {
         (self, ids)
     }
 
-    /// All ask for their assignments.
+    /// Sends SyncGroup for these members and asserts that the group becomes stable.
     fn sync_all(&mut self, ids: &[MemberId]) {
         let tickets: Vec<Ticket> = ids.iter().map(|id| self.sync(id)).collect();
         for (id, ticket) in ids.iter().zip(tickets) {
@@ -131,7 +131,7 @@ impl Fixture {
         ticket
     }
 
-    /// Asks for an assignment of this generation; the leader gives everybody its share.
+    /// Sends SyncGroup for the current generation. The leader's request includes an assignment for every member.
     fn sync(&mut self, member: &MemberId) -> Ticket {
         let generation = self.group.generation();
         let all = self.group.members.ids().iter().map(|id| (id.clone(), assignment_for(id, generation))).collect();
@@ -170,7 +170,7 @@ impl Fixture {
         results
     }
 
-    /// Lets time pass, step by step, so that everything happens when it falls due.
+    /// Advances the clock, and processes each timeout at its deadline.
     fn advance(&mut self, millis: u64) {
         let until = self.now + millis;
         while let Some(due) = self.group.next_deadline().filter(|due| due.0 <= until) {
@@ -181,7 +181,7 @@ impl Fixture {
         self.now = until;
     }
 
-    /// Lets time pass while these members say that they live.
+    /// Advances the clock while these members send a heartbeat every second.
     fn advance_with_heartbeats(&mut self, millis: u64, members: &[&MemberId]) {
         for _ in 0..millis / 1_000 {
             self.advance(1_000);
@@ -209,14 +209,14 @@ impl Fixture {
         }
     }
 
-    /// The answer to a join that must have succeeded.
+    /// Returns a JoinGroup response, asserting that it succeeded.
     fn joined(&self, ticket: Ticket) -> JoinResponse {
         let response = self.join_response(ticket).clone();
         assert_eq!(response.error, ErrorCode::None);
         response
     }
 
-    /// The answer to a sync that must have succeeded.
+    /// Returns a SyncGroup response, asserting that it succeeded.
     fn synced(&self, ticket: Ticket) -> SyncResponse {
         let response = self.sync_response(ticket).clone();
         assert_eq!(response.error, ErrorCode::None);
@@ -231,7 +231,7 @@ impl Fixture {
         self.sync_response(ticket).error
     }
 
-    /// What was recorded last.
+    /// Returns the value of the latest record.
     fn recorded(&self) -> &ClassicGroupValue {
         match self.records.last() {
             Some(Record::ClassicGroup { value: Some(value), .. }) => value,

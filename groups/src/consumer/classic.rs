@@ -1,7 +1,8 @@
-//! Pure. Members that speak the classic protocol in a group for which the coordinator assigns (KIP-848): JoinGroup takes a
-//! member's next step, SyncGroup tells it what it has, and Heartbeat whether it is to join again.
+//! Pure. Classic protocol members in a consumer group (KIP-848). JoinGroup advances the member's reconciliation,
+//! SyncGroup returns its current assignment, and Heartbeat notifies it when it must rejoin.
 //!
-//! Its generation is its member epoch. It gives partitions back by joining again without them.
+//! The member's generation is its member epoch. It acknowledges a revocation by rejoining without the revoked
+//! partitions.
 
 use super::draft::GroupDraft;
 use super::heartbeat::{ReconcileResult, SessionRefresh, SubscriptionChange, replace_member, update_member};
@@ -19,22 +20,23 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::MonotonicMillis;
 use std::collections::BTreeSet;
 
-/// What a JoinGroup comes to.
+/// The result of a JoinGroup to a consumer group.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ClassicJoinResult {
-    /// What the member is told once the records are committed.
+    /// The response to send once the records are committed.
     pub response: JoinResponse,
-    /// To append as one batch, and to apply.
+    /// The records to append as one batch and then apply.
     pub records: Vec<Record>,
-    /// To pass on once they are applied; nothing where the member is to come back with the id that it is given.
+    /// The session to refresh after the records are applied; `None` if the response is `MEMBER_ID_REQUIRED`.
     pub session: Option<SessionRefresh>,
-    /// Whether it asks for topics otherwise than the member did whose place it has.
+    /// Whether the subscription differs from the previous one of the member, or of the static member that it replaces.
     pub subscription_changed: bool,
 }
 
-/// What is known of a member with this JoinGroup.
+/// Returns the member's metadata after this JoinGroup.
 ///
-/// Kafka leaves it the regular expression of the member whose place it takes, though it cannot have asked for that.
+/// The regular expression of a replaced member is dropped. Kafka keeps it, although a classic member cannot subscribe
+/// with one.
 fn updated(before: Option<&MemberValue>, request: &JoinRequest, subscription: Subscription) -> MemberValue {
     MemberValue {
         instance: request.instance.clone().or_else(|| before?.instance.clone()),
@@ -52,8 +54,8 @@ fn updated(before: Option<&MemberValue>, request: &JoinRequest, subscription: Su
     }
 }
 
-/// Finds the static member, or makes room for it, or lets it take the place of the one that it was before it started again,
-/// whichever protocol that spoke (`getOrMaybeSubscribeStaticConsumerGroupMember`).
+/// Validates a static member's JoinGroup. A request without a member id replaces the current owner of the instance id,
+/// if any, regardless of that owner's protocol (`getOrMaybeSubscribeStaticConsumerGroupMember`).
 fn admit_static(
     draft: &mut GroupDraft<'_>,
     member: &MemberId,
@@ -73,11 +75,11 @@ fn admit_static(
 }
 
 impl ConsumerGroup {
-    /// Decides on a JoinGroup, which is answered at once: nobody is waited for. `request` names each protocol once
+    /// Handles a JoinGroup, which never waits for other members. `request` must not contain duplicate protocols
     /// (`GroupMetadataManager.classicGroupJoinToConsumerGroup`).
     ///
     /// # Errors
-    /// What the member is told.
+    /// The error code for the JoinGroup response.
     pub(crate) fn classic_join(
         &self,
         request: &JoinRequest,
@@ -107,11 +109,11 @@ impl ConsumerGroup {
         if let Some(instance) = &request.instance {
             admit_static(&mut draft, &member, instance, is_new)?;
         }
-        // All protocols say the same. What cannot be read is an IllegalStateException in Kafka.
+        // All protocols carry the same subscription. Kafka throws an IllegalStateException if it is malformed.
         let metadata = embedded::subscription(metadata, context.topics).map_err(|_| ErrorCode::UnknownServerError)?;
         let owned = metadata.owned.clone();
-        // Nobody who holds partitions is new: it was thrown out, and does not know. Kafka takes it for new, and it would read on
-        // beside those whom they were given to until it has given them up.
+        // An unknown member that owns partitions was removed and has not noticed. Kafka admits it as a new member, so
+        // it keeps consuming those partitions alongside their new owners until it revokes them.
         if !is_new && !members.contains_key(&member) && owned.values().any(|partitions| !partitions.is_empty()) {
             return Err(ErrorCode::UnknownMemberId);
         }
@@ -136,8 +138,8 @@ impl ConsumerGroup {
         Ok(ClassicJoinResult { response, records, session, subscription_changed })
     }
 
-    /// Whether one that speaks these protocols could go on with the members that speak the classic protocol, if there were no
-    /// others (`ConsumerGroup.supportsClassicProtocols`).
+    /// Whether the protocol type is `consumer`, and all classic members support at least one of these protocols
+    /// (`ConsumerGroup.supportsClassicProtocols`).
     fn supports(&self, protocol_type: &str, protocols: &[(String, Bytes)]) -> bool {
         let members = self.state().members().values();
         let classic: Vec<&ClassicMemberMetadata> = members.filter_map(|member| member.classic.as_ref()).collect();
@@ -147,7 +149,7 @@ impl ConsumerGroup {
             && protocols.iter().any(|(name, _)| classic.iter().all(|member| supports(member, name)))
     }
 
-    /// Whether somebody is a member that speaks the classic protocol, and in this generation (`validateConsumerGroupMember`,
+    /// Checks that the member exists, uses the classic protocol and has this generation (`validateConsumerGroupMember`,
     /// `throwIfMemberDoesNotUseClassicProtocol`, `throwIfGenerationIdUnmatched`).
     fn check_classic(
         &self,
@@ -174,11 +176,12 @@ impl ConsumerGroup {
         }
     }
 
-    /// Answers a SyncGroup: what the member has, in the version in which it speaks
+    /// Handles a SyncGroup: returns the member's current assignment, serialized in the version of its subscription
     /// (`GroupMetadataManager.classicGroupSyncToConsumerGroup`).
     ///
     /// # Errors
-    /// `REBALANCE_IN_PROGRESS` where it is to join again first; whatever is wrong with who it says it is.
+    /// `REBALANCE_IN_PROGRESS` if the member must rejoin first, or the error for an invalid member id, instance id,
+    /// generation or protocol.
     pub(crate) fn classic_sync(
         &mut self,
         request: &SyncRequest,
@@ -195,7 +198,7 @@ impl ConsumerGroup {
         }
         let current = self.state().current(member);
         let is_behind = self.state().group_epoch().0 > current.member_epoch.0;
-        // One that is to give partitions back has joined, and joins again by itself once it has.
+        // A member with partitions to revoke has already rejoined, and rejoins again unprompted after revoking them.
         if is_behind && current.state != MemberState::UnrevokedPartitions {
             let rebalance = millis(value.rebalance_timeout_ms);
             self.timers.start_join(member, now, rebalance);
@@ -210,12 +213,13 @@ impl ConsumerGroup {
         Ok(SyncResponse { error: ErrorCode::None, protocol_type, protocol, assignment })
     }
 
-    /// A member says that it lives: its session lasts its whole timeout again
+    /// Handles a Heartbeat and renews the member's session
     /// (`GroupMetadataManager.classicGroupHeartbeatToConsumerGroup`).
     ///
     /// # Errors
-    /// `REBALANCE_IN_PROGRESS` where it is to join again, though it was heard: because the group has gone on, because it is to
-    /// give partitions back, or because the others gave back all that it waits for. Whatever is wrong with who it says it is.
+    /// `REBALANCE_IN_PROGRESS` if the member must rejoin: the group epoch has advanced, it has partitions to revoke, or
+    /// all partitions that it waits for were released. Its session is still renewed. Otherwise the error for an invalid
+    /// member id, instance id or generation.
     pub(crate) fn classic_heartbeat(
         &mut self,
         member: &MemberId,
@@ -245,7 +249,8 @@ impl ConsumerGroup {
             }
     }
 
-    /// Whether something that the member is to have is held by others (`ConsumerGroup.waitingOnUnreleasedPartition`).
+    /// Whether another member still owns a partition of this member's target
+    /// (`ConsumerGroup.waitingOnUnreleasedPartition`).
     fn awaits_unreleased(&self, member: &MemberId) -> bool {
         let state = self.state();
         let current = state.current(member);
@@ -257,8 +262,8 @@ impl ConsumerGroup {
         })
     }
 
-    /// Who of those that a LeaveGroup names are members, and what is said of each; an administrator may send away members of
-    /// either protocol (`GroupMetadataManager.classicGroupLeaveToConsumerGroup`).
+    /// Validates a LeaveGroup, and returns the result for each identity and the members to remove. An admin client may
+    /// remove members of either protocol (`GroupMetadataManager.classicGroupLeaveToConsumerGroup`).
     pub(crate) fn classic_leave(&self, leaving: Vec<MemberIdentity>) -> (Vec<LeaveResult>, BTreeSet<MemberId>) {
         let (mut results, mut removed) = (Vec::with_capacity(leaving.len()), BTreeSet::new());
         for identity in leaving {

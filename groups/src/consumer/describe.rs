@@ -1,4 +1,4 @@
-//! Pure. What a consumer group tells of itself to admin clients, and how it is deleted.
+//! Pure. Listing, describing and deleting a consumer group.
 
 use super::topics::Topics;
 use super::{ConsumerGroup, ConsumerGroupConfig, target};
@@ -10,23 +10,23 @@ use protocol::ids::{PartitionIndex, TopicId};
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// What a consumer group is up to (`ConsumerGroupState`).
+/// The state of a consumer group, as in Kafka's `ConsumerGroupState`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConsumerGroupState {
-    /// It has no members.
+    /// The group has no members.
     Empty,
-    /// What its members are to have is yet to be computed.
+    /// The target assignment for the current group epoch has not been computed yet.
     Assigning,
-    /// Not all members have what they are to have.
+    /// Some members have not reached their target assignment.
     Reconciling,
-    /// All have.
+    /// All members have reached their target assignment.
     Stable,
-    /// It does not exist.
+    /// The group does not exist.
     Dead,
 }
 
 impl ConsumerGroupState {
-    /// Its name in answers.
+    /// Returns Kafka's name of the state, as used in responses.
     pub fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -44,88 +44,88 @@ impl fmt::Display for ConsumerGroupState {
     }
 }
 
-/// A group in a list of groups.
+/// A consumer group's entry in a ListGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerGroupListing {
-    /// Which.
+    /// The group id.
     pub group: GroupId,
-    /// What kind of members it has: always `consumer`.
+    /// The protocol type: always `consumer`.
     pub protocol_type: &'static str,
-    /// What it is up to.
+    /// The group's reconciliation state.
     pub state: ConsumerGroupState,
-    /// What kind of group it is: always `consumer`.
+    /// The group type: always `consumer`.
     pub group_type: &'static str,
 }
 
-/// Partitions of one topic, for people.
+/// The partitions of one topic in a described assignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedPartitions {
-    /// The topic.
+    /// The topic id.
     pub topic_id: TopicId,
-    /// Its name.
+    /// The topic's current name.
     pub topic: TopicName,
-    /// The partitions.
+    /// The assigned partitions.
     pub partitions: BTreeSet<PartitionIndex>,
 }
 
-/// Which protocol a member speaks; the number is that of ConsumerGroupDescribe version 1 (KIP-1099).
+/// The protocol that a member uses. The values are those of ConsumerGroupDescribe version 1 (KIP-1099).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum MemberType {
-    /// JoinGroup and its kin.
+    /// The classic protocol: JoinGroup, SyncGroup and Heartbeat.
     Classic = 0,
-    /// ConsumerGroupHeartbeat.
+    /// The consumer protocol: ConsumerGroupHeartbeat.
     Consumer = 1,
 }
 
-/// A member, for people.
+/// A member's entry in a ConsumerGroupDescribe response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerMemberDescription {
-    /// Its id.
+    /// The member id.
     pub member: MemberId,
-    /// Its epoch.
+    /// The current member epoch.
     pub member_epoch: MemberEpoch,
-    /// What it said of itself.
+    /// The member's metadata and subscription.
     pub value: MemberValue,
-    /// What it has.
+    /// The current assignment.
     pub assignment: Vec<DescribedPartitions>,
-    /// What it is to have.
+    /// The target assignment.
     pub target: Vec<DescribedPartitions>,
-    /// Which protocol it speaks.
+    /// The protocol that the member uses.
     pub member_type: MemberType,
 }
 
-/// A group, for people.
+/// A group's entry in a ConsumerGroupDescribe response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerGroupDescription {
-    /// What it is up to.
+    /// The group's reconciliation state.
     pub state: ConsumerGroupState,
-    /// Its epoch.
+    /// The current group epoch.
     pub group_epoch: GroupEpoch,
-    /// The epoch of what its members are to have.
+    /// The epoch of the target assignment.
     pub target_epoch: GroupEpoch,
-    /// Its assignor.
+    /// The server-side assignor that the group uses.
     pub assignor: Assignor,
-    /// Its members.
+    /// The members, ordered by member id.
     pub members: Vec<ConsumerMemberDescription>,
 }
 
-/// Why a group is not deleted.
+/// The reason why a consumer group cannot be deleted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DeleteGroupError {
-    /// There is none.
+    /// The group does not exist: `GROUP_ID_NOT_FOUND`.
     #[error("The group does not exist")]
     NotFound,
-    /// It has members.
+    /// The group has members: `NON_EMPTY_GROUP`.
     #[error("The group has {members} members")]
     NotEmpty {
-        /// How many.
+        /// The number of members.
         members: usize,
     },
 }
 
 impl DeleteGroupError {
-    /// Kafka's code for it.
+    /// Returns the Kafka error code.
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::NotFound => ErrorCode::GroupIdNotFound,
@@ -134,7 +134,7 @@ impl DeleteGroupError {
     }
 }
 
-/// Partitions with the names of their topics, leaving out topics that are gone.
+/// Adds topic names to an assignment, and omits deleted topics.
 fn with_names(partitions: Option<&TopicPartitions>, topics: &dyn Topics) -> Vec<DescribedPartitions> {
     let known = partitions.into_iter().flatten().filter_map(|(topic_id, partitions)| {
         let topic = topics.name(*topic_id)?;
@@ -144,7 +144,7 @@ fn with_names(partitions: Option<&TopicPartitions>, topics: &dyn Topics) -> Vec<
 }
 
 impl ConsumerGroup {
-    /// What the group is up to (`ConsumerGroup.maybeUpdateGroupState`).
+    /// Derives the group's state from its epochs and members (`ConsumerGroup.maybeUpdateGroupState`).
     pub fn group_state(&self) -> ConsumerGroupState {
         let state = self.state();
         if state.is_absent() {
@@ -160,7 +160,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// The group in a list of groups (`asListedGroup`).
+    /// Returns the group's entry for ListGroups (`asListedGroup`).
     pub fn listing(&self) -> ConsumerGroupListing {
         ConsumerGroupListing {
             group: self.state().id().clone(),
@@ -170,7 +170,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// The group for ConsumerGroupDescribe (`asDescribedGroup`).
+    /// Returns the group's entry for ConsumerGroupDescribe (`asDescribedGroup`).
     pub fn describe(&self, topics: &dyn Topics, config: &ConsumerGroupConfig) -> ConsumerGroupDescription {
         let state = self.state();
         let member = |(member, value): (&MemberId, &MemberValue)| ConsumerMemberDescription {
@@ -190,10 +190,10 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether the group may be deleted (`validateDeleteGroup`).
+    /// Checks that the group can be deleted (`validateDeleteGroup`).
     ///
     /// # Errors
-    /// When it does not exist, or has members.
+    /// If the group does not exist, or has members.
     pub fn validate_delete(&self) -> Result<(), DeleteGroupError> {
         match self.group_state() {
             ConsumerGroupState::Empty => Ok(()),
@@ -204,8 +204,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// The records that leave nothing of the group (`createGroupTombstoneRecords`). The group's own comes last, so that whoever
-    /// reads some of them still knows whose they are.
+    /// Returns the tombstones for all records of the group (`createGroupTombstoneRecords`). The group epoch's tombstone
+    /// comes last, so that the group still exists while the others are replayed.
     pub fn delete(&self) -> Vec<Record> {
         let state = self.state();
         let group = state.id();

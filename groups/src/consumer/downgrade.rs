@@ -1,4 +1,5 @@
-//! Pure. What a consumer group whose members all speak the classic protocol leaves to the classic group that it becomes.
+//! Pure. Online downgrade: converts the state of a consumer group that has only classic members for use by a classic
+//! group.
 
 use super::ConsumerGroup;
 use super::topics::Topics;
@@ -9,27 +10,27 @@ use crate::record::{ClassicMemberMetadata, MemberValue, TopicPartitions};
 use std::collections::BTreeSet;
 
 impl ConsumerGroup {
-    /// Whether all members speak the classic protocol, but for these, who go; somebody must be left
+    /// Whether at least one member remains without `leaving`, and all remaining members use the classic protocol
     /// (`ConsumerGroup.allMembersUseClassicProtocolExcept`).
     pub(crate) fn is_classic_without(&self, leaving: &BTreeSet<MemberId>) -> bool {
         let mut remaining = self.state().members().iter().filter(|(member, _)| !leaving.contains(*member)).peekable();
         remaining.peek().is_some() && remaining.all(|(_, value)| value.classic.is_some())
     }
 
-    /// Whether everybody has what it is to have, and nobody is to have anything else, but for these.
+    /// Whether the target assignment is up to date, and all members except `leaving` have reached it.
     pub(crate) fn is_reconciled_without(&self, leaving: &BTreeSet<MemberId>) -> bool {
         let state = self.state();
         let mut remaining = state.members().keys().filter(|member| !leaving.contains(*member));
         state.group_epoch() == state.target_epoch() && remaining.all(|member| state.is_reconciled(member))
     }
 
-    /// The generation of the classic group that it becomes.
+    /// Returns the generation of the classic group after a downgrade, which is the group epoch.
     pub(crate) fn generation(&self) -> Generation {
         Generation(self.state().group_epoch().0)
     }
 
-    /// What the members are to a classic group, without these, who go: each has what it holds. Nothing where their
-    /// subscriptions cannot be read (`ClassicGroup.fromConsumerGroup`).
+    /// Converts all members except `leaving` for a classic group; each is assigned the partitions that it owns. Returns
+    /// `None` if a subscription cannot be parsed (`ClassicGroup.fromConsumerGroup`).
     pub(crate) fn converted_members(
         &self,
         leaving: &BTreeSet<MemberId>,
@@ -53,8 +54,9 @@ impl ConsumerGroup {
         })
     }
 
-    /// The partitions that a member may be reading, as an assignment in the version of this subscription. Kafka records the target
-    /// instead, and an upgrade before the next rebalance then gives a partition to one member while another still reads it.
+    /// Serializes the partitions that a member may still be consuming, in the version of `subscription`. Kafka records
+    /// the target assignment instead, so an upgrade before the next rebalance can assign a partition that another
+    /// member still consumes.
     pub(crate) fn owned_assignment(
         &self,
         member: &MemberId,
@@ -69,7 +71,7 @@ impl ConsumerGroup {
         Some(embedded::encode_assignment(&owned, embedded::version(subscription).ok()?, topics))
     }
 
-    /// What a member is to have, for one that says this of itself.
+    /// Serializes a member's target assignment in the version of the given subscription.
     pub(crate) fn target_assignment(
         &self,
         member: &MemberId,

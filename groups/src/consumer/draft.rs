@@ -1,4 +1,4 @@
-//! Pure. A decision in the making: the records so far, and the group as it would be with them.
+//! Pure. Collects the records of one request, and provides a view of the group with those records applied.
 
 use super::state::ReplicatedGroupState;
 use super::topics::metadata_hash;
@@ -8,8 +8,8 @@ use crate::record::{ConsumerGroupValue, CurrentAssignmentValue, Record, TopicPar
 use std::borrow::Cow;
 use std::ops::Deref;
 
-/// A decision in the making. It reads as the state would be; the state itself is copied only if a record is drafted, which most
-/// heartbeats do not do.
+/// The records of one request so far. Dereferences to the state with those records applied. The state is copied on the
+/// first record, and most heartbeats add none.
 pub(super) struct GroupDraft<'a> {
     state: Cow<'a, ReplicatedGroupState>,
     records: Vec<Record>,
@@ -23,47 +23,48 @@ impl Deref for GroupDraft<'_> {
 }
 
 impl<'a> GroupDraft<'a> {
-    /// Nothing is decided yet.
+    /// Creates a draft without records.
     pub fn new(state: &'a ReplicatedGroupState) -> Self {
         Self { state: Cow::Borrowed(state), records: Vec::new() }
     }
 
-    /// Adds a record, and goes on as if it were applied.
+    /// Adds a record and applies it to the draft's state.
     pub fn add(&mut self, record: Record) {
         self.state.to_mut().apply(&record);
         self.records.push(record);
     }
 
-    /// The records, in order.
+    /// Returns the records in the order in which they were added.
     pub fn into_records(self) -> Vec<Record> {
         self.records
     }
 
-    /// The records and one last, for which nothing has to be copied: most heartbeats that decide anything decide only this.
+    /// Returns the records followed by the member's new current assignment, without copying the state. For most
+    /// heartbeats that write anything, this is the only record.
     pub fn into_records_with(mut self, member: &MemberId, current: CurrentAssignmentValue) -> Vec<Record> {
         let group = self.id().clone();
         self.records.push(Record::CurrentAssignment { group, member: member.clone(), value: Some(current) });
         self.records
     }
 
-    /// Sets what the member has.
+    /// Sets or tombstones the member's current assignment.
     pub fn set_current(&mut self, member: &MemberId, value: Option<CurrentAssignmentValue>) {
         self.add(Record::CurrentAssignment { group: self.id().clone(), member: member.clone(), value });
     }
 
-    /// Sets what the member is to have.
+    /// Sets or tombstones the member's target assignment.
     pub fn set_target(&mut self, member: &MemberId, value: Option<TopicPartitions>) {
         self.add(Record::TargetAssignment { group: self.id().clone(), member: member.clone(), value });
     }
 
-    /// Takes a member out of the group: what it holds is free (`removeMember`).
+    /// Tombstones a member, which releases its partitions (`removeMember`).
     pub fn remove_member(&mut self, member: &MemberId) {
         self.set_current(member, None);
         self.set_target(member, None);
         self.add(Record::Member { group: self.id().clone(), member: member.clone(), value: None });
     }
 
-    /// Forgets what regular expressions were resolved to that no member gives any more
+    /// Tombstones the resolved regular expressions that no member subscribes to any more
     /// (`maybeDeleteResolvedRegularExpressions`).
     pub fn remove_unused_regexes(&mut self) {
         let unused: Vec<_> = self.regexes().keys().filter(|regex| !self.is_regex_subscribed(regex)).cloned().collect();
@@ -72,7 +73,7 @@ impl<'a> GroupDraft<'a> {
         }
     }
 
-    /// Raises the group's epoch if that is due, or if what is known of its topics is not what it was
+    /// Bumps the group epoch if `force` is set, or if the metadata hash of the subscribed topics has changed
     /// (`updateSubscriptionMetadata`).
     pub fn maybe_bump_epoch(&mut self, force: bool, topics: &dyn Topics) {
         let metadata_hash = metadata_hash(&self.known_topics(topics));
@@ -82,7 +83,7 @@ impl<'a> GroupDraft<'a> {
         }
     }
 
-    /// Computes the target assignment, if the group's epoch is ahead of it.
+    /// Computes a new target assignment if the group epoch is greater than the target epoch.
     pub fn assign(&mut self, context: &HeartbeatContext<'_>) {
         if self.group_epoch() <= self.target_epoch() {
             return;

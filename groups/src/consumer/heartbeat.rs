@@ -1,7 +1,10 @@
-//! Pure. What a heartbeat changes: `GroupMetadataManager.consumerGroupHeartbeat`.
+//! Pure. ConsumerGroupHeartbeat handling. Source: Kafka's `GroupMetadataManager.consumerGroupHeartbeat`.
 //!
-//! Three steps. The member is added or brought up to date, and the group's epoch rises if its assignment may have to change for
-//! it. If the epoch rose, what each member is to have is computed. Then this member, and only this, takes its next step.
+//! A heartbeat has three steps:
+//!
+//! 1. Add or update the member, and bump the group epoch if the assignment may have to change.
+//! 2. Compute a new target assignment if the group epoch was bumped.
+//! 3. Reconcile this member, and no other, with its target assignment.
 
 use super::draft::GroupDraft;
 use super::reconcile::{Reconciliation, is_subset};
@@ -13,46 +16,46 @@ use crate::record::{CurrentAssignmentValue, MemberState, MemberValue, Record, To
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// What a member is told.
+/// The response to a ConsumerGroupHeartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeartbeatResponse {
-    /// Its id.
+    /// The member id.
     pub member: MemberId,
-    /// Its epoch.
+    /// The member epoch to use in the next request.
     pub member_epoch: MemberEpoch,
-    /// When it is to speak again; zero when it left.
+    /// The interval until the next heartbeat; zero if the member left.
     pub heartbeat_interval: Duration,
-    /// What it may read, where that changed or where it may not know.
+    /// The current assignment; set only if it changed, or in response to a full request.
     pub assignment: Option<TopicPartitions>,
 }
 
-/// Who was heard, for [`ConsumerGroup::on_heard`].
+/// The member whose session a request renews, to be passed to [`ConsumerGroup::refresh_session`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionRefresh {
-    /// The member.
+    /// The member id.
     pub member: MemberId,
-    /// Whether what is known of the topics was looked at.
+    /// Whether the request recomputed the metadata hash of the subscribed topics.
     pub refreshed: bool,
-    /// Whether it joined by the classic protocol, and is to ask for its assignment next.
+    /// Whether the request was a classic JoinGroup, so that a SyncGroup must follow.
     pub joined: bool,
 }
 
-/// What was decided.
+/// The result of a ConsumerGroupHeartbeat.
 #[derive(Clone, Debug, PartialEq)]
 #[must_use]
 pub struct HeartbeatResult {
-    /// What the member is told once the records are committed.
+    /// The response to send once the records are committed.
     pub response: HeartbeatResponse,
-    /// To append as one batch, and to apply.
+    /// The records to append as one batch and then apply.
     pub records: Vec<Record>,
-    /// To pass on once they are applied; nothing when the member left.
+    /// The session to refresh after the records are applied; `None` if the member left.
     pub session: Option<SessionRefresh>,
 }
 
-/// Whether the member may speak with this epoch (`throwIfConsumerGroupMemberEpochIsInvalid`).
+/// Validates the member epoch of the request (`throwIfConsumerGroupMemberEpochIsInvalid`).
 ///
-/// A member that joins again may: it has given up all that it had. One that speaks with its epoch before may, if it owns nothing
-/// that it does not have now: then it is an answer that was lost.
+/// Epoch 0 is always valid, because a rejoining member has abandoned all its partitions. The previous epoch is valid if
+/// the member owns only partitions of its current assignment: the last response was lost.
 fn check_epoch(
     state: &ReplicatedGroupState,
     member: &MemberId,
@@ -71,7 +74,8 @@ fn check_epoch(
     Err(HeartbeatError::FencedMemberEpoch { member: member.clone(), got, expected })
 }
 
-/// Finds the member, or makes room for it (`getOrMaybeSubscribeDynamicConsumerGroupMember`).
+/// Checks that a dynamic member is joining, or exists and has a valid epoch
+/// (`getOrMaybeSubscribeDynamicConsumerGroupMember`).
 fn admit(draft: &GroupDraft<'_>, member: &MemberId, request: &HeartbeatRequest) -> Result<(), HeartbeatError> {
     if !draft.members().contains_key(member) {
         return if request.member_epoch == MemberEpoch::JOIN {
@@ -83,11 +87,11 @@ fn admit(draft: &GroupDraft<'_>, member: &MemberId, request: &HeartbeatRequest) 
     check_epoch(draft, member, request)
 }
 
-/// Finds the static member, or makes room for it, or lets it take the place of the member that it was before it restarted
-/// (`getOrMaybeSubscribeStaticConsumerGroupMember`, KIP-345).
+/// Validates a static member's request. A joining member replaces the owner of its instance id if that owner left
+/// temporarily or uses the classic protocol (`getOrMaybeSubscribeStaticConsumerGroupMember`, KIP-345).
 ///
-/// A member that joins again under its own id was fenced and gave up all that it had: it goes on as a member without an
-/// instance id would, where Kafka says `UNRELEASED_INSTANCE_ID` because of itself.
+/// A member that rejoins with its own member id was fenced and has abandoned its partitions, so it continues as a
+/// dynamic member would. Kafka returns `UNRELEASED_INSTANCE_ID` in this case.
 fn admit_static(
     draft: &mut GroupDraft<'_>,
     member: &MemberId,
@@ -115,7 +119,8 @@ fn admit_static(
     })
 }
 
-/// Puts a member in the place of another: it has and is to have what the other had and was to have (`replaceMember`).
+/// Replaces member `before` with `after`, which inherits its metadata and its current and target assignments
+/// (`replaceMember`).
 pub(super) fn replace_member(draft: &mut GroupDraft<'_>, before: &MemberId, after: &MemberId) {
     let value = draft.members().get(before).cloned();
     let target = draft.targets().get(before).cloned().unwrap_or_default();
@@ -130,8 +135,8 @@ pub(super) fn replace_member(draft: &mut GroupDraft<'_>, before: &MemberId, afte
     draft.set_current(after, Some(current));
 }
 
-/// What is known of a member with this heartbeat (`ConsumerGroupMember.Builder.maybeUpdate...`). Whoever sends one speaks the
-/// consumer protocol.
+/// Returns the member's metadata after this heartbeat (`ConsumerGroupMember.Builder.maybeUpdate...`). The sender uses
+/// the consumer protocol, so any classic metadata is dropped.
 fn updated(before: Option<&MemberValue>, request: &HeartbeatRequest) -> MemberValue {
     let names = request.topics.as_ref().map(|topics| {
         let names: BTreeSet<TopicName> = topics.iter().cloned().collect();
@@ -154,7 +159,7 @@ fn updated(before: Option<&MemberValue>, request: &HeartbeatRequest) -> MemberVa
     }
 }
 
-/// Adds the member or brings it up to date; whether it asks for topics otherwise than before (`hasMemberSubscriptionChanged`).
+/// Adds or updates the member, and returns whether its subscription changed (`hasMemberSubscriptionChanged`).
 pub(super) fn update_member(draft: &mut GroupDraft<'_>, member: &MemberId, after: MemberValue) -> bool {
     let before = draft.members().get(member).cloned();
     if before.as_ref() == Some(&after) {
@@ -166,28 +171,28 @@ pub(super) fn update_member(draft: &mut GroupDraft<'_>, member: &MemberId, after
     changed
 }
 
-/// What a member's request changed of what an assignment depends on.
+/// The inputs of the target assignment that a request changed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SubscriptionChange {
-    /// Whether the member asks for topics otherwise than before.
+    /// Whether the member's subscription changed.
     pub subscription: bool,
-    /// Whether regular expressions stand for other topics than before.
+    /// Whether a regular expression now resolves to different topics.
     pub topics: bool,
 }
 
-/// How a member went on.
+/// The result of one reconciliation step of a member.
 pub(super) struct ReconcileResult {
-    /// To append as one batch, and to apply.
+    /// The records to append as one batch and then apply.
     pub records: Vec<Record>,
-    /// What it has then.
+    /// The member's current assignment after the step.
     pub current: CurrentAssignmentValue,
-    /// Whether it may read other partitions than before.
+    /// Whether the member's assigned partitions changed.
     pub assignment_changed: bool,
-    /// Whether what is known of the topics was looked at.
+    /// Whether the metadata hash of the subscribed topics was recomputed.
     pub refreshed: bool,
 }
 
-/// The member's next step.
+/// Returns the member's current assignment after one reconciliation step.
 fn reconcile_member(
     draft: &GroupDraft<'_>,
     member: &MemberId,
@@ -223,10 +228,10 @@ fn reconcile_member(
 }
 
 impl ConsumerGroup {
-    /// Decides on a heartbeat: of a member that joins, goes on, or leaves.
+    /// Handles the heartbeat of a member that joins, stays or leaves.
     ///
     /// # Errors
-    /// When the request makes no sense, or when the member is not, or no longer, who it says that it is.
+    /// If the request is invalid, the group is full or does not exist, or the member is unknown or fenced.
     pub fn heartbeat(
         &self,
         request: &HeartbeatRequest,
@@ -277,7 +282,8 @@ impl ConsumerGroup {
         Ok(HeartbeatResult { response, records, session: Some(SessionRefresh { member, refreshed, joined: false }) })
     }
 
-    /// The second and the third step, of a member that was added or brought up to date.
+    /// Runs the steps that follow adding or updating the member: bumps the group epoch if needed, updates the target
+    /// assignment, and reconciles the member.
     pub(super) fn assign_and_reconcile(
         &self,
         mut draft: GroupDraft<'_>,
@@ -286,7 +292,7 @@ impl ConsumerGroup {
         owned: Option<&TopicPartitions>,
         context: &HeartbeatContext<'_>,
     ) -> Result<ReconcileResult, HeartbeatError> {
-        // A group that is new rises from zero even if its member asks for nothing.
+        // A new group leaves epoch 0 even if its first member has an empty subscription.
         let is_new = draft.group_epoch().0 == 0;
         let must_bump = is_new || changed.subscription || changed.topics;
         let refreshed = must_bump || self.needs_refresh;

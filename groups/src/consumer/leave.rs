@@ -1,4 +1,4 @@
-//! Pure. How members get out of a group: they leave, or they are removed because a clock ran out.
+//! Pure. Removing members from a consumer group, when they leave or when a timeout fences them.
 
 use super::ConsumerGroup;
 use super::draft::GroupDraft;
@@ -12,19 +12,19 @@ use protocol::ids::MonotonicMillis;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What follows from clocks that ran out.
+/// The result of processing a group's expired timeouts.
 #[derive(Clone, Debug, PartialEq)]
 #[must_use]
 pub struct ExpiredMembers {
-    /// Who is removed, and why.
+    /// The removed members, each with the timeout that expired.
     pub members: BTreeMap<MemberId, MemberTimeout>,
-    /// To append as one batch, and to apply.
+    /// The records to append as one batch and then apply.
     pub records: Vec<Record>,
 }
 
 impl ConsumerGroup {
-    /// Lets a member go: for good, or for a while if it is static and says so (`consumerGroupLeave`). Its epoch does not
-    /// matter; that it is in the group does, and that no other member has taken its place.
+    /// Handles a leave: permanent, or temporary for a static member that sends epoch -2 (`consumerGroupLeave`). The
+    /// member's current epoch is not checked, but it must be in the group and must not have been replaced.
     pub(super) fn leave(
         &self,
         request: &HeartbeatRequest,
@@ -65,7 +65,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// A static member goes and will come back: what it has waits for it until its session ends
+    /// Returns the record for a static member's temporary leave. Its assignment is reserved until its session expires
     /// (`consumerGroupStaticMemberGroupLeave`).
     fn leave_temporarily(&self, member: &MemberId) -> Record {
         let current = CurrentAssignmentValue {
@@ -76,8 +76,8 @@ impl ConsumerGroup {
         Record::CurrentAssignment { group: self.state().id().clone(), member: member.clone(), value: Some(current) }
     }
 
-    /// Takes members out for good: what they held is free, and the group's epoch rises so that others get it
-    /// (`consumerGroupFenceMembers`).
+    /// Returns the records that remove these members. Their partitions are released, and the group epoch is bumped so
+    /// that they are reassigned (`consumerGroupFenceMembers`).
     pub(crate) fn remove<'a>(
         &self,
         members: impl IntoIterator<Item = &'a MemberId>,
@@ -93,8 +93,8 @@ impl ConsumerGroup {
         draft.into_records()
     }
 
-    /// Removes whoever was silent for too long, or did not give partitions back in time; nothing if no clock ran out. A static
-    /// member that left for a while is removed too once its session ends.
+    /// Removes the members with an expired timeout, if any. This includes a static member that left temporarily, once
+    /// its session expires.
     pub fn expire(&self, now: MonotonicMillis, topics: &dyn Topics) -> ExpiredMembers {
         let members = self.timers.expired(now);
         runtime::sometimes!(!members.is_empty(), "a member of a consumer group is thrown out");

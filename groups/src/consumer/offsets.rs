@@ -1,49 +1,49 @@
-//! Pure. Who may commit and fetch offsets in the name of a consumer group.
+//! Pure. Validation of offset commits and offset fetches for a consumer group.
 
 use super::ConsumerGroup;
 use crate::ids::{MemberEpoch, MemberId};
 use protocol::error_code::ErrorCode;
 
-/// The first version of OffsetCommit that can say that a member epoch is stale (KIP-848).
+/// The first version of OffsetCommit that supports `STALE_MEMBER_EPOCH` (KIP-848).
 const MEMBER_EPOCH_VERSION: i16 = 9;
 
-/// Why offsets are neither taken nor told.
+/// The reason why an offset commit or fetch is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OffsetValidationError {
-    /// The member is not in the group.
+    /// The member is not in the group: `UNKNOWN_MEMBER_ID`.
     #[error("Member {member} is not in the group")]
     UnknownMember {
-        /// Which.
+        /// The member id in the request.
         member: MemberId,
     },
-    /// The member's epoch is not this: it may have lost the partitions that it speaks for.
+    /// The request has the wrong member epoch, so the member may no longer own the partitions: `STALE_MEMBER_EPOCH`.
     #[error("The member epoch is {expected}, and the request says {got}")]
     StaleMemberEpoch {
-        /// Which it says.
+        /// The epoch in the request.
         got: MemberEpoch,
-        /// Which it is.
+        /// The member's current epoch.
         expected: MemberEpoch,
     },
-    /// The same, of a member that speaks the classic protocol.
+    /// A classic member's request has the wrong generation: `ILLEGAL_GENERATION`.
     #[error("The generation is {expected}, and the request says {got}")]
     IllegalGeneration {
-        /// Which it says.
+        /// The generation in the request.
         got: MemberEpoch,
-        /// Which it is.
+        /// The member's current epoch, which is its generation.
         expected: MemberEpoch,
     },
-    /// The version of the request cannot say what a member of a consumer group has to hear.
+    /// The request version is too old for a member of a consumer group: `UNSUPPORTED_VERSION`.
     #[error(
         "OffsetCommit version {MEMBER_EPOCH_VERSION} or above must be used by members of consumer groups, not {got}"
     )]
     UnsupportedVersion {
-        /// Which version was used.
+        /// The version of the request.
         got: i16,
     },
 }
 
 impl OffsetValidationError {
-    /// Kafka's code for it.
+    /// Returns the Kafka error code.
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::UnknownMember { .. } => ErrorCode::UnknownMemberId,
@@ -55,11 +55,13 @@ impl OffsetValidationError {
 }
 
 impl ConsumerGroup {
-    /// Whether offsets may be committed (`ConsumerGroup.validateOffsetCommit`): by a member in its epoch, or, while there are
-    /// no members, by anybody who claims no epoch: an admin client, or a consumer that assigns partitions by itself.
+    /// Validates an offset commit (`ConsumerGroup.validateOffsetCommit`). A member must send its current epoch. While
+    /// the group is empty, a commit without an epoch is also valid: it comes from an admin client or a consumer with
+    /// manual partition assignment.
     ///
     /// # Errors
-    /// When the member is unknown, when its epoch is another, or when it uses a version before 9 outside a transaction.
+    /// If the member is unknown, has another epoch, or uses the consumer protocol with a version below 9 outside a
+    /// transaction.
     pub fn validate_commit(
         &self,
         member: &MemberId,
@@ -78,11 +80,11 @@ impl ConsumerGroup {
         self.validate_epoch(member, member_epoch)
     }
 
-    /// Whether offsets may be fetched (`ConsumerGroup.validateOffsetFetch`): by a member in its epoch, or by anybody who claims
-    /// to be none.
+    /// Validates an offset fetch (`ConsumerGroup.validateOffsetFetch`). A member must send its current epoch; a request
+    /// without member id and epoch is always valid.
     ///
     /// # Errors
-    /// When the member is unknown, or when its epoch is another.
+    /// If the member is unknown, or has another epoch.
     pub fn validate_fetch(
         &self,
         member: Option<&MemberId>,

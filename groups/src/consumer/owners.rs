@@ -1,34 +1,35 @@
-//! Pure. Which member holds each partition of a group at the moment, and under which epoch.
+//! Pure. Partition ownership: the member that currently owns each partition of a group, and its epoch.
 //!
-//! Derived from the members' current assignments, and kept so that nobody has to look through all members. An entry is removed
-//! only by the member whose it is: a record of the member before may come later than the record of the member after, and must
-//! not free what is no longer its own (KAFKA-16147).
+//! This index is derived from the current assignments, and avoids a scan of all members. Only the owner's own record
+//! removes an entry: the previous owner's record may be replayed after the new owner's, and must not release the
+//! partition (KAFKA-16147).
 
 use crate::ids::{MemberEpoch, MemberId};
 use crate::record::CurrentAssignmentValue;
 use protocol::ids::{PartitionIndex, TopicId};
 use std::collections::BTreeMap;
 
-/// Who holds a partition.
+/// The current owner of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionOwner {
-    /// The member.
+    /// The owner's member id.
     pub member: MemberId,
-    /// Its epoch (`currentPartitionEpoch`).
+    /// The owner's member epoch (`currentPartitionEpoch`).
     pub member_epoch: MemberEpoch,
 }
 
-/// Who holds what. A partition that a member is to give back is held until it has.
+/// The owner of each partition. A partition that is pending revocation stays owned until the member acknowledges the
+/// revocation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PartitionOwners(BTreeMap<(TopicId, PartitionIndex), PartitionOwner>);
 
 impl PartitionOwners {
-    /// Who holds the partition.
+    /// Returns the owner of the partition, if any.
     pub fn get(&self, topic: TopicId, partition: PartitionIndex) -> Option<&PartitionOwner> {
         self.0.get(&(topic, partition))
     }
 
-    /// Takes in that the member held `before` and holds `after`.
+    /// Updates the index when the member's current assignment changes from `before` to `after`.
     pub fn replace(
         &mut self,
         member: &MemberId,
@@ -53,7 +54,7 @@ impl PartitionOwners {
         }
     }
 
-    /// The planted bug: what was to be given back is taken out last, although the member may have been given it again.
+    /// Mutant Z19: removes the previously revoked partitions last, even if they were just assigned to the member again.
     fn remove_revoked_last(&mut self, before: Option<&CurrentAssignmentValue>, after: Option<&CurrentAssignmentValue>) {
         let (Some(before), Some(after)) = (before, after) else { return };
         if before.pending_revocation == after.pending_revocation {
@@ -69,7 +70,7 @@ impl PartitionOwners {
     }
 }
 
-/// All that a member holds.
+/// Returns the assigned partitions and those pending revocation.
 fn owned(assignment: &CurrentAssignmentValue) -> impl Iterator<Item = (TopicId, PartitionIndex)> {
     let topics = assignment.assigned.iter().chain(&assignment.pending_revocation);
     topics.flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition)))

@@ -1,14 +1,15 @@
-//! Pure. One member's way from what it has to what it is to have: `CurrentAssignmentBuilder`, KIP-848.
+//! Pure. Reconciliation: moves one member from its current to its target assignment (`CurrentAssignmentBuilder`,
+//! KIP-848).
 //!
 //! ```text
-//!            its target changes                    it gave back               the others gave back
-//!   Stable ----------------------> Unrevoked ---------------------> Unreleased --------------------> Stable
-//!     \_____________________________ nothing to give back ______________/                              /
+//!            target changes                   revocation acknowledged          partitions released
+//!   Stable ----------------------> Unrevoked -------------------------> Unreleased ----------------> Stable
+//!     \_____________________________ nothing to revoke _____________________/                          /
 //!      \____________________________ nothing to wait for _____________________________________________/
 //! ```
 //!
-//! A member that has something to give back stays in its epoch until it says that it did. A partition is given to a member only
-//! when no other holds it: not even to give it back.
+//! A member with partitions to revoke keeps its epoch until it acknowledges the revocation. A partition is assigned
+//! only when no other member owns it, and a partition that is pending revocation counts as owned.
 
 use super::request::HeartbeatError;
 use super::state::ReplicatedGroupState;
@@ -17,23 +18,24 @@ use crate::record::{CurrentAssignmentValue, MemberState, TopicPartitions};
 use protocol::ids::TopicId;
 use std::collections::BTreeSet;
 
-/// A member and where it is to get.
+/// The inputs of one reconciliation step of a member.
 pub(super) struct Reconciliation<'a> {
-    /// Who holds what.
+    /// The group's state, used to look up partition owners.
     pub state: &'a ReplicatedGroupState,
-    /// Which member.
+    /// The member to reconcile.
     pub member: &'a MemberId,
-    /// What it has.
+    /// The member's current assignment.
     pub current: CurrentAssignmentValue,
-    /// The epoch of what it is to have.
+    /// The epoch of the target assignment.
     pub target_epoch: GroupEpoch,
-    /// What it is to have.
+    /// The member's target assignment.
     pub target: &'a TopicPartitions,
-    /// The topics that it asks for. What it is to have of others it does not get, and what it has of others it gives back.
+    /// The subscribed topics. Partitions of other topics are not assigned even if they are in the target, and are
+    /// revoked if owned.
     pub subscribed: &'a BTreeSet<TopicId>,
-    /// Whether it asks for other topics than before.
+    /// Whether this request changed the subscription.
     pub subscription_changed: bool,
-    /// What it says that it owns, if it says.
+    /// The partitions that the member reports as owned, if the request includes them.
     pub owned: Option<&'a TopicPartitions>,
 }
 
@@ -42,14 +44,14 @@ fn overlap(some: &TopicPartitions, others: &TopicPartitions) -> bool {
     some.iter().any(|(topic, partitions)| others.get(topic).is_some_and(|others| !partitions.is_disjoint(others)))
 }
 
-/// Whether `part` is in `whole`.
+/// Whether every partition of `part` is in `whole`.
 pub(super) fn is_subset(part: &TopicPartitions, whole: &TopicPartitions) -> bool {
     part.iter().all(|(topic, partitions)| {
         partitions.is_empty() || whole.get(topic).is_some_and(|whole| partitions.is_subset(whole))
     })
 }
 
-/// Splits partitions by topic in those that pass and those that do not.
+/// Splits partitions into those that satisfy the predicate and those that do not.
 fn split(
     partitions: &TopicPartitions,
     predicate: impl Fn(&TopicId, &protocol::ids::PartitionIndex) -> bool,
@@ -71,10 +73,11 @@ fn add(partitions: &mut TopicPartitions, more: TopicPartitions) {
 }
 
 impl Reconciliation<'_> {
-    /// The next step, or what it has if there is none to take yet.
+    /// Returns the member's next current assignment, which is unchanged if the member cannot advance yet.
     ///
     /// # Errors
-    /// When the member is in a state that only a later version knows and still owns something: it is to start from nothing.
+    /// If the member is in a state written by a newer version and may still own partitions. It must abandon them and
+    /// rejoin.
     pub fn next(self) -> Result<CurrentAssignmentValue, HeartbeatError> {
         match self.current.state {
             MemberState::Stable if self.current.member_epoch != MemberEpoch::from(self.target_epoch) => {
@@ -94,17 +97,19 @@ impl Reconciliation<'_> {
         }
     }
 
-    /// Whether the member may own any of these: it does if it does not say.
+    /// Whether the member may still own any of these partitions; assumed true if the request omits its owned
+    /// partitions.
     fn still_owns(&self, partitions: &TopicPartitions) -> bool {
         self.owned.is_none_or(|owned| overlap(owned, partitions))
     }
 
-    /// Whether nobody else holds the partition.
+    /// Whether no other member owns the partition.
     fn is_free(&self, topic: &TopicId, partition: &protocol::ids::PartitionIndex) -> bool {
         self.state.owner(*topic, *partition).is_none_or(|owner| owner.member == *self.member)
     }
 
-    /// Keeps what is in the target, gives back the rest, and only then takes what is free (`computeNextAssignment`).
+    /// Keeps the partitions that are in the target and revokes the others. Only when nothing is left to revoke does it
+    /// assign the free target partitions (`computeNextAssignment`).
     fn towards_target(self) -> CurrentAssignmentValue {
         let (target, _) = split(self.target, |topic, _| self.subscribed.contains(topic));
         let is_target = |topic: &TopicId, partition: &_| target.get(topic).is_some_and(|set| set.contains(partition));
@@ -132,7 +137,7 @@ impl Reconciliation<'_> {
         }
     }
 
-    /// Adds to what is to be given back what the member no longer asks for, in the epoch in which it is
+    /// Revokes the partitions of topics that the member no longer subscribes to, without changing its epoch
     /// (`updateCurrentAssignment`).
     fn shrink_to_subscription(self) -> CurrentAssignmentValue {
         let (assigned, unsubscribed) = split(&self.current.assigned, |topic, _| self.subscribed.contains(topic));

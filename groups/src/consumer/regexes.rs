@@ -1,7 +1,7 @@
-//! Pure. Which topics the regular expressions of a group's members stand for (KIP-848).
+//! Pure. Regular expression subscriptions: resolves the members' expressions to topics (KIP-848).
 //!
-//! Kafka resolves them on another thread and changes the group when that is done; here it is done within the heartbeat, so a
-//! member that joins with a regular expression gets its partitions at once.
+//! Kafka resolves them on another thread and updates the group afterwards. Here the heartbeat resolves them, so a
+//! member that joins with a regular expression gets its partitions immediately.
 
 use super::HeartbeatContext;
 use super::draft::GroupDraft;
@@ -10,17 +10,17 @@ use crate::record::{Record, RegularExpressionValue};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// How long what was resolved stands, however many topics are created (`REGEX_BATCH_REFRESH_MIN_INTERVAL_MS`).
+/// The minimum time between two refreshes, even if topics are created (`REGEX_BATCH_REFRESH_MIN_INTERVAL_MS`).
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(10);
 
-/// Resolves what has to be, and forgets what is no longer asked for; whether the group's topics changed by that
+/// Resolves the expressions that are due and removes unused ones. Returns whether any resolved set of topics changed
 /// (`maybeUpdateRegularExpressions`, `handleRegularExpressionsResult`).
 ///
-/// A regular expression that was never resolved is, at once. All are again, together, when topics were created since, or when
-/// the last time is long ago.
+/// A new expression is resolved immediately. All expressions are refreshed together after a topic is created, or when
+/// the refresh interval has elapsed.
 ///
 /// # Errors
-/// When a member gives one that is none.
+/// If a new expression is invalid.
 pub(super) fn update(draft: &mut GroupDraft<'_>, context: &HeartbeatContext<'_>) -> Result<bool, HeartbeatError> {
     draft.remove_unused_regexes();
     let all = is_refresh_due(draft, context);
@@ -30,7 +30,8 @@ pub(super) fn update(draft: &mut GroupDraft<'_>, context: &HeartbeatContext<'_>)
     for regex in due {
         let topics = match context.topics.matching(&regex) {
             Ok(topics) => topics,
-            // It was valid when it was first resolved. It keeps its topics, and gets a new time so that the refresh ends.
+            // The expression was valid when first resolved. It keeps its topics, and gets a new timestamp so that the
+            // refresh is not repeated.
             Err(_) if draft.regexes().contains_key(&regex) => draft.regexes()[&regex].topics.clone(),
             Err(invalid) => return Err(HeartbeatError::InvalidRegex { regex, reason: invalid.reason }),
         };
@@ -42,14 +43,14 @@ pub(super) fn update(draft: &mut GroupDraft<'_>, context: &HeartbeatContext<'_>)
     Ok(changed)
 }
 
-/// What a regular expression stands for that was never resolved.
+/// The topics of an expression that has not been resolved yet.
 static NO_TOPICS: BTreeSet<crate::ids::TopicName> = BTreeSet::new();
 
-/// Whether what was resolved is to be resolved again.
+/// Whether the resolved expressions must be refreshed.
 fn is_refresh_due(draft: &GroupDraft<'_>, context: &HeartbeatContext<'_>) -> bool {
     let resolved = draft.regexes().values();
     let Some(oldest) = resolved.clone().map(|resolved| resolved.resolved_at).min() else { return false };
-    // In either direction: after the wall clock steps back, new topics must not wait until it has caught up.
+    // Use the absolute difference: after the wall clock steps back, new topics must not wait until it has caught up.
     let elapsed = Duration::from_millis(context.wall.0.abs_diff(oldest.0));
     let version = resolved.map(|resolved| resolved.version).min().unwrap_or(0);
     let topics_are_new = version < context.topics.last_created_at().0;

@@ -1,4 +1,4 @@
-//! Pure. What a member asks in a ConsumerGroupHeartbeat, whether that makes sense, and all that can be wrong with it.
+//! Pure. The ConsumerGroupHeartbeat request, its validation and its errors.
 
 use super::ConsumerGroupConfig;
 use crate::assignors::Assignor;
@@ -6,135 +6,136 @@ use crate::ids::{GroupId, InstanceId, MemberEpoch, MemberId, TopicName};
 use crate::record::TopicPartitions;
 use protocol::error_code::ErrorCode;
 
-/// The first version whose clients make their own member ids (`CONSUMER_GENERATED_MEMBER_ID_REQUIRED_VERSION`, KIP-1082).
+/// The first version in which clients generate their own member ids (`CONSUMER_GENERATED_MEMBER_ID_REQUIRED_VERSION`,
+/// KIP-1082).
 const CLIENT_MEMBER_ID_VERSION: i16 = 1;
 
-/// A ConsumerGroupHeartbeat. What the member leaves out has not changed since it last said it.
+/// A decoded ConsumerGroupHeartbeat request. A field that is `None` is unchanged since the member last sent it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeartbeatRequest {
-    /// The version of the request.
+    /// The API version of the request.
     pub api_version: i16,
-    /// Who asks; empty in version 0, when it joins.
+    /// The member id; may be empty when joining with version 0.
     pub member: MemberId,
-    /// The member's epoch, or that it joins or leaves.
+    /// The member epoch: 0 to join, -1 to leave, and -2 for a static member's temporary leave.
     pub member_epoch: MemberEpoch,
-    /// Its name over restarts.
+    /// The `group.instance.id` of a static member.
     pub instance: Option<InstanceId>,
-    /// Its rack.
+    /// The member's `client.rack`.
     pub rack: Option<String>,
-    /// How long it may take to give partitions back, in milliseconds; -1 on the wire is nothing here.
+    /// How long the member may take to revoke partitions, in milliseconds; -1 on the wire becomes `None`.
     pub rebalance_timeout_ms: Option<i32>,
-    /// The topics that it names.
+    /// The names of the subscribed topics.
     pub topics: Option<Vec<TopicName>>,
-    /// A regular expression for topics; empty to take it back.
+    /// The subscribed regular expression; an empty string removes it.
     pub regex: Option<String>,
-    /// The assignor that it wants.
+    /// The name of the preferred server-side assignor.
     pub assignor: Option<String>,
-    /// The partitions that it owns.
+    /// The partitions that the member currently owns.
     pub owned: Option<TopicPartitions>,
-    /// What its client calls itself.
+    /// The member's `client.id`.
     pub client_id: String,
-    /// From where it comes.
+    /// The host that the request came from.
     pub client_host: String,
 }
 
-/// Why a heartbeat is refused. Nothing changes then.
+/// The reason why a heartbeat is rejected. A rejected heartbeat changes no state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HeartbeatError {
-    /// The request contradicts itself.
+    /// The request fails validation: `INVALID_REQUEST`.
     #[error("{reason}")]
     InvalidRequest {
-        /// What is wrong.
+        /// The error message for the client.
         reason: &'static str,
     },
-    /// The assignor does not exist here.
+    /// The assignor is not configured on this broker: `UNSUPPORTED_ASSIGNOR`.
     #[error("ServerAssignor {assignor} is not supported")]
     UnsupportedAssignor {
-        /// Which was asked for.
+        /// The requested assignor.
         assignor: String,
     },
-    /// The regular expression is none.
+    /// The regular expression does not compile: `INVALID_REGULAR_EXPRESSION`.
     #[error("SubscribedTopicRegex `{regex}` is not a valid regular expression: {reason}")]
     InvalidRegex {
-        /// Which was given.
+        /// The expression in the request.
         regex: String,
-        /// What is wrong with it.
+        /// The parser's error message.
         reason: String,
     },
-    /// The group does not exist, and the member does not join.
+    /// The consumer group does not exist, and the request is not a join: `GROUP_ID_NOT_FOUND`.
     #[error("Group {group} not found")]
     GroupNotFound {
-        /// Which.
+        /// The group id.
         group: GroupId,
     },
-    /// The group is a classic group with members, and cannot become a consumer group.
+    /// The group is a non-empty classic group that cannot be upgraded: `GROUP_ID_NOT_FOUND`.
     #[error("Cannot upgrade classic group {group} to consumer group because {reason}.")]
     NotUpgraded {
-        /// Which.
+        /// The group id.
         group: GroupId,
-        /// Why not.
+        /// The reason why the upgrade is not possible.
         reason: &'static str,
     },
-    /// The group may not have more members.
+    /// The group is full: `GROUP_MAX_SIZE_REACHED`.
     #[error("The consumer group has reached its maximum capacity of {size_max} members")]
     GroupMaxSizeReached {
-        /// How many it may have.
+        /// The maximum number of members.
         size_max: usize,
     },
-    /// The member is not in the group.
+    /// The member is not in the group: `UNKNOWN_MEMBER_ID`.
     #[error("Member {member} is not a member of group {group}")]
     UnknownMember {
-        /// Which member.
+        /// The member id in the request.
         member: MemberId,
-        /// Which group.
+        /// The group id.
         group: GroupId,
     },
-    /// No member has the instance id.
+    /// No member has the instance id: `UNKNOWN_MEMBER_ID`.
     #[error("Instance id {instance} is unknown")]
     UnknownInstance {
-        /// Which.
+        /// The instance id in the request.
         instance: InstanceId,
     },
-    /// The member's epoch is one that it cannot have, or no longer.
+    /// The member epoch is stale or ahead of the coordinator's: `FENCED_MEMBER_EPOCH`.
     #[error("Member {member} has the member epoch {got}, and the group coordinator knows {expected}")]
     FencedMemberEpoch {
-        /// Which member.
+        /// The member id in the request.
         member: MemberId,
-        /// Which epoch it claims.
+        /// The epoch in the request.
         got: MemberEpoch,
-        /// Which it has.
+        /// The member's current epoch.
         expected: MemberEpoch,
     },
-    /// The member is in a state that a later version wrote.
+    /// The member is in a state written by a newer version: `FENCED_MEMBER_EPOCH`.
     #[error("Member {member} is in an unknown state; it must abandon all its partitions and rejoin")]
     UnknownState {
-        /// Which member.
+        /// The member id in the request.
         member: MemberId,
     },
-    /// Another member has the instance id and has not left.
+    /// The instance id belongs to another member that has not left: `UNRELEASED_INSTANCE_ID`.
     #[error("Member {member} cannot join because its instance id {instance} is owned by member {owner}")]
     UnreleasedInstanceId {
-        /// Who wants to join.
+        /// The member that tries to join.
         member: MemberId,
-        /// As what.
+        /// The instance id in the request.
         instance: InstanceId,
-        /// Who is in.
+        /// The member that owns the instance id.
         owner: MemberId,
     },
-    /// Another member has taken over the instance id.
+    /// Another member has taken over the instance id: `FENCED_INSTANCE_ID`.
     #[error("Member {member} with instance id {instance} was fenced by member {owner}")]
     FencedInstanceId {
-        /// Who asks.
+        /// The fenced member.
         member: MemberId,
-        /// As what.
+        /// The instance id in the request.
         instance: InstanceId,
-        /// Who is in.
+        /// The member that now owns the instance id.
         owner: MemberId,
     },
 }
 
 impl HeartbeatError {
-    /// Kafka's code for it.
+    /// Returns the Kafka error code.
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::InvalidRequest { .. } => ErrorCode::InvalidRequest,
@@ -159,11 +160,11 @@ fn is_blank(text: &str) -> bool {
 }
 
 impl HeartbeatRequest {
-    /// Whether the request makes sense by itself (`throwIfConsumerGroupHeartbeatRequestIsInvalid`).
+    /// Validates the request without regard to the group's state (`throwIfConsumerGroupHeartbeatRequestIsInvalid`).
     ///
     /// # Errors
-    /// When a name is empty, when a member that joins leaves out what must be known of it, or when its assignor is not one of
-    /// the configured.
+    /// If an id is empty, the epoch is invalid, the metadata is too large, a join omits a required field, or the
+    /// assignor is not configured.
     pub fn validate(&self, group: &GroupId, config: &ConsumerGroupConfig) -> Result<(), HeartbeatError> {
         require(!is_blank(group), "GroupId can't be empty.")?;
         require(!self.instance.as_deref().is_some_and(is_blank), "InstanceId can't be empty.")?;
@@ -187,7 +188,7 @@ impl HeartbeatRequest {
         }
     }
 
-    /// How many bytes a record of what it says takes at most.
+    /// Returns an upper bound on the size of the member's record, in bytes.
     fn record_bytes(&self) -> usize {
         const OVERHEAD: usize = 100;
         const TOPIC_OVERHEAD: usize = 3;
@@ -201,13 +202,13 @@ impl HeartbeatRequest {
         require(self.rebalance_timeout_ms.is_some(), "RebalanceTimeoutMs must be provided in first request.")?;
         let owns_nothing = self.owned.as_ref().is_some_and(|owned| owned.values().all(|set| set.is_empty()));
         require(owns_nothing, "TopicPartitions must be empty when (re-)joining.")?;
-        // An empty list is fine: such a member reads nothing, and is in the group.
+        // An empty list is valid: the member joins the group and is assigned no partitions.
         let subscribes = self.topics.is_some() || self.regex.is_some();
         require(subscribes, "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.")
     }
 
-    /// Whether it says all that a member says when it joins or when it does not know what the coordinator knows: the answer
-    /// then says all too.
+    /// Whether this is a full request, which a member sends when it joins or is unsure of the coordinator's state. The
+    /// response then always includes the assignment.
     pub(super) fn is_full(&self) -> bool {
         self.member_epoch == MemberEpoch::JOIN
             || self.rebalance_timeout_ms.is_some()

@@ -1,7 +1,8 @@
-//! Pure. What is replicated of a consumer group: for each key, the value of its last record; and what follows from these.
+//! Pure. The replicated state of a consumer group: the latest value of each record key, and indexes derived from those
+//! values.
 //!
-//! It is the same whichever records of a key came before the last, and in whichever order keys came, so that it can be rebuilt
-//! from any compaction of its log.
+//! The state does not depend on overwritten records or on the order of different keys, so it can be rebuilt from the
+//! log after any compaction.
 
 use super::owners::{PartitionOwner, PartitionOwners};
 use super::topics::{TopicSpec, Topics};
@@ -13,7 +14,7 @@ use crate::record::{
 use protocol::ids::{PartitionIndex, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What is replicated of one group.
+/// The state of one consumer group that is replicated through `__consumer_offsets`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ReplicatedGroupState {
     id: GroupId,
@@ -23,17 +24,18 @@ pub struct ReplicatedGroupState {
     target_epoch: Option<GroupEpoch>,
     targets: BTreeMap<MemberId, TopicPartitions>,
     currents: BTreeMap<MemberId, CurrentAssignmentValue>,
-    /// From `currents`.
+    /// The owner of each partition; derived from `currents`.
     owners: PartitionOwners,
-    /// From `members`.
+    /// The member id for each instance id; derived from `members`.
     instances: BTreeMap<InstanceId, MemberId>,
-    /// How many members name a topic, and how many regular expressions were resolved to it: from `members` and `regexes`.
+    /// For each topic, the number of members that subscribe by name plus the number of regular expressions that resolve
+    /// to it; derived from `members` and `regexes`.
     subscriptions: BTreeMap<TopicName, usize>,
-    /// How many members gave a regular expression: from `members`.
+    /// The number of members that subscribe to each regular expression; derived from `members`.
     regex_members: BTreeMap<String, usize>,
 }
 
-/// One more of that, or one less; what is left of nothing is forgotten.
+/// Increments or decrements a reference count, and removes the key at zero.
 fn count<K: Ord + Clone>(counts: &mut BTreeMap<K, usize>, key: &K, increment: bool) {
     let count = counts.entry(key.clone()).or_default();
     if increment {
@@ -46,7 +48,7 @@ fn count<K: Ord + Clone>(counts: &mut BTreeMap<K, usize>, key: &K, increment: bo
     }
 }
 
-/// Puts a value under a key, or takes it away; what was there.
+/// Inserts the value, or removes the key if there is none. Returns the previous value.
 fn set<K: Ord + Clone, V: Clone>(map: &mut BTreeMap<K, V>, key: &K, value: Option<&V>) -> Option<V> {
     match value {
         Some(value) => map.insert(key.clone(), value.clone()),
@@ -55,7 +57,7 @@ fn set<K: Ord + Clone, V: Clone>(map: &mut BTreeMap<K, V>, key: &K, value: Optio
 }
 
 impl ReplicatedGroupState {
-    /// Nothing is recorded yet.
+    /// Creates the state of a group that has no records.
     pub(super) fn new(id: GroupId) -> Self {
         Self {
             id,
@@ -72,10 +74,10 @@ impl ReplicatedGroupState {
         }
     }
 
-    /// Takes a record. A value that deletes what is not there changes nothing (KAFKA-17306).
+    /// Applies a record. A tombstone for an absent key is ignored (KAFKA-17306).
     ///
     /// # Panics
-    /// When the record is another group's.
+    /// If the record belongs to another group.
     pub(super) fn apply(&mut self, record: &Record) {
         match record {
             Record::ConsumerGroup { group, value } => {
@@ -110,7 +112,8 @@ impl ReplicatedGroupState {
                     }
                 }
             }
-            // What Kafka before 4.1 remembered of topics is looked up anew; the others are not a consumer group's.
+            // The partition metadata that Kafka wrote before 4.1 is recomputed instead. The other records are not
+            // consumer group state.
             Record::PartitionMetadata { group } | Record::ClassicGroup { group, .. } | Record::Offset { group, .. } => {
                 self.assert_same_group(group);
             }
@@ -121,7 +124,7 @@ impl ReplicatedGroupState {
         assert!(*group == self.id, "a record of group {group} came to group {}", self.id);
     }
 
-    /// Keeps what follows from the members in step.
+    /// Adds a member's metadata to the derived indexes, or removes it.
     fn index_member(&mut self, member: &MemberId, value: Option<&MemberValue>, added: bool) {
         let Some(value) = value else { return };
         for topic in &value.topics {
@@ -139,12 +142,12 @@ impl ReplicatedGroupState {
         }
     }
 
-    /// Which group it is.
+    /// Returns the group id.
     pub fn id(&self) -> &GroupId {
         &self.id
     }
 
-    /// Whether nothing is recorded.
+    /// Whether the group has no live records.
     pub fn is_absent(&self) -> bool {
         self.group.is_none()
             && self.target_epoch.is_none()
@@ -154,47 +157,47 @@ impl ReplicatedGroupState {
             && self.currents.is_empty()
     }
 
-    /// The group's epoch: zero before the first member.
+    /// Returns the group epoch; zero before the first member joins.
     pub fn group_epoch(&self) -> GroupEpoch {
         self.group.as_ref().map_or(GroupEpoch(0), |group| group.epoch)
     }
 
-    /// The hash of what was known of its topics when its epoch last rose.
+    /// Returns the metadata hash of the subscribed topics at the last epoch bump.
     pub fn metadata_hash(&self) -> i64 {
         self.group.as_ref().map_or(0, |group| group.metadata_hash)
     }
 
-    /// The value of the group's own record, if it has one.
+    /// Returns the value of the group's metadata record, if it has one.
     pub(crate) fn value(&self) -> Option<&ConsumerGroupValue> {
         self.group.as_ref()
     }
 
-    /// The epoch of the target assignment: zero before the first.
+    /// Returns the epoch of the target assignment; zero before the first assignment.
     pub fn target_epoch(&self) -> GroupEpoch {
         self.target_epoch.unwrap_or(GroupEpoch(0))
     }
 
-    /// The members.
+    /// Returns the metadata of each member.
     pub fn members(&self) -> &BTreeMap<MemberId, MemberValue> {
         &self.members
     }
 
-    /// The member that has this instance id.
+    /// Returns the member id of the static member with this instance id.
     pub fn static_member(&self, instance: &InstanceId) -> Option<&MemberId> {
         self.instances.get(instance)
     }
 
-    /// What each member is to have.
+    /// Returns the target assignment of each member.
     pub fn targets(&self) -> &BTreeMap<MemberId, TopicPartitions> {
         &self.targets
     }
 
-    /// What each member has.
+    /// Returns the current assignment of each member.
     pub fn currents(&self) -> &BTreeMap<MemberId, CurrentAssignmentValue> {
         &self.currents
     }
 
-    /// What a member has; of one that is new, nothing.
+    /// Returns a member's current assignment; empty and at epoch 0 for a new member.
     pub(super) fn current(&self, member: &MemberId) -> CurrentAssignmentValue {
         self.currents.get(member).cloned().unwrap_or_else(|| CurrentAssignmentValue {
             member_epoch: MemberEpoch::JOIN,
@@ -205,57 +208,58 @@ impl ReplicatedGroupState {
         })
     }
 
-    /// A member's epoch.
+    /// Returns a member's epoch; zero for a new member.
     pub fn member_epoch(&self, member: &MemberId) -> MemberEpoch {
         self.currents.get(member).map_or(MemberEpoch::JOIN, |current| current.member_epoch)
     }
 
-    /// Who holds a partition, whether to keep it or to give it back.
+    /// Returns the member that has the partition assigned or pending revocation.
     pub fn owner(&self, topic: TopicId, partition: PartitionIndex) -> Option<&PartitionOwner> {
         self.owners.get(topic, partition)
     }
 
-    /// Whether the member is to give partitions back.
+    /// Whether the member has partitions pending revocation, and has not left temporarily.
     pub(super) fn is_revoking(&self, member: &MemberId) -> bool {
         self.currents.get(member).is_some_and(|current| {
             current.state == MemberState::UnrevokedPartitions && current.member_epoch != MemberEpoch::LEAVE_STATIC
         })
     }
 
-    /// Whether the member has all that it is to have (`isReconciledTo`).
+    /// Whether the member has reached the latest target assignment (`isReconciledTo`).
     pub(super) fn is_reconciled(&self, member: &MemberId) -> bool {
         self.currents.get(member).is_some_and(|current| {
             current.state == MemberState::Stable && current.member_epoch == MemberEpoch::from(self.target_epoch())
         })
     }
 
-    /// The regular expressions that were resolved.
+    /// Returns the resolved regular expressions.
     pub fn regexes(&self) -> &BTreeMap<String, RegularExpressionValue> {
         &self.regexes
     }
 
-    /// The regular expressions that members gave, resolved or not.
+    /// Returns the regular expressions that members subscribe to, resolved or not.
     pub(super) fn subscribed_regexes(&self) -> impl Iterator<Item = &String> {
         self.regex_members.keys()
     }
 
-    /// Whether any member gave this regular expression.
+    /// Whether any member subscribes to this regular expression.
     pub(super) fn is_regex_subscribed(&self, regex: &str) -> bool {
         self.regex_members.contains_key(regex)
     }
 
-    /// The topics that the group reads, by name or because a regular expression was resolved to them; whether they exist or
-    /// not. Their offsets do not expire and may not be deleted (`isSubscribedToTopic`).
+    /// Returns the topics that the group subscribes to by name or by regular expression, whether or not they exist.
+    /// Their offsets do not expire and cannot be deleted (`isSubscribedToTopic`).
     pub fn subscribed_topics(&self) -> impl Iterator<Item = &TopicName> {
         self.subscriptions.keys()
     }
 
-    /// Whether the group reads the topic.
+    /// Whether the group subscribes to the topic, by name or by regular expression.
     pub fn is_subscribed_to(&self, topic: &TopicName) -> bool {
         self.subscriptions.contains_key(topic)
     }
 
-    /// The topics that a member asks for, of those that are known. A regular expression that was not resolved asks for none.
+    /// Returns the ids of the topics in `known` that a member subscribes to. An unresolved regular expression matches
+    /// no topic.
     pub(super) fn subscribed_ids(
         &self,
         member: &MemberValue,
@@ -266,7 +270,7 @@ impl ReplicatedGroupState {
         member.topics.iter().chain(by_regex).filter_map(|name| Some(known.get(name)?.id)).collect()
     }
 
-    /// What is known of the topics that the group reads.
+    /// Returns the metadata of the subscribed topics that exist.
     pub(super) fn known_topics(&self, topics: &dyn Topics) -> BTreeMap<TopicName, TopicSpec> {
         super::topics::existing(topics, self.subscribed_topics())
     }

@@ -1,4 +1,4 @@
-//! Pure. What each member of a group is to have: its subscriptions put to its assignor (`TargetAssignmentBuilder`).
+//! Pure. Computes a group's target assignment by running its assignor on the subscriptions (`TargetAssignmentBuilder`).
 
 use super::ConsumerGroupConfig;
 use super::state::ReplicatedGroupState;
@@ -8,8 +8,8 @@ use crate::ids::MemberId;
 use crate::record::TopicPartitions;
 use std::collections::BTreeMap;
 
-/// The assignor that most members choose, of those that choose one (`computePreferredServerAssignor`). Where several are chosen
-/// equally often it is the one that comes first in the configuration, which Kafka leaves to chance.
+/// Returns the assignor that most members prefer (`computePreferredServerAssignor`). A tie goes to the first in the
+/// configuration; in Kafka the result of a tie is unspecified.
 pub(super) fn preferred_assignor(state: &ReplicatedGroupState, config: &ConsumerGroupConfig) -> Assignor {
     let votes = |assignor: &Assignor| {
         state.members().values().filter(|member| member.assignor.as_deref() == Some(assignor.name())).count()
@@ -18,7 +18,7 @@ pub(super) fn preferred_assignor(state: &ReplicatedGroupState, config: &Consumer
     *chosen.expect("a broker has at least one assignor")
 }
 
-/// What is new about what members are to have, and for whom.
+/// Runs the assignor, and returns the new target assignment of each member whose target changes.
 pub(super) fn changed_targets(
     state: &ReplicatedGroupState,
     topics: &dyn Topics,

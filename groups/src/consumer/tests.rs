@@ -1,4 +1,4 @@
-//! Stories of one group, told by hand; and what stays true in any story.
+//! Example-based and property tests of a single consumer group.
 
 mod harness;
 mod offsets;

@@ -1,23 +1,23 @@
-//! Pure. The clocks of a group's members: how long each may be silent, how long it may take to give partitions back, and how
-//! long one that speaks the classic protocol may take to join again and to ask for its assignment.
+//! Pure. The timeouts of a consumer group's members: the session timeout, the revocation timeout and, for classic
+//! members, the join and sync timeouts.
 //!
-//! Nothing of it is written down: whoever loads a group gives all members their whole time again.
+//! Deadlines are not persisted: loading a group restarts every member's timeouts.
 
 use crate::ids::MemberId;
 use protocol::ids::MonotonicMillis;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Why a member is removed.
+/// The timeout whose expiration fences a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberTimeout {
-    /// It was silent for too long.
+    /// The member sent no heartbeat within its session timeout.
     Session,
-    /// It did not give partitions back in time.
+    /// The member did not acknowledge a revocation within its rebalance timeout.
     Revocation,
-    /// It was told to join again, and did not in time.
+    /// A classic member did not rejoin within its rebalance timeout after `REBALANCE_IN_PROGRESS`.
     Join,
-    /// It joined, and did not ask for its assignment in time.
+    /// A classic member did not send SyncGroup within its rebalance timeout after joining.
     Sync,
 }
 
@@ -30,7 +30,7 @@ struct Deadlines {
 }
 
 impl Deadlines {
-    /// What runs out first, and when.
+    /// Returns the earliest deadline and the timeout that it belongs to.
     fn first(&self) -> (MonotonicMillis, MemberTimeout) {
         let others = [
             (self.revocation, MemberTimeout::Revocation),
@@ -55,17 +55,17 @@ fn at(now: MonotonicMillis, timeout: Duration) -> MonotonicMillis {
     now.plus(u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// The clocks of all members.
+/// The deadlines of all members of a group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct MemberTimers {
     members: BTreeMap<MemberId, Deadlines>,
-    /// The same by deadline, so that asking for the next one costs nothing.
+    /// The members ordered by their earliest deadline, so that finding the next one is cheap.
     queue: BTreeSet<(MonotonicMillis, MemberId)>,
 }
 
 impl MemberTimers {
-    /// Starts the member's session again. Its time to give partitions back starts if it has none, and else goes on; without
-    /// `revocation` it ends.
+    /// Restarts the member's session timeout. With `revocation`, starts the revocation timeout unless it is running;
+    /// without, cancels it.
     pub fn start(&mut self, member: &MemberId, now: MonotonicMillis, session: Duration, revocation: Option<Duration>) {
         let running = self.take(member);
         let revoking = running.and_then(|deadlines| deadlines.revocation);
@@ -74,42 +74,42 @@ impl MemberTimers {
         self.put(member, Deadlines { session: at(now, session), revocation, join, sync });
     }
 
-    /// The member is told to join again: its time for that starts, unless it runs already.
+    /// Starts the member's join timeout, unless it is running.
     pub fn start_join(&mut self, member: &MemberId, now: MonotonicMillis, timeout: Duration) {
         if let Some(deadlines) = self.take(member) {
             self.put(member, Deadlines { join: deadlines.join.or(Some(at(now, timeout))), ..deadlines });
         }
     }
 
-    /// The member has joined again: its time to ask for its assignment starts.
+    /// Cancels the member's join timeout and starts its sync timeout.
     pub fn start_sync(&mut self, member: &MemberId, now: MonotonicMillis, timeout: Duration) {
         if let Some(deadlines) = self.take(member) {
             self.put(member, Deadlines { join: None, sync: Some(at(now, timeout)), ..deadlines });
         }
     }
 
-    /// The member has asked for its assignment.
+    /// Cancels the member's sync timeout.
     pub fn stop_sync(&mut self, member: &MemberId) {
         if let Some(deadlines) = self.take(member) {
             self.put(member, Deadlines { sync: None, ..deadlines });
         }
     }
 
-    /// The member neither joins nor asks for its assignment: it speaks the other protocol.
+    /// Cancels the join and sync timeouts of a member that now uses the consumer protocol.
     pub fn stop_join_and_sync(&mut self, member: &MemberId) {
         if let Some(deadlines) = self.take(member) {
             self.put(member, Deadlines { join: None, sync: None, ..deadlines });
         }
     }
 
-    /// Ends the member's time to give partitions back: it did, or it is asked for others.
+    /// Cancels the member's revocation timeout, because the revocation completed or its partitions changed.
     pub fn stop_revocation(&mut self, member: &MemberId) {
         if let Some(deadlines) = self.take(member) {
             self.put(member, Deadlines { revocation: None, ..deadlines });
         }
     }
 
-    /// Drops the member's clocks.
+    /// Cancels all timeouts of the member.
     pub fn remove(&mut self, member: &MemberId) {
         self.take(member);
     }
@@ -125,12 +125,12 @@ impl MemberTimers {
         self.members.insert(member.clone(), deadlines);
     }
 
-    /// When the first clock runs out.
+    /// Returns the earliest deadline of any member.
     pub fn next_deadline(&self) -> Option<MonotonicMillis> {
         self.queue.first().map(|(deadline, _)| *deadline)
     }
 
-    /// Whose clocks have run out.
+    /// Returns the members with an expired timeout. The session timeout takes precedence if several have expired.
     pub fn expired(&self, now: MonotonicMillis) -> BTreeMap<MemberId, MemberTimeout> {
         let due = self.queue.iter().take_while(|(deadline, _)| *deadline <= now);
         due.map(|(_, member)| {

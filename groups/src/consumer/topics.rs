@@ -1,45 +1,45 @@
-//! Pure. What a group has to know of topics.
+//! Pure. The group coordinator's view of topic metadata.
 
 use crate::ids::TopicName;
 use protocol::ids::{MetadataOffset, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A topic, as far as it matters to a group.
+/// The metadata of a topic that an assignment depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicSpec {
-    /// Its identity.
+    /// The topic id.
     pub id: TopicId,
-    /// How many partitions it has.
+    /// The partition count.
     pub partitions: usize,
 }
 
-/// A regular expression that is none.
+/// The error for a regular expression that does not compile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InvalidRegex {
-    /// What is wrong with it.
+    /// The parser's error message.
     pub reason: String,
 }
 
-/// The topics of the cluster, at one moment.
+/// A snapshot of the cluster's topic metadata.
 pub trait Topics {
-    /// The topic of that name, whether or not the client may describe it: an answer that depends on who asks would change the
-    /// group with each heartbeat.
+    /// Returns the topic with this name, whether or not the client may describe it. A result that depended on the
+    /// client would change the group with each heartbeat.
     fn topic(&self, name: &TopicName) -> Option<TopicSpec>;
 
-    /// The name of a topic.
+    /// Returns the name of the topic with this id.
     fn name(&self, id: TopicId) -> Option<TopicName>;
 
-    /// The topics whose whole name matches, of those that the client may describe (`TopicRegexResolver`).
+    /// Returns the topics whose entire name matches, and that the client may describe (`TopicRegexResolver`).
     fn matching(&self, regex: &str) -> Result<BTreeSet<TopicName>, InvalidRegex>;
 
-    /// Which moment it is.
+    /// Returns the metadata offset of this snapshot.
     fn version(&self) -> MetadataOffset;
 
-    /// The last moment at which a topic was created (`lastMetadataImageWithNewTopics`).
+    /// Returns the metadata offset at which a topic was last created (`lastMetadataImageWithNewTopics`).
     fn last_created_at(&self) -> MetadataOffset;
 }
 
-/// What is known of these topics, leaving out those that do not exist.
+/// Returns the metadata of these topics, omitting those that do not exist.
 pub(super) fn existing<'a>(
     topics: &dyn Topics,
     names: impl IntoIterator<Item = &'a TopicName>,
@@ -47,11 +47,11 @@ pub(super) fn existing<'a>(
     names.into_iter().filter_map(|name| Some((name.clone(), topics.topic(name)?))).collect()
 }
 
-/// A hash of all that an assignment takes from these topics: zero where none exists.
+/// Hashes the topic metadata that an assignment depends on; returns zero if there are no topics.
 ///
-/// As `Utils.computeGroupHash` it is compared only with what this function said before, so it need not be Kafka's hash: it is
-/// FNV-1a over names, ids and partition counts, the same on every machine and in every release. Racks, which Kafka hashes too,
-/// are left out, since no assignor looks at them. A group whose records Kafka wrote is assigned once more, and that is all.
+/// Like the result of `Utils.computeGroupHash`, the hash is only compared with earlier results, so it need not match
+/// Kafka's. It is FNV-1a over names, ids and partition counts, and is stable across platforms and releases. Unlike
+/// Kafka it omits racks, which no assignor uses. A group whose records Kafka wrote is merely reassigned once.
 pub(super) fn metadata_hash(topics: &BTreeMap<TopicName, TopicSpec>) -> i64 {
     if topics.is_empty() {
         return 0;
@@ -68,6 +68,6 @@ pub(super) fn metadata_hash(topics: &BTreeMap<TopicName, TopicSpec>) -> i64 {
         feed(topic.id.0.as_bytes());
         feed(&(topic.partitions as u64).to_be_bytes());
     }
-    // Zero is taken.
+    // Zero is reserved for the empty set of topics.
     if hash == 0 { 1 } else { i64::from_be_bytes(hash.to_be_bytes()) }
 }

@@ -1,4 +1,4 @@
-//! Pure. A consumer group out of a classic group that has members: `ConsumerGroup.fromClassicGroup`.
+//! Pure. Online upgrade: converts a non-empty classic group to a consumer group (`ConsumerGroup.fromClassicGroup`).
 
 use super::topics::Topics;
 use crate::embedded;
@@ -10,29 +10,30 @@ use crate::record::{
 };
 use std::collections::BTreeSet;
 
-/// What is wrong with what a member says.
+/// Rejection reason: a subscription or assignment cannot be parsed.
 const MALFORMED: &str = "the embedded consumer protocol is malformed";
-/// What an assignor of the members' own would lose.
+/// Rejection reason: an assignment has user data, which the upgrade would lose.
 const CUSTOM_ASSIGNOR: &str = "an unsupported custom assignor is in use. Please refer to the documentation or switch to a default \
                       assignor before re-attempting the upgrade";
-/// What an assignor did that would have a partition read twice.
+/// Rejection reason: the leader's assignment would give a partition two owners.
 const DUPLICATE_PARTITION: &str = "a partition is assigned to several members";
 
-/// The records of a consumer group in which everybody has what it had in the classic group: its epoch, and that of each member,
-/// is the generation (`ConsumerGroup.fromClassicGroup`, `createConsumerGroupRecords`).
+/// Returns the records of a consumer group in which every member keeps its classic assignment. The group epoch and all
+/// member epochs equal the generation (`ConsumerGroup.fromClassicGroup`, `createConsumerGroupRecords`).
 ///
-/// Nobody knows which topics the leader knew, or whether all that it knew is assigned: a rebalance may have been on. By the hash of
-/// nothing the next heartbeat, which is that of whoever made it a consumer group, has all assigned anew. Kafka counts on that one
-/// to ask for other topics than before, which a static member in its own place does not.
+/// The coordinator cannot know which topics the leader saw, or whether a rebalance left some unassigned. The metadata
+/// hash is therefore zero, so the heartbeat that triggered the upgrade computes a new target assignment. Kafka relies
+/// on that heartbeat to change a subscription, which does not happen when a static member replaces itself.
 ///
-/// In the middle of a rebalance what was assigned may be forgotten already, and members still hold it: what they said that they
-/// own, and nobody was given, is theirs until they give it back. Kafka gives it to others while they read it.
+/// During a rebalance the assignments may already be cleared while members still own partitions. A partition that a
+/// member reports as owned, and that is assigned to no member, stays with it until it is revoked. Kafka assigns it to
+/// another member while the first still consumes it.
 ///
-/// What a member says for the first of its protocols is what is read. A group whose leader gave one partition to several members
-/// is left as it is; Kafka fails there too, as if by accident.
+/// Only the metadata of each member's first protocol is read. A group whose leader assigned a partition to several
+/// members is not upgraded; Kafka also fails in that case, though without an explicit check.
 ///
 /// # Errors
-/// Why there can be none.
+/// The reason why the group cannot be upgraded.
 pub(crate) fn upgrade_records(
     group: &GroupId,
     generation: Generation,
@@ -79,7 +80,7 @@ pub(crate) fn upgrade_records(
     Ok(records)
 }
 
-/// What the member said of itself, and what it owns.
+/// Returns the member's metadata, and the partitions that it reports as owned.
 fn value(converted: &ConvertedMember, topics: &dyn Topics) -> Result<(MemberValue, TopicPartitions), &'static str> {
     let (_, metadata) = converted.protocols.first().ok_or(MALFORMED)?;
     let subscription = embedded::subscription(metadata, topics).map_err(|_| MALFORMED)?;
@@ -100,7 +101,7 @@ fn value(converted: &ConvertedMember, topics: &dyn Topics) -> Result<(MemberValu
     Ok((value, subscription.owned))
 }
 
-/// What the leader last gave it.
+/// Parses the last assignment that the leader provided for the member.
 fn assigned(converted: &ConvertedMember, topics: &dyn Topics) -> Result<TopicPartitions, &'static str> {
     let assignment = embedded::assignment(&converted.assignment, topics).map_err(|_| MALFORMED)?;
     if assignment.has_user_data { Err(CUSTOM_ASSIGNOR) } else { Ok(assignment.partitions) }

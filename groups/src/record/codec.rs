@@ -1,4 +1,4 @@
-//! Pure. From a record to the bytes that Kafka writes for it, and back.
+//! Pure. Serialization of `__consumer_offsets` records in Kafka's binary format.
 
 use super::{
     ClassicGroupValue, ClassicMemberMetadata, ClassicMemberValue, CommittedOffset, ConsumerGroupValue,
@@ -9,24 +9,24 @@ use crate::ids::{Generation, GroupEpoch, MemberEpoch};
 use bytes::{BufMut, Bytes};
 use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, WallMillis};
 
-/// Tagged fields of gregor's own, which Kafka skips. Kafka has a tag for the topic id too, but topics get new ids when their
-/// logs move from or to Kafka, and their offsets must survive that.
+/// Tags of gregor-specific fields, which Kafka skips. Kafka's own topic id tag is not used: topics get new ids when
+/// their logs move from or to Kafka, and their offsets must survive that.
 const TOPIC_ID_TAG: usize = 10_000;
 const EMPTY_SINCE_TAG: usize = 10_000;
 
-/// Why bytes are no record that this version knows.
+/// The reason why a record cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// They end in the middle of it.
+    /// The key or value is truncated.
     #[error("it ends too early")]
     TooShort,
-    /// They contradict themselves.
+    /// A field has an invalid length or encoding.
     #[error("it is malformed")]
     Malformed,
-    /// A newer version of Kafka wrote it, or another kind of coordinator.
+    /// The key version is unknown: a newer Kafka version or another kind of coordinator wrote the record.
     #[error("its key has version {0}, which is unknown here")]
     UnknownKey(i16),
-    /// A newer version of Kafka wrote it.
+    /// The value version is unknown: a newer Kafka version wrote the record.
     #[error("its value has version {0}, which is unknown here")]
     UnknownValue(i16),
 }
@@ -34,7 +34,7 @@ pub enum RecordError {
 type Decoded<T> = Result<T, RecordError>;
 
 impl Record {
-    /// Its key and its value, as Kafka writes them: old versions, so that old brokers and tools read them too
+    /// Serializes the key and value. Like Kafka, it prefers old versions, which old brokers and tools can read
     /// (`GroupCoordinatorRecordHelpers`).
     pub fn encode(&self) -> (Bytes, Option<Bytes>) {
         match self {
@@ -76,10 +76,10 @@ impl Record {
         }
     }
 
-    /// The record that a key and a value are.
+    /// Deserializes a record from its key and value.
     ///
     /// # Errors
-    /// Where they are none that this version knows: whoever loads a log counts and skips them.
+    /// If the bytes are malformed or have an unknown version. The loader counts and skips such records.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Decoded<Self> {
         let mut key = RecordReader::new(key);
         let version = key.i16()?;
@@ -124,7 +124,8 @@ fn key(version: i16, names: &[&str]) -> RecordWriter {
     writer
 }
 
-/// A reader of a value whose version is at most this, with compact types from another version on.
+/// Reads a value's version, which must not exceed `newest`, and returns it with a reader for the remaining bytes.
+/// Versions from `flexible_since` on use the flexible encoding.
 fn value(bytes: &[u8], newest: i16, flexible_since: i16) -> Decoded<(RecordReader<'_>, i16)> {
     let mut reader = RecordReader::new(bytes);
     let version = reader.i16()?;
@@ -140,7 +141,7 @@ fn wall(millis: i64) -> Option<WallMillis> {
 }
 
 fn offset_value(committed: &CommittedOffset) -> Bytes {
-    // Only version 1 can say when it ends, and it cannot say the leader epoch.
+    // Only version 1 has an expiration time, and it has no leader epoch.
     let version = match (committed.expires_at, committed.topic_id) {
         (Some(_), _) => 1,
         (None, None) => 3,
@@ -267,7 +268,7 @@ fn member_value(member: &MemberValue) -> Bytes {
         return writer.finish();
     };
     writer.tagged(0, |writer| {
-        // A structure that may be null says first that it is not.
+        // A nullable struct starts with a byte that marks it as present.
         writer.bytes.put_i8(1);
         writer.bytes.put_i32(classic.session_timeout_ms);
         writer.list(classic.protocols.iter(), |writer, (name, metadata)| {

@@ -1,4 +1,5 @@
-//! Pure. Kafka's primitive types in the records of `__consumer_offsets`, read from bytes that may be anything.
+//! Pure. Reads and writes Kafka's primitive types in `__consumer_offsets` records. The reader treats its input as
+//! untrusted.
 
 use super::{RecordError, TopicPartitions};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -6,10 +7,10 @@ use protocol::ids::{PartitionIndex, TopicId};
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
-/// Reads what was written by a version that has compact types or that has not.
+/// Reads primitive types in the flexible or the non-flexible encoding.
 pub(crate) struct RecordReader<'a> {
     rest: &'a [u8],
-    /// Strings and arrays have their length as a varint plus one, and structures end in tagged fields (KIP-482).
+    /// Whether lengths are varints of the length plus one, and structs end with tagged fields (KIP-482).
     pub flexible: bool,
 }
 
@@ -57,7 +58,7 @@ impl<'a> RecordReader<'a> {
         Err(RecordError::Malformed)
     }
 
-    /// A length; nothing stands for null.
+    /// Reads a length; `None` means null.
     fn length(&mut self, short: bool) -> Result<Option<usize>, RecordError> {
         if self.flexible {
             return Ok(self.varint()?.checked_sub(1));
@@ -91,7 +92,7 @@ impl<'a> RecordReader<'a> {
         self.array().map(Uuid::from_bytes)
     }
 
-    /// The elements of an array, of which each takes a byte at least.
+    /// Reads an array. Each element must take at least one byte, which bounds the accepted length.
     pub fn list<T>(
         &mut self,
         mut element: impl FnMut(&mut Self) -> Result<T, RecordError>,
@@ -103,7 +104,7 @@ impl<'a> RecordReader<'a> {
         (0..length).map(|_| element(self)).collect()
     }
 
-    /// The tagged fields at the end of a structure; unknown ones are skipped.
+    /// Reads the tagged fields at the end of a struct, and passes each to `field`, which may ignore unknown tags.
     pub fn tagged(
         &mut self,
         mut field: impl FnMut(usize, &mut RecordReader<'a>) -> Result<(), RecordError>,
@@ -134,14 +135,14 @@ impl<'a> RecordReader<'a> {
     }
 }
 
-/// Writes one value, in the types of its version.
+/// Writes one key or value in the encoding of its version.
 pub(crate) struct RecordWriter {
     pub bytes: BytesMut,
     flexible: bool,
 }
 
 impl RecordWriter {
-    /// Begins with the version.
+    /// Creates a writer and writes the version.
     pub fn new(version: i16, flexible: bool) -> Self {
         let mut bytes = BytesMut::new();
         bytes.put_i16(version);
@@ -198,13 +199,14 @@ impl RecordWriter {
         }
     }
 
-    /// The only tagged field of a structure.
+    /// Writes a tagged fields section with exactly one field.
     pub fn tagged(&mut self, tag: usize, field: impl FnOnce(&mut Self)) {
         self.varint(1);
         self.tagged_field(tag, field);
     }
 
-    /// All tagged fields of a structure, by ascending tag; those without a value are left out.
+    /// Writes a tagged fields section of `i64` values, omitting those that are `None`. `fields` must be in ascending
+    /// tag order.
     pub fn tagged_i64s(&mut self, fields: &[(usize, Option<i64>)]) {
         let present = fields.iter().filter_map(|(tag, value)| Some((*tag, (*value)?)));
         self.varint(present.clone().count());

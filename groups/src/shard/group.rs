@@ -1,4 +1,4 @@
-//! Pure. A group of either protocol, for what holds of both.
+//! Pure. The operations common to classic groups and consumer groups.
 
 use crate::{
     classic::{ClassicGroup, ClassicGroupState, OffsetExpiration},
@@ -12,26 +12,26 @@ use protocol::{
     ids::{MonotonicMillis, WallMillis},
 };
 
-/// A group of one of the two protocols.
+/// A group of either protocol.
 #[derive(Clone, Debug)]
 pub enum Group {
-    /// Its members assign the partitions.
+    /// A classic group, whose leader assigns the partitions.
     Classic(ClassicGroup),
-    /// The coordinator does (KIP-848).
+    /// A consumer group, whose partitions the coordinator assigns (KIP-848).
     Consumer(ConsumerGroup),
 }
 
-/// Of which protocol a group is, as it is listed (`GroupType`).
+/// The type of a group, as reported by ListGroups (`GroupType`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupType {
-    /// See [`Group::Classic`].
+    /// The group uses the classic protocol.
     Classic,
-    /// See [`Group::Consumer`].
+    /// The group uses the consumer protocol (KIP-848).
     Consumer,
 }
 
 impl GroupType {
-    /// Kafka's name of it.
+    /// Returns Kafka's name of the type.
     pub fn name(self) -> &'static str {
         match self {
             Self::Classic => "Classic",
@@ -40,16 +40,16 @@ impl GroupType {
     }
 }
 
-/// A group in a list of groups.
+/// A group's entry in a ListGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupListing {
-    /// Which.
+    /// The group id.
     pub group: GroupId,
-    /// What kind of members it has, or had last; empty if it never had any.
+    /// The protocol type of the current or last members; empty if the group never had members.
     pub protocol_type: String,
-    /// What it is doing, by Kafka's name.
+    /// Kafka's name of the group's state.
     pub state: &'static str,
-    /// Of which protocol it is.
+    /// Whether the group is a classic group or a consumer group.
     pub group_type: GroupType,
 }
 
@@ -98,10 +98,10 @@ impl Group {
         }
     }
 
-    /// Whether it may be deleted.
+    /// Checks that the group can be deleted.
     ///
     /// # Errors
-    /// `NON_EMPTY_GROUP`, or `GROUP_ID_NOT_FOUND` of one that is going.
+    /// `NON_EMPTY_GROUP`, or `GROUP_ID_NOT_FOUND` if the group is dead.
     pub(super) fn check_delete(&self) -> Result<(), ErrorCode> {
         match self {
             Self::Classic(group) => group.check_delete(),
@@ -109,7 +109,7 @@ impl Group {
         }
     }
 
-    /// The records that forget it, which may be deleted.
+    /// Returns the group's tombstones. The caller must have checked that the group can be deleted.
     pub(super) fn delete(&mut self, wall: WallMillis) -> Vec<Record> {
         match self {
             Self::Classic(group) => vec![group.delete(wall)],
@@ -117,7 +117,7 @@ impl Group {
         }
     }
 
-    /// Whether nobody is in it or on the way into it.
+    /// Whether the group has neither members nor pending members.
     pub(super) fn is_unused(&self) -> bool {
         match self {
             Self::Classic(group) => group.state() == ClassicGroupState::Empty && group.pending() == 0,
@@ -125,7 +125,7 @@ impl Group {
         }
     }
 
-    /// Whether a member reads a topic, as far as can be told.
+    /// Whether a member subscribes, or may subscribe, to the topic.
     pub(super) fn is_subscribed(&self, topic: &str) -> bool {
         match self {
             Self::Classic(group) => group.is_subscribed(topic),
@@ -133,7 +133,7 @@ impl Group {
         }
     }
 
-    /// From when on what it has committed grows old (`Group.offsetExpirationCondition`).
+    /// Returns when the retention period of the group's offsets starts (`Group.offsetExpirationCondition`).
     pub(super) fn expiration_condition(&self) -> ExpirationCondition {
         match self {
             Self::Classic(group) => match group.offset_expiration() {
@@ -141,7 +141,8 @@ impl Group {
                 Some(OffsetExpiration::SinceCommit) => ExpirationCondition::SinceCommit,
                 Some(OffsetExpiration::Since(since)) => ExpirationCondition::Since(since),
             },
-            // Kafka counts from the commit, so an application loses the offsets of quiet partitions when it restarts.
+            // Kafka counts from the commit time, so an application loses the offsets of idle partitions when it
+            // restarts.
             Self::Consumer(group) if self.is_unused() => group
                 .state()
                 .value()
@@ -151,7 +152,7 @@ impl Group {
         }
     }
 
-    /// The record that starts the offset retention of an empty consumer group, unless it has started.
+    /// Returns the record that starts the offset retention of an empty consumer group, unless it has already started.
     pub(super) fn start_retention(&self, id: &GroupId, now: WallMillis) -> Option<Record> {
         let value = self.consumer()?.state().value().filter(|value| self.is_unused() && value.empty_since.is_none())?;
         let value = ConsumerGroupValue { empty_since: Some(now), ..*value };

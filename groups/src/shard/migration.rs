@@ -1,5 +1,5 @@
-//! Pure. Groups that go over from one protocol to the other while they have members, and what members that speak the classic
-//! protocol ask of consumer groups (KIP-848).
+//! Pure. Online migration between the classic and the consumer protocol, and classic requests to consumer groups
+//! (KIP-848).
 
 use super::{
     CoordinatorTime, DelayedResponse, Group, GroupShard, JoinRequest, LeaveResult, MemberIdentity, SyncRequest,
@@ -16,18 +16,18 @@ use protocol::error_code::ErrorCode;
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
-/// The consumer group that takes the place of a classic group, and the records that make it.
+/// The consumer group that replaces a classic group, and the records that create it.
 pub(super) struct UpgradedGroup {
     pub group: ConsumerGroup,
     pub records: Vec<Record>,
 }
 
 impl GroupShard {
-    /// The consumer group that a classic group with members becomes, as far as its members are concerned
+    /// Converts a non-empty classic group to a consumer group, without changing the shard
     /// (`GroupMetadataManager.validateOnlineUpgrade`, `convertToConsumerGroup`).
     ///
     /// # Errors
-    /// Why it stays a classic group.
+    /// The reason why the group cannot be upgraded.
     pub(super) fn upgrade(
         &self,
         id: &GroupId,
@@ -57,7 +57,7 @@ impl GroupShard {
         Ok(UpgradedGroup { group, records })
     }
 
-    /// JoinGroup to a consumer group that has members.
+    /// Handles a JoinGroup for a non-empty consumer group.
     pub(super) fn join_consumer_group(
         &mut self,
         id: &GroupId,
@@ -87,7 +87,7 @@ impl GroupShard {
         Effects { records: joined.records, responses: vec![(ticket, DelayedResponse::Join(joined.response))] }
     }
 
-    /// SyncGroup to a consumer group.
+    /// Handles a SyncGroup for a consumer group.
     pub(super) fn sync_consumer_group(
         &mut self,
         id: &GroupId,
@@ -105,7 +105,7 @@ impl GroupShard {
         Effects::response(ticket, DelayedResponse::Sync(response))
     }
 
-    /// LeaveGroup to a consumer group.
+    /// Handles a LeaveGroup for a consumer group.
     pub(super) fn leave_consumer_group(
         &mut self,
         id: &GroupId,
@@ -122,8 +122,9 @@ impl GroupShard {
         (results, self.fence(id, &departing, removed, topics, clock))
     }
 
-    /// Members of a consumer group go for good, by these records; or else, where only such are left that speak the classic
-    /// protocol, the group becomes a classic group without them (`GroupMetadataManager.consumerGroupFenceMembers`).
+    /// Removes members from a consumer group with the records in `removed`. If only classic members remain, it
+    /// downgrades the group without the removed members instead, where that is possible
+    /// (`GroupMetadataManager.consumerGroupFenceMembers`).
     pub(super) fn fence(
         &mut self,
         id: &GroupId,
@@ -145,16 +146,17 @@ impl GroupShard {
         effects
     }
 
-    /// Whether a consumer group may become a classic group of so many members.
+    /// Whether the migration policy and the maximum size of classic groups allow a downgrade with this many members.
     fn may_downgrade(&self, members: usize) -> bool {
         self.config.migration.may_downgrade() && members <= self.config.classic.max_size
     }
 
-    /// By joining, a static member that speaks the classic protocol takes the place of the last that did not, and the group
-    /// becomes a classic group (`GroupMetadataManager.validateOnlineDowngradeWithReplacedMember`).
+    /// Downgrades the group if a joining static classic member replaces the last consumer protocol member
+    /// (`GroupMetadataManager.validateOnlineDowngradeWithReplacedMember`).
     ///
-    /// It has at once what the other was to have, unless it asks for other topics. Where others have not all that they are to
-    /// have, or hold more, it waits for a rebalance too: Kafka does not, and so may have a partition read twice.
+    /// The new member immediately gets the target assignment of the replaced one, unless its subscription differs or
+    /// other members are still reconciling; then the group rebalances. Kafka does not check the other members, so two
+    /// members may consume the same partition.
     fn downgrade_by_joining(
         &mut self,
         id: &GroupId,
@@ -203,8 +205,9 @@ impl GroupShard {
         Some(effects)
     }
 
-    /// The classic group that a consumer group becomes, and the records that leave nothing of that; nothing where there is no
-    /// protocol that all members speak, or they do not fit into one record (`GroupMetadataManager.convertToClassicGroup`).
+    /// Builds the classic group that succeeds a consumer group, and the consumer group's tombstones. Returns `None` if
+    /// the members have no protocol in common, or do not fit into one record
+    /// (`GroupMetadataManager.convertToClassicGroup`).
     fn successor(
         &self,
         id: &GroupId,
@@ -228,7 +231,8 @@ impl GroupShard {
         Some((successor, Effects { records: existing.delete(), responses: Vec::new() }))
     }
 
-    /// From now on the group is this classic group: what is decided of one is so at once.
+    /// Replaces the consumer group with its successor. As with all changes to a classic group, this happens before the
+    /// records are appended.
     fn install_successor(&mut self, id: &GroupId, successor: ClassicGroup) {
         runtime::reachable!("a consumer group with members becomes a classic group");
         self.groups.insert(id.clone(), Group::Classic(successor));

@@ -1,4 +1,5 @@
-//! Pure. The requests of consumer groups (KIP-848): one heartbeat for joining, staying and leaving.
+//! Pure. The shard's handling of consumer protocol requests (KIP-848), in which one heartbeat API covers joining,
+//! staying and leaving.
 
 use super::{CoordinatorTime, DelayedResponse, Group, GroupShard};
 use crate::{
@@ -15,7 +16,7 @@ use std::collections::BTreeSet;
 use uuid::Uuid;
 
 impl GroupShard {
-    /// Replaces the timeouts of a group, which need not exist. They apply to each member from its next heartbeat on
+    /// Replaces the timeouts of a group, which need not exist. They apply to each member from its next heartbeat
     /// (`GroupConfigManager.updateGroupConfig`).
     pub fn configure_group(&mut self, group: GroupId, timeouts: GroupTimeouts) {
         if timeouts == GroupTimeouts::default() {
@@ -33,8 +34,8 @@ impl GroupShard {
         self.overrides.insert(group, config);
     }
 
-    /// ConsumerGroupHeartbeat. `random` is what the id of a member is made of that brings none. For a member that joins, a
-    /// classic group of that name is given up if nobody is in it, and else becomes a consumer group if it may
+    /// Handles a ConsumerGroupHeartbeat. `random` becomes the member id if the request has none. If a member joins a
+    /// classic group, that group is replaced if it is empty, and otherwise upgraded if possible
     /// (`GroupMetadataManager.getOrMaybeCreateConsumerGroup`).
     pub fn consumer_heartbeat(
         &mut self,
@@ -80,8 +81,8 @@ impl GroupShard {
         (Ok(result.response), effects)
     }
 
-    /// What was decided last is applied: the clocks of whoever was heard start again; where the group was a
-    /// classic group until now, everybody's do.
+    /// Call after the records of a request are applied. Restarts the timers of the requesting member or, after an
+    /// upgrade, of all members.
     pub fn on_applied(&mut self, clock: CoordinatorTime) {
         let Some((group, session)) = self.pending_refresh.take() else { return };
         let is_upgraded = std::mem::take(&mut self.upgraded);
@@ -95,7 +96,7 @@ impl GroupShard {
         self.schedule(&group);
     }
 
-    /// ConsumerGroupDescribe, of one group, if there is such a consumer group.
+    /// Describes a consumer group for ConsumerGroupDescribe; `None` if no consumer group has this id.
     pub fn describe_consumer(&self, group: &str, topics: &dyn Topics) -> Option<ConsumerGroupDescription> {
         let existing = self.groups.get(group).and_then(Group::consumer)?;
         Some(existing.describe(topics, &self.config.consumer))

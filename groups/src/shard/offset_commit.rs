@@ -1,4 +1,4 @@
-//! Pure. Committing offsets and forgetting them, for those who may.
+//! Pure. OffsetCommit, OffsetDelete and the validation of OffsetFetch.
 
 use super::{CoordinatorTime, DelayedResponse, Group, GroupShard};
 use crate::{
@@ -14,46 +14,48 @@ use protocol::{
     ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, WallMillis},
 };
 
-/// What is to be committed for one partition.
+/// One partition of an OffsetCommit request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionCommit {
-    /// Of which topic.
+    /// The topic name.
     pub topic: TopicName,
     /// The id of that topic when the request arrived.
     pub topic_id: TopicId,
-    /// Of which partition.
+    /// The partition index.
     pub partition: PartitionIndex,
-    /// The next offset to read.
+    /// The offset of the next record to consume.
     pub offset: Offset,
-    /// Of the last record that was read, if the client says.
+    /// The leader epoch of the last consumed record, if the client sent it.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// What the client wants to be told again.
+    /// An opaque string from the client, returned by OffsetFetch.
     pub metadata: String,
 }
 
-/// Who commits, by what the request says.
+/// The identity of the client that sends an OffsetCommit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committer {
-    /// Which member: empty for one that is none.
+    /// The member id; empty if the client is not a member.
     pub member: MemberId,
-    /// Its name over restarts, if it has one.
+    /// The `group.instance.id` of a static member.
     pub instance: Option<InstanceId>,
-    /// Its generation, or its member epoch in a consumer group; -1 for one that claims none.
+    /// The generation, or the member epoch in a consumer group; -1 if the client has none.
     pub generation_or_member_epoch: i32,
-    /// The version of the request: old ones cannot be told everything.
+    /// The API version of the request, which limits the error codes of the response.
     pub api_version: i16,
 }
 
-/// The first version of OffsetCommit that knows of groups that are not there (KIP-848).
+/// The first version of OffsetCommit that supports `GROUP_ID_NOT_FOUND` (KIP-848).
 const GROUP_NOT_FOUND_SINCE: i16 = 9;
 
 impl GroupShard {
-    /// OffsetCommit: says for each partition whether it is committed, once the records are. `retention_ms` is what clients of
-    /// old versions may ask for (version 2 to 4).
+    /// Handles an OffsetCommit, and returns the error code of each partition, to be sent once the records are
+    /// committed. `retention_ms` is the retention time that versions 2 to 4 can request.
+    ///
+    /// If the group does not exist, a commit without a generation comes from a consumer with manual partition
+    /// assignment, and creates a simple group that only stores offsets.
     ///
     /// # Errors
-    /// Where whoever asks may not commit at all (`OffsetMetadataManager.validateOffsetCommit`). Without such a group, whoever
-    /// claims no generation assigns its partitions by itself, and begins a group that only keeps offsets.
+    /// If the client may not commit for this group (`OffsetMetadataManager.validateOffsetCommit`).
     pub fn commit(
         &mut self,
         group: &GroupId,
@@ -126,11 +128,12 @@ impl GroupShard {
         }
     }
 
-    /// Whether whoever fetches offsets may: a member of a consumer group in its epoch, or anybody who claims to be none
-    /// (`OffsetMetadataManager.validateOffsetFetch`).
+    /// Validates an OffsetFetch. A consumer group member must send its current epoch; a request without member id and
+    /// epoch is always valid (`OffsetMetadataManager.validateOffsetFetch`).
     ///
     /// # Errors
-    /// `UNKNOWN_MEMBER_ID`, `STALE_MEMBER_EPOCH`, or `GROUP_ID_NOT_FOUND` for a member of nothing.
+    /// `UNKNOWN_MEMBER_ID`, `STALE_MEMBER_EPOCH`, or `GROUP_ID_NOT_FOUND` if a member names a group that does not
+    /// exist.
     pub fn check_fetch(&self, group: &str, member: Option<&MemberId>, epoch: MemberEpoch) -> Result<(), ErrorCode> {
         match self.groups.get(group) {
             Some(Group::Consumer(found)) => found.validate_fetch(member, epoch).map_err(|error| error.code()),
@@ -140,10 +143,10 @@ impl GroupShard {
         }
     }
 
-    /// OffsetDelete: says for each partition whether what was committed is forgotten (KIP-496).
+    /// Handles an OffsetDelete, and returns the error code of each partition (KIP-496).
     ///
     /// # Errors
-    /// `GROUP_ID_NOT_FOUND`, `NON_EMPTY_GROUP` where the group's members are not consumers.
+    /// `GROUP_ID_NOT_FOUND`, or `NON_EMPTY_GROUP` if the group has members that are not consumers.
     pub fn delete_offsets(
         &self,
         group: &GroupId,

@@ -1,5 +1,5 @@
-//! Pure. What a log says of its groups, before anybody's clock runs: what any two readings of it must agree about, whichever of
-//! its records a compaction had taken out before.
+//! Pure. The state that a shard replays from its log, before any timer runs. Any two replays of a log must produce the
+//! same state, regardless of which records compaction has removed.
 
 use super::{Group, GroupShard};
 use crate::{
@@ -10,7 +10,8 @@ use crate::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// See the module. Made by [`GroupShard::recorded`].
+/// The groups and offsets replayed from a log, for comparison with another replay. Created by
+/// [`GroupShard::replayed_state`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct ReplayedState {
     classic: BTreeMap<GroupId, ClassicGroupValue>,
@@ -18,7 +19,7 @@ pub struct ReplayedState {
     offsets: OffsetStore,
 }
 
-/// All of one group, to be compared and told of.
+/// The replayed state of one group, for comparison and reporting.
 #[derive(Debug, PartialEq)]
 struct GroupView<'a> {
     classic: Option<&'a ClassicGroupValue>,
@@ -39,7 +40,8 @@ impl ReplayedState {
         self.classic.keys().chain(self.consumer.keys()).chain(self.offsets.groups())
     }
 
-    /// The first group about which this is not what another reading says, with what is said of it here and there.
+    /// Describes the first group that differs between the two replays, with its state in each; `None` if they are
+    /// equal.
     pub fn difference(&self, other: &Self) -> Option<String> {
         let groups: BTreeSet<&GroupId> = self.groups().chain(other.groups()).collect();
         let differs = |group: &&GroupId| self.view(group) != other.view(group);
@@ -49,12 +51,12 @@ impl ReplayedState {
 }
 
 impl GroupShard {
-    /// Whether anything is known of a group, while the log is read.
+    /// Whether the records loaded so far left any state for this group.
     pub fn has_loaded(&self, group: &GroupId) -> bool {
         self.loading.contains_key(group) || self.groups.contains_key(group) || self.offsets.for_group(group).is_some()
     }
 
-    /// What the log says, after [`Self::load`] has taken all of it and before [`Self::loaded`].
+    /// Returns the replayed state. Call after [`Self::load`] has received the entire log, and before [`Self::loaded`].
     pub fn replayed_state(&self) -> ReplayedState {
         let classic = self.loading.iter().filter(|(group, _)| !self.groups.contains_key(*group));
         let consumer = self.groups.iter().filter_map(|(id, group)| match group {
@@ -120,7 +122,7 @@ mod tests {
     fn difference_ignores_overwritten_records_and_detects_changed_values() {
         let all = replay(&[offset(1), classic(Some(4)), offset(2), classic(Some(5)), classic(None), consumer(6)]);
         assert_eq!(all.difference(&replay(&[offset(2), consumer(6)])), None);
-        // Where the deletion of the classic group was forgotten before the group itself was.
+        // The classic group's tombstone was removed before the record that it deletes.
         assert_eq!(all.difference(&replay(&[classic(Some(4)), consumer(6), offset(2)])), None);
         for other in [&[offset(1), consumer(6)][..], &[consumer(6)], &[offset(2), consumer(7)], &[offset(2)]] {
             assert!(all.difference(&replay(other)).is_some());

@@ -40,7 +40,7 @@ fn non_member() -> Committer {
     Committer { member: MemberId::default(), instance: None, generation_or_member_epoch: -1, api_version: 8 }
 }
 
-/// Commits for whoever assigns its partitions by itself, and applies what comes of it.
+/// Commits an offset as a consumer with manual partition assignment, and applies the records.
 fn committed(shard: &mut GroupShard, group: &str, now: u64) -> Vec<Record> {
     let (result, effects) = shard.commit(&group.into(), &non_member(), vec![commit(0, 7)], None, &Orders, clock(now));
     assert_eq!(result, Ok(vec![ErrorCode::None]));
@@ -75,7 +75,7 @@ fn simple_group_exists_until_its_offsets_expire() {
         effects.records.len()
     };
     assert_eq!(tombstones(&mut shard, 60_000), 0);
-    // The offset, and the group of which nothing is left.
+    // One tombstone for the offset, and one for the group that has no offsets left.
     assert_eq!(tombstones(&mut shard, 61_000), 2);
     assert_eq!((shard.list(), shard.offsets_of("g")), (vec![], None));
 }
@@ -149,7 +149,7 @@ fn classic_requests_return_unknown_member_id_when_group_does_not_exist() {
     assert!(shard.list().is_empty());
 }
 
-/// One topic, `orders`, of three partitions.
+/// Topic metadata with the single topic `orders`, which has three partitions.
 struct Orders;
 
 const ORDERS: TopicId = TopicId(Uuid::from_u128(7));
@@ -193,7 +193,7 @@ fn heartbeat(member: &str, epoch: i32) -> HeartbeatRequest {
     }
 }
 
-/// Decides a heartbeat as the coordinator does: records are applied before clocks start.
+/// Handles a heartbeat as the coordinator does: applies the records, then starts the timers.
 fn send(shard: &mut GroupShard, request: &HeartbeatRequest, now: u64) -> (Result<i32, ErrorCode>, Vec<Record>) {
     let (result, effects) = shard.consumer_heartbeat(&"g".into(), request, &Orders, Uuid::nil(), clock(now));
     effects.records.iter().for_each(|record| shard.apply(record));
@@ -212,7 +212,7 @@ fn consumer_group_is_listed_and_deleted_after_its_member_expires() {
     assert_eq!(shard.describe("g"), None);
     assert_eq!(shard.describe_consumer("g", &Orders).map(|described| described.members.len()), Some(1));
     assert_eq!(shard.delete("g", clock(1)).0, Err(ErrorCode::NonEmptyGroup));
-    // A member that falls silent is removed when its session is over.
+    // The member sends no more heartbeats, and is removed when its session expires.
     assert_eq!(shard.next_deadline(), Some(MonotonicMillis(1_000)));
     let effects = shard.expire(clock(45_000), &Orders);
     effects.records.iter().for_each(|record| shard.apply(record));

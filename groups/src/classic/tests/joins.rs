@@ -1,4 +1,4 @@
-//! Claims about JoinGroup, and about what ends the wait for it.
+//! Tests of JoinGroup and of the join phase.
 
 use super::*;
 
@@ -440,7 +440,7 @@ fn first_join_completes_on_next_expire_when_initial_delay_is_zero() {
 #[test]
 fn member_id_truncates_long_prefix() {
     let mut fixture = Fixture::new();
-    // Two bytes a letter: the last one would be cut in half.
+    // Each character has two bytes, so the limit falls in the middle of one.
     let ann = fixture.join(new_member(&"\u{e4}".repeat(16_000)));
     let bob = fixture.join(static_member(&"b".repeat(32_767)));
     fixture.advance(2 * DELAY);
@@ -464,7 +464,7 @@ fn join_is_rejected_when_group_metadata_exceeds_record_limit() {
     let brief = fixture.join(new_member("dan"));
     fixture.advance(2 * DELAY);
     assert_eq!([ann, bob, brief].map(|ticket| fixture.joined(ticket).generation), [Generation(1); 3]);
-    // Who says the same again takes no more room.
+    // A rejoin with the same metadata needs no additional space.
     let ann = fixture.joined(ann).member;
     let again = fixture.join(JoinRequest { member: ann, ..large("ann") });
     assert_eq!(fixture.joined(again).generation, Generation(1));

@@ -1,4 +1,4 @@
-//! Claims about LeaveGroup.
+//! Tests of LeaveGroup.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Claims about groups that are loaded, unloaded and deleted.
+//! Tests of loading, unloading and deleting a group.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Claims about what a group says of offsets.
+//! Tests of a classic group's rules for committing, deleting and expiring offsets.
 
 use super::*;
 
@@ -34,7 +34,7 @@ fn commit_requires_member_of_current_generation() {
     assert_eq!(commit(committer("", 1)), both(ErrorCode::UnknownMemberId));
     let with_instance = ClassicCommitter { instance: Some("i".into()), ..committer(ann, 1) };
     assert_eq!(commit(with_instance), both(ErrorCode::UnknownMemberId));
-    // Who commits in a transaction need not say who it is: old versions cannot.
+    // A transactional commit may omit the member id, because old versions have no field for it.
     assert_eq!(commit(committer("", -1)), (Err(ErrorCode::UnknownMemberId), Ok(())));
 }
 

@@ -1,4 +1,4 @@
-//! What holds of a classic group whatever is asked of it, and whenever.
+//! Property tests: the invariants of a classic group under random sequences of requests and timeouts.
 
 use super::*;
 use proptest::prelude::*;
@@ -12,7 +12,7 @@ const CONFIG: ClassicGroupConfig = ClassicGroupConfig {
     record_bytes_max: 100_000,
 };
 
-/// Something that happens. A member is named by a number; some numbers name nobody.
+/// One random action. A number selects the member; some numbers select a client that is not a member.
 #[derive(Clone, Debug)]
 enum Step {
     New {
@@ -35,11 +35,11 @@ enum Step {
     Heartbeat {
         pick: usize,
     },
-    /// Some members join as they are; then, in that order, they ask for their assignments.
+    /// Some members rejoin with unchanged metadata, and then send SyncGroup in the same order.
     Rebalance {
         order: Vec<usize>,
     },
-    /// All say that they live, and time passes.
+    /// All members send a heartbeat, and the clock advances.
     HeartbeatAll {
         millis: u64,
     },
@@ -82,14 +82,14 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A story of random steps, and what is known of it beside what the group says.
+/// A random test run, with a model of the state that the group must agree with.
 struct Run {
     fixture: Fixture,
-    /// Everybody that was ever given a member id.
+    /// Every member id issued so far.
     known: Vec<MemberId>,
-    /// What was asked, and whether it was a join.
+    /// The requests sent so far, each with whether it was a JoinGroup.
     requests: BTreeMap<Ticket, bool>,
-    /// Until when whoever was heard of must not be taken for silent.
+    /// For each member that renewed its session, the earliest time at which the session may expire.
     alive_until: BTreeMap<MemberId, u64>,
     generation: Generation,
 }
@@ -106,7 +106,7 @@ impl Run {
         }
     }
 
-    /// Every other time somebody that is a member now, so that what is asked makes sense often enough.
+    /// Picks a member id, usually of a current member, so that enough requests are valid.
     fn pick(&self, pick: usize) -> MemberId {
         let members = self.fixture.group.members.ids();
         let from = if pick % 4 == 3 || members.is_empty() { &self.known } else { &members };
@@ -206,7 +206,7 @@ impl Run {
     fn join(&mut self, request: JoinRequest, protocol_set: u8, timeouts: (i32, i32)) {
         let protocols: &[&str] = [&["a", "b"][..], &["b", "a"], &["a"], &["a", "b", "c"]][usize::from(protocol_set)];
         let (session_timeout_ms, rebalance_timeout_ms) = timeouts;
-        // With another timeout, its session may end earlier than what was said before.
+        // A new session timeout may expire earlier than the recorded time.
         self.alive_until.remove(&request.member);
         let protocols = protocols_named(protocols);
         let ticket = self.fixture.join(JoinRequest { protocols, session_timeout_ms, rebalance_timeout_ms, ..request });
@@ -225,7 +225,7 @@ impl Run {
         }
     }
 
-    /// A member was heard of, and has its whole session timeout again.
+    /// Records that the member renewed its session.
     fn note_renewal(&mut self, member: MemberId) {
         let timeout_ms = self.fixture.group.members.get(&member).map(|member| member.session_timeout_ms);
         let timeout_ms = timeout_ms.expect("nobody else is heard");
@@ -252,7 +252,7 @@ impl Run {
         }
     }
 
-    /// Another broker takes the group over: whoever waits is told, and only what is recorded is known.
+    /// Simulates a coordinator failover: pending requests fail, and only the recorded state survives.
     fn reload(&mut self) {
         let effects = self.fixture.group.unload(self.fixture.wall());
         self.fixture.apply(effects);
@@ -329,7 +329,8 @@ proptest! {
             run.take_step(step);
             run.check();
         }
-        // A rebalance ends with its timeout or with the sessions of whoever is silent, and so does a wait for an assignment.
+        // Every pending JoinGroup and SyncGroup completes eventually, through the rebalance timeout or session
+        // expirations.
         run.fixture.advance(3_600_000);
         run.check();
         for ticket in run.requests.keys() {

@@ -1,8 +1,8 @@
-//! Claims about static members (KIP-345).
+//! Tests of static membership (KIP-345).
 
 use super::*;
 
-/// A stable group of static members `i`, which leads, and `j`.
+/// Creates a stable group of the static members `i`, the leader, and `j`.
 fn pair() -> (Fixture, Vec<MemberId>) {
     Fixture::new().stabilized(vec![static_member("i"), static_member("j")])
 }
@@ -242,7 +242,7 @@ fn join_phase_is_extended_by_minimum_when_rebalance_timeout_is_zero() {
     assert_eq!(fixture.group.state(), ClassicGroupState::Empty);
 }
 
-/// Kafka counts one that has no member id as one more, though it only takes its own place.
+/// Kafka counts a request without a member id as an additional member, although it only replaces the static member.
 #[test]
 fn static_member_restart_is_rejected_when_group_is_full() {
     let config = ClassicGroupConfig { max_size: 2, ..ClassicGroupConfig::default() };

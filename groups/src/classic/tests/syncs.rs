@@ -1,8 +1,8 @@
-//! Claims about SyncGroup and Heartbeat.
+//! Tests of SyncGroup and Heartbeat.
 
 use super::*;
 
-/// Two members that have joined generation 1 and not asked for their assignments; the first leads.
+/// Creates a group whose two members have joined generation 1 and have not sent SyncGroup. The first is the leader.
 fn completing() -> (Fixture, Vec<MemberId>) {
     let mut fixture = Fixture::new();
     let tickets = [fixture.join(new_member("ann")), fixture.join(new_member("bob"))];

@@ -1,5 +1,5 @@
-//! A group, its log, the topics around it, and members that speak. After each step it is checked that what is replicated is
-//! what the log says, and that nothing has gone back.
+//! The test fixture: a consumer group, its log and the cluster's topics. After each step it checks that the replicated
+//! state matches a replay of the log, and that no epoch has decreased.
 
 use crate::assignors::Assignor;
 use crate::consumer::{
@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use uuid::Uuid;
 
-/// The topics of a small cluster.
+/// The topic metadata of a small test cluster.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TestCluster {
     pub topics: BTreeMap<TopicName, TopicSpec>,
@@ -24,7 +24,7 @@ pub(super) struct TestCluster {
 }
 
 impl TestCluster {
-    /// Sets how many partitions a topic has: creates it, adds some, or with zero deletes it.
+    /// Sets a topic's partition count, which creates or expands the topic. Zero deletes it.
     pub fn set(&mut self, name: &str, partitions: usize) {
         self.version += 1;
         let name = TopicName::from(name);
@@ -53,7 +53,7 @@ impl Topics for TestCluster {
         self.topics.iter().find(|(_, topic)| topic.id == id).map(|(name, _)| name.clone())
     }
 
-    /// Understands `prefix*`, and takes brackets for an error.
+    /// Supports only `prefix*`, and treats a bracket as a syntax error.
     fn matching(&self, regex: &str) -> Result<BTreeSet<TopicName>, InvalidRegex> {
         if regex.contains('[') {
             return Err(InvalidRegex { reason: "missing ]".to_owned() });
@@ -71,14 +71,14 @@ impl Topics for TestCluster {
     }
 }
 
-/// All that a member has, to keep or to give back.
+/// Returns a member's assigned partitions and those pending revocation.
 pub(super) fn owned_by(state: &ReplicatedGroupState, member: &MemberId) -> BTreeSet<(TopicId, PartitionIndex)> {
     let current = state.currents().get(member);
     let topics = current.into_iter().flat_map(|current| current.assigned.iter().chain(&current.pending_revocation));
     topics.flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition))).collect()
 }
 
-/// The story.
+/// A consumer group under test, with its log, topics, configuration and clock.
 #[derive(Debug)]
 pub(super) struct ConsumerFixture {
     pub group: ConsumerGroup,
@@ -89,7 +89,7 @@ pub(super) struct ConsumerFixture {
     next_uuid: u128,
 }
 
-/// What a member asks.
+/// Builds a heartbeat with only the member id and epoch set.
 pub(super) fn request(member: &str, member_epoch: i32) -> HeartbeatRequest {
     HeartbeatRequest {
         api_version: 1,
@@ -101,7 +101,7 @@ pub(super) fn request(member: &str, member_epoch: i32) -> HeartbeatRequest {
     }
 }
 
-/// What a member asks that joins.
+/// Builds the heartbeat of a joining member.
 pub(super) fn join(member: &str, topics: &[&str]) -> HeartbeatRequest {
     HeartbeatRequest {
         rebalance_timeout_ms: Some(30_000),
@@ -111,7 +111,7 @@ pub(super) fn join(member: &str, topics: &[&str]) -> HeartbeatRequest {
     }
 }
 
-/// The same with an instance id.
+/// Adds an instance id to the request.
 pub(super) fn as_instance(request: HeartbeatRequest, instance: &str) -> HeartbeatRequest {
     HeartbeatRequest { instance: Some(InstanceId::from(instance)), ..request }
 }
@@ -132,7 +132,7 @@ impl ConsumerFixture {
         }
     }
 
-    /// The same with an assignor that puts members in order.
+    /// Like `new`, but with the range assignor as the default.
     pub fn with_range(topics: &[(&str, usize)]) -> Self {
         let mut fixture = Self::new(topics);
         fixture.config.assignors = vec![Assignor::Range, Assignor::Uniform];
@@ -147,7 +147,7 @@ impl ConsumerFixture {
         self.group.state()
     }
 
-    /// Decides without consequences.
+    /// Handles a heartbeat without applying its records.
     pub fn dry_run(&mut self, request: &HeartbeatRequest) -> Result<HeartbeatResult, HeartbeatError> {
         self.next_uuid += 1;
         let context = HeartbeatContext {
@@ -159,7 +159,7 @@ impl ConsumerFixture {
         self.group.heartbeat(request, &context)
     }
 
-    /// A member speaks; what it is told.
+    /// Handles a heartbeat, applies its records and refreshes the session.
     pub fn send(&mut self, request: &HeartbeatRequest) -> Result<HeartbeatResult, HeartbeatError> {
         let heartbeat = self.dry_run(request)?;
         self.append(&heartbeat.records);
@@ -169,7 +169,7 @@ impl ConsumerFixture {
         Ok(heartbeat)
     }
 
-    /// A member speaks that nobody refuses; how it is told.
+    /// Sends a heartbeat that must succeed, and formats the response as `member @epoch [assignment]`.
     pub fn send_ok(&mut self, request: &HeartbeatRequest) -> String {
         let heartbeat = self.send(request).expect("it is in order");
         let response = &heartbeat.response;
@@ -179,12 +179,12 @@ impl ConsumerFixture {
         }
     }
 
-    /// A member speaks whom somebody refuses; why.
+    /// Sends a heartbeat that must fail, and returns the error code.
     pub fn send_err(&mut self, request: &HeartbeatRequest) -> ErrorCode {
         self.send(request).expect_err("it is not in order").code()
     }
 
-    /// Members speak that are to go on, each with what it owns.
+    /// Sends a heartbeat that reports these owned partitions, and returns the formatted response.
     pub fn send_owned(&mut self, member: &str, member_epoch: i32, owned: &[(&str, &[i32])]) -> String {
         let owned = Some(self.partitions(owned));
         self.send_ok(&HeartbeatRequest { owned, ..request(member, member_epoch) })
@@ -207,7 +207,7 @@ impl ConsumerFixture {
         text + "]"
     }
 
-    /// How the group stands.
+    /// Formats the group's state and epochs, and each member's current assignment.
     pub fn render(&self) -> String {
         let state = self.state();
         let mut text = format!("{} {}/{}\n", self.group.group_state(), state.target_epoch(), state.group_epoch());
@@ -235,7 +235,7 @@ impl ConsumerFixture {
         assert_eq!(self.render(), expected.join("\n"));
     }
 
-    /// Appends and applies, and looks whether all is as it must be.
+    /// Appends and applies records, and checks the invariants.
     pub fn append(&mut self, records: &[Record]) {
         let before = self.state().clone();
         for record in records {
@@ -278,7 +278,7 @@ impl ConsumerFixture {
         assert_eq!(replay(&self.log).state(), state, "the log says otherwise");
     }
 
-    /// Time passes, in steps no longer than the next deadline; who was removed.
+    /// Advances the clock, processes each timeout at its deadline, and returns the removed members.
     pub fn advance(&mut self, millis: u64) -> Vec<(MemberId, MemberTimeout)> {
         let end = self.now + millis;
         let mut removed = Vec::new();
@@ -293,13 +293,13 @@ impl ConsumerFixture {
         removed
     }
 
-    /// The cluster changes; whether the group cares.
+    /// Changes a topic and notifies the group. Returns whether the group is affected.
     pub fn change_topic(&mut self, topic: &str, partitions: usize) -> bool {
         self.cluster.set(topic, partitions);
         self.group.on_metadata_change(&BTreeSet::from([TopicName::from(topic)]))
     }
 
-    /// The coordinator moves: the group is read from its log.
+    /// Simulates a coordinator failover: reloads the group from its log.
     pub fn reload(&mut self) {
         self.group = replay(&self.log);
         let now = self.now();
@@ -307,7 +307,7 @@ impl ConsumerFixture {
     }
 }
 
-/// A group that is read from records.
+/// Builds a group by replaying records.
 pub(super) fn replay(records: &[Record]) -> ConsumerGroup {
     let mut group = ConsumerGroup::new(GroupId::from("g"));
     for record in records {

@@ -1,4 +1,4 @@
-//! Who may commit and fetch; what is told to admin clients; deletion.
+//! Tests of offset commit and fetch validation, and of listing, describing and deleting a group.
 
 use super::harness::{ConsumerFixture, as_instance, join, request};
 use crate::consumer::{ConsumerGroup, ConsumerGroupState, MemberType};
@@ -60,7 +60,7 @@ fn classic_member_uses_generation_and_own_session_timeout() {
     assert_eq!(commit(&fixture, "a", 2, 2, false), Some(ErrorCode::IllegalGeneration));
     let described = fixture.group.describe(&fixture.cluster, &fixture.config);
     assert_eq!(described.members[0].member_type, MemberType::Classic);
-    // Its session is its own.
+    // A classic member uses its own session timeout.
     fixture.reload();
     assert_eq!(fixture.advance(5_999), []);
     assert_eq!(fixture.advance(1).len(), 1);

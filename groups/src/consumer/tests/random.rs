@@ -1,8 +1,9 @@
-//! Any story at all: members that come, go, are slow, are silent, lose answers; topics that come and go; coordinators that move.
+//! Property test with random steps: members join, leave, lag, crash and lose responses; topics are created and deleted;
+//! the coordinator fails over.
 //!
-//! Of each it is checked at every step that no partition is held twice, that epochs never go back, and that the log says what
-//! the group says ([`super::harness`]); that no member reads what it does not hold; and in the end, when all members speak
-//! again, that everybody has what it is to have and every partition is read.
+//! After every step no partition has two owners, no epoch has decreased, the state matches the log
+//! ([`super::harness`]), and no member consumes a partition that it does not own. Finally, once all members send
+//! heartbeats again, each reaches its target assignment and every partition is consumed.
 
 use super::harness::{ConsumerFixture, as_instance, join, owned_by, replay, request};
 use super::reload::key;
@@ -15,18 +16,18 @@ use std::collections::BTreeSet;
 
 const TOPICS: [&str; 4] = ["a1", "a2", "b1", "b2"];
 
-/// A consumer, as the clients have it.
+/// A model of a consumer's client-side state.
 #[derive(Clone, Debug)]
 struct Client {
     member: MemberId,
     instance: Option<String>,
     subscription: Subscription,
     epoch: i32,
-    /// What it reads.
+    /// The partitions that the client consumes.
     owned: TopicPartitions,
-    /// What it was told to read, while it is not done with giving back and taking.
+    /// The assignment that the client has received and not yet applied.
     received: Option<TopicPartitions>,
-    /// Whether it knows that the coordinator knows all about it.
+    /// Whether the coordinator has acknowledged the client's full state, so that a heartbeat may omit unchanged fields.
     is_synced: bool,
 }
 
@@ -115,7 +116,7 @@ impl Run {
             next_request.regex = Some(client.subscription.regex.clone().unwrap_or_default());
             next_request.assignor = Some(if client.subscription.range { "range" } else { "uniform" }.to_owned());
         }
-        // While it gives back and takes it says nothing of what it owns.
+        // The client omits its owned partitions while it applies an assignment.
         next_request.owned = client.received.is_none().then(|| client.owned.clone());
         match &client.instance {
             Some(instance) => as_instance(next_request, instance),
@@ -146,11 +147,11 @@ impl Run {
                 return;
             }
         };
-        // Until all is said at once, an answer that was lost may have told of more.
+        // Only the response to a full request makes up for a lost response.
         client.is_synced |= next_request.is_full();
         client.epoch = response.member_epoch.0;
         if let Some(assignment) = response.assignment {
-            // It stops to read what it is not to read when it is done, not at once.
+            // The client keeps consuming revoked partitions until it applies the assignment in a later step.
             client.received = Some(assignment);
         }
     }
@@ -165,7 +166,7 @@ impl Run {
     fn leave(&mut self, slot: usize, member_epoch: i32) {
         let Some(client) = self.clients[slot].take() else { return };
         let next_request = request(&client.member, member_epoch);
-        // It may be gone already.
+        // The member may already have been removed.
         let _ = match &client.instance {
             Some(instance) => self.fixture.send(&as_instance(next_request, instance)),
             None if member_epoch == -2 => return,
@@ -176,13 +177,13 @@ impl Run {
     fn forge(&mut self, slot: usize, epoch: i32) {
         let Some(client) = &self.clients[slot] else { return };
         let next_request = request(&client.member, epoch);
-        // Whether or not that is taken, what is held twice is looked for.
+        // Whether or not the request is accepted, the fixture checks that no partition has two owners.
         if epoch > 0 && epoch != client.epoch {
             let _ = self.fixture.send(&next_request);
         }
     }
 
-    /// Reads the group from a log in which some of what was overwritten is missing.
+    /// Reloads the group from a partly compacted log, in which some overwritten records are missing.
     fn reload(&mut self, kept: u64) {
         let log = &self.fixture.log;
         let is_last = |i: usize| !log[i + 1..].iter().any(|later| key(later) == key(&log[i]));
@@ -216,7 +217,7 @@ impl Run {
             }
             Step::Topic { topic, partitions } => {
                 let now = self.fixture.cluster.topics.get(TOPICS[topic]).map_or(0, |topic| topic.partitions);
-                // Topics do not shrink.
+                // A topic's partition count never decreases.
                 if partitions == 0 || partitions > now {
                     self.fixture.change_topic(TOPICS[topic], partitions);
                 }
@@ -226,7 +227,7 @@ impl Run {
         self.check_ownership();
     }
 
-    /// Nobody reads what it does not hold, as long as it is a member.
+    /// Asserts that no current member consumes a partition that it does not own.
     fn check_ownership(&self) {
         let state = self.fixture.state();
         for client in self.clients.iter().flatten() {
@@ -248,7 +249,7 @@ impl Run {
         }
     }
 
-    /// All speak and nothing else happens.
+    /// Lets all clients send heartbeats and apply their assignments, without faults.
     fn converge(&mut self) {
         for _ in 0..40 {
             for slot in 0..self.clients.len() {
@@ -287,7 +288,8 @@ impl Run {
         assert!(named.is_subset(&read), "{named:?} is asked for, {read:?} is read");
     }
 
-    /// What a client wants, by the topics that there are.
+    /// Returns the topics that a client subscribes to by name, and the existing topics that match its regular
+    /// expression.
     fn subscription_of(&self, client: &Client) -> BTreeSet<TopicName> {
         let named = (0..4).filter(|i| client.subscription.topics & (1 << i) != 0).map(|i| TopicName::from(TOPICS[i]));
         let matching = client.subscription.regex.as_ref().map(|regex| self.fixture.cluster.matching(regex));

@@ -1,4 +1,4 @@
-//! Partitions on their way from one member to another.
+//! Tests of rebalancing: revoking partitions and assigning them to other members.
 
 use super::harness::{ConsumerFixture, join, request};
 use crate::assignors::Assignor;
@@ -16,7 +16,7 @@ fn partition_moves_after_revocation_is_acknowledged() {
          a @1 stable [t-0 t-1]
          b @2 unreleased []",
     );
-    // It is told to give one back, and does not say yet that it did.
+    // Member a must revoke one partition, and has not acknowledged that yet.
     assert_eq!(fixture.send_owned("a", 1, &[("t", &[0, 1])]), "a @1 [t-0]");
     assert_eq!(fixture.send_ok(&request("a", 1)), "a @1");
     assert_eq!(fixture.send_owned("b", 2, &[]), "b @2");
@@ -49,7 +49,7 @@ fn one_revocation_releases_partitions_for_two_new_members() {
     fixture.send_ok(&join("a", &["t"]));
     fixture.send_ok(&join("b", &["t"]));
     fixture.send_ok(&join("c", &["t"]));
-    // a: 0,1,2 of 4 at most; whatever it is to give back is given in two steps.
+    // Member a skips epoch 2, and revokes the partitions for b and c together.
     fixture.send_owned("a", 1, &[("t", &[0, 1, 2, 3])]);
     fixture.check(
         "Reconciling 3/3
@@ -62,8 +62,8 @@ fn one_revocation_releases_partitions_for_two_new_members() {
     assert_eq!(fixture.send_owned("c", 3, &[]), "c @3 [t-3]");
 }
 
-/// KAFKA-16147: what a member is to give back is to be its own again before it gave it back. Nobody else may get it in between,
-/// and it is known whose it is throughout.
+/// KAFKA-16147: a partition returns to a member's target while the member is still revoking it. The partition must keep
+/// its owner throughout, and no other member may receive it.
 #[test]
 fn partition_keeps_owner_when_reassigned_to_revoking_member() {
     let mut fixture = ConsumerFixture::with_range(&[("t", 3)]);
@@ -75,7 +75,7 @@ fn partition_keeps_owner_when_reassigned_to_revoking_member() {
          b @1 unrevoked [t-0 t-1] gives back [t-2]
          c @2 unreleased []",
     );
-    // One goes and another comes in between: what is given back is to be its own again, and then not.
+    // One member leaves and another joins: the revoked partition returns to b's target, and then leaves it again.
     fixture.send_ok(&request("c", -1));
     assert_eq!(fixture.send_owned("b", 1, &[("t", &[0, 1, 2])]), "b @1");
     fixture.send_ok(&join("d", &["t"]));
@@ -86,7 +86,7 @@ fn partition_keeps_owner_when_reassigned_to_revoking_member() {
     );
     assert_eq!(fixture.send_owned("d", 4, &[]), "d @4", "b has not given it back");
     fixture.send_ok(&request("d", -1));
-    // Now it has, and at once gets it again.
+    // Member b acknowledges the revocation, and immediately gets the partition again.
     assert_eq!(fixture.send_owned("b", 1, &[("t", &[0, 1])]), "b @5 [t-0 t-1 t-2]");
     let owner = fixture.state().owner(fixture.cluster.id("t"), 2.into()).expect("it is held");
     assert_eq!((&*owner.member, owner.member_epoch.0), ("b", 5));
@@ -100,7 +100,7 @@ fn partition_revoked_for_old_target_is_reassigned_immediately() {
     fixture.send_ok(&join("c", &["t"]));
     fixture.send_owned("b", 1, &[("t", &[0, 1, 2])]);
     fixture.send_ok(&request("c", -1));
-    // Somebody else's heartbeat computes that all is b's.
+    // Another member's heartbeat computes a target that assigns all partitions to b.
     fixture.send_ok(&join("z", &[]));
     assert_eq!(fixture.send_owned("b", 1, &[("t", &[0, 1])]), "b @3 [t-0 t-1 t-2]");
     fixture.check("Stable 3/3\nb @3 stable [t-0 t-1 t-2]\nz @3 stable []");

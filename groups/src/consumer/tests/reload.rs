@@ -1,4 +1,4 @@
-//! What is read from a log, whole or compacted.
+//! Tests of loading a group from a complete or compacted log.
 
 use super::harness::{ConsumerFixture, as_instance, join, replay, request};
 use crate::consumer::MemberTimeout;
@@ -59,7 +59,7 @@ fn replay_accepts_different_keys_in_any_order() {
     assert_eq!(group.state(), fixture.state());
 }
 
-/// A name for a record's key.
+/// Returns a string that identifies a record's key.
 pub(super) fn key(record: &Record) -> String {
     match record {
         Record::ConsumerGroup { .. } => "group".to_owned(),
@@ -85,7 +85,8 @@ fn current(fixture: &ConsumerFixture, member: &str, epoch: i32, partitions: &[i3
     Record::CurrentAssignment { group: "g".into(), member: member.into(), value: Some(value) }
 }
 
-/// KAFKA-19862: compaction took away that the first gave the partition up before the second got it.
+/// KAFKA-19862: compaction removed the record in which the first member released the partition before the second
+/// received it.
 #[test]
 fn record_of_previous_owner_does_not_release_partition_of_new_owner() {
     let fixture = ConsumerFixture::new(&[("t", 2)]);

@@ -1,4 +1,4 @@
-//! Requests that make no sense, and members that are not who they say.
+//! Tests of request validation, member epoch fencing and session timeouts.
 
 use super::harness::{ConsumerFixture, as_instance, join, request};
 use crate::consumer::{HeartbeatRequest, MemberTimeout};
@@ -101,7 +101,7 @@ fn previous_epoch_is_accepted_when_owned_partitions_are_assigned() {
     assert_eq!(fixture.send_owned("a", 1, &[("t", &[0, 1])]), "a @1 [t-0]");
     assert_eq!(fixture.send_owned("a", 1, &[("t", &[0])]), "a @2");
 
-    // The answer was lost: it speaks as before.
+    // The response was lost, so the member repeats its previous epoch.
     assert_eq!(fixture.send_owned("a", 1, &[("t", &[0])]), "a @2");
     assert_eq!(fixture.send_owned("a", 1, &[]), "a @2");
     let all = HeartbeatRequest { owned: Some(fixture.partitions(&[("t", &[0, 1])])), ..request("a", 1) };

@@ -1,4 +1,4 @@
-//! Members that keep their place over a restart (KIP-345 as KIP-848 has it).
+//! Tests of static membership (KIP-345) in the consumer protocol (KIP-848).
 
 use super::harness::{ConsumerFixture, as_instance, join, request};
 use crate::consumer::{HeartbeatRequest, MemberTimeout};
@@ -19,7 +19,7 @@ fn static_member_keeps_assignment_during_temporary_leave() {
     let mut fixture = two();
     assert_eq!(fixture.send_ok(&as_instance(request("b", -2), "i2")), "b @-2");
     fixture.check("Reconciling 2/2\na @2 stable [t-0]\nb @-2 stable [t-1]");
-    // Nothing changes for the others, and nothing when it is back, under whichever id.
+    // The other members are affected neither by the leave nor by the return under a new member id.
     assert_eq!(fixture.send_owned("a", 2, &[("t", &[0])]), "a @2");
     assert_eq!(fixture.send_ok(&as_instance(join("c", &["t"]), "i2")), "c @2 [t-1]");
     fixture.check("Stable 2/2\na @2 stable [t-0]\nc @2 stable [t-1]");
@@ -61,7 +61,7 @@ fn static_member_is_removed_when_session_expires_after_temporary_leave() {
     fixture.advance(40_000);
     fixture.send_owned("a", 2, &[("t", &[0])]);
     fixture.send_ok(&as_instance(request("b", -2), "i2"));
-    // Its session is the one that it had.
+    // The temporary leave did not renew the session.
     assert_eq!(fixture.advance(5_000), [("b".into(), MemberTimeout::Session)]);
     assert_eq!(fixture.send_owned("a", 2, &[("t", &[0])]), "a @3 [t-0 t-1]");
     assert_eq!(fixture.send_ok(&as_instance(join("c", &["t"]), "i2")), "c @4 []");
@@ -82,7 +82,7 @@ fn temporary_leave_completes_pending_revocation() {
     fixture.send_owned("a", 1, &[("t", &[0, 1])]);
     fixture.send_ok(&as_instance(request("a", -2), "i1"));
     assert_eq!(fixture.send_owned("b", 2, &[]), "b @2 [t-1]");
-    // It has no time to give anything back in any more.
+    // The revocation timeout no longer applies.
     fixture.advance(31_000);
     fixture.send_owned("b", 2, &[("t", &[1])]);
     assert_eq!(fixture.send_ok(&as_instance(join("c", &["t"]), "i1")), "c @2 [t-0]");

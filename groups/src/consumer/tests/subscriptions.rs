@@ -1,4 +1,4 @@
-//! Members that ask for other topics, topics that come and go, and regular expressions.
+//! Tests of subscription changes, topic metadata changes and regular expression subscriptions.
 
 use super::harness::{ConsumerFixture, join, request};
 use crate::consumer::HeartbeatRequest;
@@ -40,7 +40,7 @@ fn member_can_join_with_empty_subscription() {
     assert_eq!(fixture.send_ok(&request("a", 1)), "a @2");
 }
 
-/// Whoever is to give something back and asks for yet less is to give that back too, at once.
+/// A member that unsubscribes from a topic during a revocation must immediately revoke that topic's partitions too.
 #[test]
 fn unsubscribe_extends_pending_revocation() {
     let mut fixture = ConsumerFixture::with_range(&[("t", 2), ("u", 2)]);
@@ -87,7 +87,7 @@ fn member_does_not_wait_for_partitions_of_deleted_topic() {
     let mut fixture = ConsumerFixture::new(&[("t", 2)]);
     fixture.send_ok(&join("a", &["t"]));
     fixture.send_ok(&join("b", &["t"]));
-    // The group has yet to be told, and its target still has the topic.
+    // The group has not been notified yet, so its target assignment still has the topic.
     fixture.cluster.set("t", 0);
     fixture.send_ok(&request("b", 2));
     fixture.check("Reconciling 2/2\na @1 stable [?-0 ?-1]\nb @2 stable []");

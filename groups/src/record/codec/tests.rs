@@ -52,7 +52,7 @@ fn decode_accepts_known_versions_and_rejects_unknown_ones() {
     let expiring = read("0001 0000000000000005 0000 0000000000000001 0000000000000009");
     assert_eq!(offset(expiring), (5, None, Some(WallMillis(9))));
     assert_eq!(offset(read("0002 0000000000000005 0000 0000000000000001")), (5, None, None));
-    // Version 4 is flexible, and has a tagged field that is not known here.
+    // Version 4 is flexible; this value has an unknown tagged field.
     let newest = read("0004 0000000000000005 00000003 01 0000000000000001 01 00 02 abcd");
     assert_eq!(offset(newest), (5, Some(LeaderEpoch(3)), None));
     assert_eq!(read("0005 00"), Err(RecordError::UnknownValue(5)));
@@ -202,7 +202,7 @@ proptest! {
         let (key, value) = record.encode();
         if let Some(value) = value.filter(|value| value.len() > 4) {
             let end = value.len().saturating_sub(cut).max(3);
-            // What ends before its tagged fields may be whole by chance only where nothing was cut from it.
+            // A truncated value may fail to decode, but must never decode to the original record.
             let read = Record::decode(&key, Some(&value[..end]));
             prop_assert!(read != Ok(record), "{:?}", read);
         }

@@ -1,5 +1,5 @@
-//! Groups that go over from one protocol to the other while they have members: after each step, what is replicated is what the
-//! log says.
+//! Tests of online migration between the classic and the consumer protocol. After each step the replicated state must
+//! match a replay of the log.
 
 mod downgrades;
 mod harness;

@@ -1,10 +1,11 @@
-//! A consumer group in which only members are left that speak the classic protocol becomes a classic group.
+//! Tests of online downgrades: a consumer group becomes a classic group when only classic members remain.
 
 use super::super::heartbeat;
 use super::harness::{MigrationFixture, REBALANCE, Reply, SESSION, as_instance, join_request, orders, subscription};
 use crate::{consumer::HeartbeatRequest, embedded, migration::MigrationPolicy, record::Record, shard::*};
 
-/// Two classic members and `new` by ConsumerGroupHeartbeat, each with one partition; the classic ones' ids, and the generation.
+/// Creates a group of two classic members and the consumer protocol member `new`, each with one partition. Also returns
+/// the classic members' ids and the generation.
 fn mixed(policy: MigrationPolicy) -> (MigrationFixture, [String; 2], i32) {
     let mut fixture = MigrationFixture::with(MigrationPolicy::Bidirectional);
     let ids = fixture.stable([as_instance(join_request("", &[]), "i1"), join_request("", &[])]);
@@ -27,7 +28,7 @@ fn leave(fixture: &mut MigrationFixture, member: &str, instance: Option<&str>) -
     fixture.send(&request).map(|(epoch, _)| epoch)
 }
 
-/// The classic group rebalances: all join and sync; what each is given.
+/// Completes a rebalance of the classic group: both members join and sync.
 fn complete_rebalance(fixture: &mut MigrationFixture, ids: &[String; 2]) {
     let generation = fixture.classic().generation().0 + 1;
     let instance = (fixture.classic().to_value().members.iter())
@@ -59,7 +60,7 @@ fn group_downgrades_when_last_consumer_protocol_member_leaves() {
     let tombstones = fixture.log[before..fixture.log.len() - 1].iter();
     assert!(tombstones.clone().any(|record| matches!(record, Record::ConsumerGroup { value: None, .. })));
     assert_eq!(tombstones.filter(|record| matches!(record, Record::Member { value: None, .. })).count(), 3);
-    // Each still has what it had.
+    // Each member keeps its partition.
     let assigned = |at: usize| embedded::assignment(&value.members[at].assignment, &super::super::Orders).unwrap();
     assert_ne!(assigned(0).partitions, assigned(1).partitions);
     assert!((0..2).all(|at| assigned(at).partitions.values().flatten().count() == 1));
@@ -67,7 +68,7 @@ fn group_downgrades_when_last_consumer_protocol_member_leaves() {
         assert_eq!(fixture.heartbeat(id, generation), Err(ErrorCode::RebalanceInProgress));
     }
     complete_rebalance(&mut fixture, &ids);
-    // And back.
+    // The group can be upgraded again.
     assert_eq!(fixture.send(&heartbeat("new", 0)).map(|(epoch, _)| epoch), Ok(generation + 2));
     assert_eq!(fixture.status().0, GroupType::Consumer);
 }
@@ -119,7 +120,7 @@ fn group_does_not_downgrade_while_consumer_protocol_member_remains() {
     let before = fixture.log.len();
     assert_eq!(fixture.leave(&[("nobody", None)]), [ErrorCode::UnknownMemberId]);
     assert_eq!(fixture.log.len(), before);
-    // Nobody is left at all.
+    // All remaining members leave.
     assert_eq!(fixture.leave(&[(&ids[1], None), ("new", None)]), [ErrorCode::None; 2]);
     assert_eq!(fixture.status(), (GroupType::Consumer, "Empty"));
 }
@@ -149,7 +150,7 @@ fn group_does_not_downgrade_when_it_exceeds_classic_max_size() {
     assert_eq!(fixture.status().0, GroupType::Consumer);
 }
 
-/// A static member `i` by ConsumerGroupHeartbeat and a classic member, both with all that they are to have.
+/// Creates a stable group of the static consumer protocol member `i` and one classic member.
 fn with_static() -> (MigrationFixture, String, i32) {
     let mut fixture = MigrationFixture::new();
     let request = HeartbeatRequest { instance: Some("i".into()), ..heartbeat("m", 0) };
@@ -172,7 +173,7 @@ fn downgrade_by_static_replacement_keeps_assignment_without_rebalance() {
     assert_eq!(fixture.reply(ticket), Reply::Joined(generation));
     let Some(DelayedResponse::Join(response)) = fixture.response(ticket) else { panic!("it is answered") };
     assert_eq!((&*response.leader, response.members.len()), ("", 0));
-    // Nothing changes for the other.
+    // The other member is not affected.
     assert_eq!(fixture.status(), (GroupType::Classic, "Stable"));
     assert_eq!(fixture.heartbeat(&id, generation), Ok(()));
     let joined = fixture.member(ticket);
@@ -195,7 +196,7 @@ fn downgrade_by_static_replacement_rebalances_when_subscription_differs() {
 #[test]
 fn downgrade_by_static_replacement_rebalances_when_group_is_not_reconciled() {
     let (mut fixture, id, generation) = with_static();
-    // One more comes and goes, so that the others are on their way.
+    // A third member joins and leaves, so that the group is no longer reconciled.
     fixture.send(&heartbeat("n", 0)).unwrap();
     assert_eq!(leave(&mut fixture, "n", None), Ok(-1));
     let pending = fixture.join(as_instance(join_request("", &[]), "i"));

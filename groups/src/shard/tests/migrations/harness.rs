@@ -1,4 +1,4 @@
-//! A shard, its log, and members of both protocols that speak to it.
+//! The test fixture: a shard, its log, and helpers that send the requests of both protocols.
 
 use super::super::{ORDERS, Orders, clock};
 use crate::{
@@ -22,13 +22,13 @@ use uuid::Uuid;
 pub(super) const SESSION: u64 = 10_000;
 pub(super) const REBALANCE: u64 = 20_000;
 
-/// Partitions of the one topic.
+/// Returns these partitions of the topic `orders`.
 pub(super) fn orders(indexes: &[i32]) -> TopicPartitions {
     let set: BTreeSet<PartitionIndex> = indexes.iter().map(|index| PartitionIndex(*index)).collect();
     if set.is_empty() { TopicPartitions::new() } else { TopicPartitions::from([(ORDERS, set)]) }
 }
 
-/// What a member says that reads these topics and owns these partitions of `orders`.
+/// Serializes a subscription to these topics that owns these partitions of `orders`.
 pub(super) fn subscription(version: i16, topics: &[&str], owned: &[i32]) -> Bytes {
     let mut bytes = BytesMut::new();
     let name = |bytes: &mut BytesMut, name: &str| {
@@ -54,7 +54,7 @@ pub(super) fn subscription(version: i16, topics: &[&str], owned: &[i32]) -> Byte
     bytes.freeze()
 }
 
-/// A JoinGroup of a consumer.
+/// Builds the JoinGroup of a consumer that owns these partitions.
 pub(super) fn join_request(member: &str, owned: &[i32]) -> JoinRequest {
     JoinRequest {
         member: member.into(),
@@ -70,12 +70,12 @@ pub(super) fn join_request(member: &str, owned: &[i32]) -> JoinRequest {
     }
 }
 
-/// The same with an instance id.
+/// Adds an instance id to the request.
 pub(super) fn as_instance(request: JoinRequest, instance: &str) -> JoinRequest {
     JoinRequest { instance: Some(instance.into()), ..request }
 }
 
-/// What somebody was told, in short.
+/// A summary of a JoinGroup or SyncGroup response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Reply {
     Joined(i32),
@@ -105,7 +105,7 @@ impl MigrationFixture {
         Self { shard, config, log: Vec::new(), now: 0, responses: BTreeMap::new(), tickets: 0 }
     }
 
-    /// Takes a decision as the coordinator does, and looks whether the log says the same.
+    /// Applies effects as the coordinator does, and checks that the state matches a replay of the log.
     pub fn apply(&mut self, effects: Effects<DelayedResponse>) {
         effects.records.iter().for_each(|record| self.shard.apply(record));
         self.log.extend(effects.records);
@@ -137,7 +137,7 @@ impl MigrationFixture {
         other
     }
 
-    /// The coordinator moves.
+    /// Simulates a coordinator failover: reloads the shard from its log.
     pub fn reload(&mut self) {
         self.shard = self.loaded();
     }
@@ -155,7 +155,7 @@ impl MigrationFixture {
         ticket
     }
 
-    /// Joins a group that answers at once.
+    /// Sends a JoinGroup that must get an immediate response.
     pub fn join_now(&mut self, request: JoinRequest) -> Reply {
         let ticket = self.join(request);
         self.reply(ticket)
@@ -203,7 +203,7 @@ impl MigrationFixture {
         results.expect("there is a group").iter().map(|LeaveResult { error, .. }| *error).collect()
     }
 
-    /// A ConsumerGroupHeartbeat: the epoch and what it is given.
+    /// Sends a ConsumerGroupHeartbeat, and returns the member epoch and assignment of the response.
     pub fn send(&mut self, request: &HeartbeatRequest) -> Result<(i32, Option<TopicPartitions>), ErrorCode> {
         let random = Uuid::from_u128(1_000);
         let (result, effects) = self.shard.consumer_heartbeat(&"g".into(), request, &Orders, random, clock(self.now));
@@ -211,7 +211,7 @@ impl MigrationFixture {
         result.map(|response| (response.member_epoch.0, response.assignment)).map_err(|error| error.code())
     }
 
-    /// Goes on as a member by ConsumerGroupHeartbeat that owns this.
+    /// Sends a ConsumerGroupHeartbeat that reports these owned partitions and must succeed.
     pub fn send_owned(&mut self, member: &str, epoch: i32, owned: &[i32]) -> (i32, Option<TopicPartitions>) {
         let request = HeartbeatRequest {
             api_version: 1,
@@ -239,7 +239,7 @@ impl MigrationFixture {
         self.responses.get(&ticket)
     }
 
-    /// The id that a JoinGroup was answered with.
+    /// Returns the member id in a JoinGroup response.
     pub fn member(&self, ticket: Ticket) -> String {
         match self.responses.get(&ticket) {
             Some(DelayedResponse::Join(join)) => join.member.to_string(),
@@ -257,7 +257,7 @@ impl MigrationFixture {
         self.now = end;
     }
 
-    /// The group's kind and state.
+    /// Returns the group's type and state.
     pub fn status(&self) -> (GroupType, &'static str) {
         let listed = &self.shard.list()[0];
         (listed.group_type, listed.state)
@@ -267,17 +267,18 @@ impl MigrationFixture {
         self.shard.groups["g"].classic().expect("it is classic")
     }
 
-    /// What a member of a consumer group has.
+    /// Returns the assigned partitions of a consumer group member.
     pub fn assigned_to(&self, member: &str) -> TopicPartitions {
         let group = self.shard.groups["g"].consumer().expect("it is a consumer group");
         group.state().currents()[member].assigned.clone()
     }
 
-    /// A stable classic group of two, the first with partitions 0 and 1 and the second with 2; their ids.
+    /// Creates a stable classic group of two members and returns their ids. The first has partitions 0 and 1, the
+    /// second partition 2.
     pub fn stable(&mut self, requests: [JoinRequest; 2]) -> [String; 2] {
         let tickets = requests.map(|request| self.join(request));
         self.advance(0);
-        // One that came while the other's generation was complete already joins with it again.
+        // If the first member completed a generation before the second joined, it must rejoin.
         for _ in 0..2 {
             if self.response(tickets[1]).is_none() {
                 let again = JoinRequest { member: self.member(tickets[0]).as_str().into(), ..join_request("", &[]) };
@@ -303,7 +304,7 @@ impl MigrationFixture {
     }
 }
 
-/// What of a classic group is recorded, but for who leads.
+/// Returns the recorded fields of a classic group, except the leader and the state timestamp.
 fn recorded_fields(group: &ClassicGroup) -> impl PartialEq + std::fmt::Debug {
     let value = group.to_value();
     (value.protocol_type, value.generation, value.protocol, value.members)

@@ -1,10 +1,10 @@
-//! Members that speak the classic protocol in a consumer group.
+//! Tests of classic protocol members in a consumer group.
 
 use super::super::{Orders, clock, heartbeat};
 use super::harness::{MigrationFixture, REBALANCE, Reply, SESSION, as_instance, join_request, orders, subscription};
 use crate::{consumer::HeartbeatRequest, shard::*};
 
-/// A consumer group with one member of each protocol; the generation, and the id of the classic one.
+/// Creates a consumer group with one member of each protocol. Also returns the generation and the classic member's id.
 fn mixed() -> (MigrationFixture, i32, String) {
     let mut fixture = MigrationFixture::new();
     assert_eq!(fixture.send(&heartbeat("m", 0)), Ok((1, Some(orders(&[0, 1, 2])))));
@@ -25,7 +25,7 @@ fn classic_member_rejoins_after_its_partitions_are_released() {
     assert_eq!((epoch, keeps.len()), (1, 2));
     assert_eq!(fixture.heartbeat(&id, generation), Ok(()));
     assert_eq!(fixture.send_owned("m", 1, &keeps).0, generation);
-    // What it waits for is free: it joins again, in the same epoch.
+    // The partition is released, so the classic member rejoins in the same epoch.
     assert_eq!(fixture.heartbeat(&id, generation), Err(ErrorCode::RebalanceInProgress));
     assert_eq!(fixture.join_now(join_request(&id, &[])), Reply::Joined(generation));
     let Reply::Synced(assigned) = fixture.sync_now(&id, generation) else { panic!("it is given something") };
@@ -110,7 +110,7 @@ fn join_of_removed_member_is_rejected_while_it_owns_partitions() {
     fixture.advance(SESSION);
     assert_eq!(fixture.heartbeat(&id, generation), Err(ErrorCode::UnknownMemberId));
     assert_eq!(fixture.join_now(join_request(&id, &[2])), Reply::Rejected(ErrorCode::UnknownMemberId));
-    // One that holds nothing may have been given its id just now.
+    // A client that owns no partitions may be a pending member that has just received its id.
     assert!(matches!(fixture.join_now(join_request(&id, &[])), Reply::Joined(_)));
 }
 
@@ -125,11 +125,11 @@ fn full_consumer_group_rejects_classic_join() {
 
 #[test]
 fn classic_member_is_fenced_on_session_join_or_sync_timeout() {
-    // Silent.
+    // Session timeout: the member sends no heartbeats.
     let (mut fixture, generation, id) = mixed();
     fixture.advance(SESSION);
     assert_eq!(fixture.heartbeat(&id, generation), Err(ErrorCode::UnknownMemberId));
-    // It lives and does not join again.
+    // Join timeout: the member sends heartbeats but does not rejoin.
     let alive = |fixture: &mut MigrationFixture, id: &str, generation: i32, millis: u64| {
         for _ in 0..millis / 1_000 {
             fixture.advance(1_000);
@@ -143,12 +143,12 @@ fn classic_member_is_fenced_on_session_join_or_sync_timeout() {
     let response = alive(&mut fixture, &id, generation, REBALANCE - 1_000);
     assert_eq!(response, Err(ErrorCode::RebalanceInProgress));
     assert_eq!(alive(&mut fixture, &id, generation, 1_000), Err(ErrorCode::UnknownMemberId));
-    // It has joined and does not ask for its assignment.
+    // Sync timeout: the member has joined but does not send SyncGroup.
     let (mut fixture, generation, id) = mixed();
     assert_eq!(fixture.join_now(join_request(&id, &[])), Reply::Joined(generation));
     assert_eq!(alive(&mut fixture, &id, generation, REBALANCE - 1_000), Ok(()));
     assert_eq!(alive(&mut fixture, &id, generation, 1_000), Err(ErrorCode::UnknownMemberId));
-    // Who has asked has all the time of the world.
+    // A member that has synced stays as long as it sends heartbeats.
     let (mut fixture, generation, id) = mixed();
     assert_eq!(alive(&mut fixture, &id, generation, 2 * REBALANCE), Ok(()));
 }

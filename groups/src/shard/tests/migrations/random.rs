@@ -1,5 +1,5 @@
-//! Whatever members of both protocols do, and whenever the coordinator moves: in the end everybody is told that all is well, and
-//! each partition is read by one of them.
+//! Property test: after any sequence of requests of both protocols and coordinator failovers, the group becomes stable
+//! and each partition has exactly one consumer.
 
 use super::super::heartbeat;
 use super::harness::{MigrationFixture, Reply, join_request, orders};
@@ -10,13 +10,13 @@ use crate::{
 };
 use proptest::prelude::*;
 
-/// A consumer of one of the protocols.
+/// A model of a consumer of either protocol.
 #[derive(Clone, Debug, Default)]
 struct Client {
     is_classic: bool,
     instance: Option<InstanceId>,
     member: String,
-    /// Its generation or its epoch; none, or zero, before it has joined.
+    /// The generation or member epoch; zero while the client has not joined.
     epoch: i32,
     owned: Vec<i32>,
     pending: Option<Ticket>,
@@ -24,15 +24,15 @@ struct Client {
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Somebody begins in a place, after whoever was there has left, or has fallen silent.
+    /// A new client starts in a slot, after the previous one has left or crashed.
     Start { slot: usize, is_classic: bool, left: bool },
-    /// Whoever is there leaves.
+    /// The slot's client leaves the group.
     Leave { slot: usize },
-    /// Whoever is there says what it has to say next.
+    /// The slot's client sends its next request.
     Poll { slot: usize },
-    /// Time passes.
+    /// The clock advances.
     Advance { millis: u64 },
-    /// The coordinator moves.
+    /// The coordinator fails over.
     Reload,
 }
 
@@ -62,7 +62,7 @@ impl Run {
                     self.leave(slot);
                 }
                 self.ids += 1;
-                // Two places have names over restarts.
+                // The first two slots are static members.
                 let instance = (slot < 2).then(|| format!("i{slot}").into());
                 let member = if is_classic { String::new() } else { format!("m{}", self.ids) };
                 self.clients[slot] = Some(Client { is_classic, instance, member, ..Client::default() });
@@ -72,7 +72,7 @@ impl Run {
             Step::Advance { millis } => self.fixture.advance(millis),
             Step::Reload => {
                 self.fixture.reload();
-                // Whoever waited is told to look for the coordinator, and begins as it was.
+                // Pending requests fail with NOT_COORDINATOR, and their clients rejoin.
                 for client in self.clients.iter_mut().flatten().filter(|client| client.pending.is_some()) {
                     (client.pending, client.epoch) = (None, 0);
                 }
@@ -127,7 +127,7 @@ impl Run {
         }
     }
 
-    /// It gives up everything before it joins.
+    /// Runs one step of a classic client, which eagerly revokes all its partitions before it joins.
     fn poll_classic(&mut self, client: &mut Client) {
         let Some(ticket) = client.pending else {
             if client.epoch == 0 {
@@ -167,7 +167,7 @@ impl Run {
         }
     }
 
-    /// All speak and nothing else happens.
+    /// Lets all clients run without faults.
     fn converge(&mut self) {
         for _ in 0..150 {
             for slot in 0..self.clients.len() {

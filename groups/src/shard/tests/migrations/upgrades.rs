@@ -1,4 +1,4 @@
-//! A classic group with members becomes a consumer group.
+//! Tests of online upgrades: a non-empty classic group becomes a consumer group.
 
 use super::super::heartbeat;
 use super::harness::{MigrationFixture, Reply, as_instance, join_request, orders, subscription};
@@ -11,7 +11,7 @@ fn upgrade_keeps_assignments_and_makes_classic_members_rejoin() {
     let generation = fixture.classic().generation().0;
     let before = fixture.log.len();
     let (epoch, assigned) = fixture.send(&heartbeat("new", 0)).unwrap();
-    // Nothing is free yet.
+    // No partition has been released yet.
     assert_eq!((epoch, assigned), (generation + 1, Some(orders(&[]))));
     assert!(matches!(&fixture.log[before], Record::ClassicGroup { value: None, .. }));
     assert_eq!(fixture.status(), (GroupType::Consumer, "Reconciling"));
@@ -19,7 +19,7 @@ fn upgrade_keeps_assignments_and_makes_classic_members_rejoin() {
     assert_eq!(fixture.heartbeat(&one, generation), Err(ErrorCode::RebalanceInProgress));
     assert_eq!(fixture.sync_now(&one, generation), Reply::Rejected(ErrorCode::RebalanceInProgress));
 
-    // Who is to keep what it has goes on with it; the other gives one back by joining without it.
+    // One member keeps its partition; the other revokes one by rejoining without it.
     assert_eq!(fixture.join_now(join_request(&two, &[2])), Reply::Joined(generation + 1));
     assert_eq!(fixture.sync_now(&two, generation + 1), Reply::Synced(vec![2]));
     assert_eq!(fixture.heartbeat(&two, generation + 1), Ok(()));
@@ -51,7 +51,7 @@ fn upgrade_by_static_replacement_keeps_instance_ids_and_assignments() {
         fixture.stable([as_instance(join_request("", &[]), "i1"), as_instance(join_request("", &[]), "i2")]);
     let generation = fixture.classic().generation().0;
     let request = HeartbeatRequest { instance: Some("i1".into()), ..heartbeat("one", 0) };
-    // It has what it had; the other keeps what it has too, once it has joined again.
+    // The static member keeps its partitions, and so does the other member after it rejoins.
     assert_eq!(fixture.send(&request), Ok((generation + 1, Some(orders(&[0, 1])))));
     assert_eq!(fixture.heartbeat(&one, generation), Err(ErrorCode::UnknownMemberId));
     assert_eq!(fixture.heartbeat(&two, generation), Err(ErrorCode::RebalanceInProgress));
@@ -82,7 +82,7 @@ fn upgrade_during_rebalance_computes_new_assignment() {
 fn upgrade_during_rebalance_keeps_owned_partitions_with_their_members() {
     let mut fixture = MigrationFixture::new();
     let [one, two] = fixture.stable([join_request("", &[]), join_request("", &[])]);
-    // A generation begins, and another before anybody was given anything in it.
+    // A generation starts, and the next rebalance begins before the leader has provided an assignment.
     fixture.join(join_request(&one, &[0, 1]));
     fixture.join(join_request(&two, &[2]));
     assert_eq!(fixture.status(), (GroupType::Classic, "CompletingRebalance"));
@@ -98,7 +98,7 @@ fn upgrade_fails_pending_requests_with_rebalance_in_progress() {
     let mut fixture = MigrationFixture::new();
     let pending = fixture.join(join_request("", &[]));
     assert_eq!(fixture.status(), (GroupType::Classic, "PreparingRebalance"));
-    // It has never had a generation, and is told which epoch it has none of.
+    // The classic group never completed a generation, so the first group epoch is 1.
     assert_eq!(fixture.send(&heartbeat("new", 0)).map(|(epoch, _)| epoch), Ok(1));
     assert_eq!(fixture.reply(pending), Reply::Rejected(ErrorCode::RebalanceInProgress));
     let one = fixture.member(pending);
@@ -190,7 +190,8 @@ fn upgrade_is_rejected_for_unsupported_or_malformed_metadata() {
     };
     let header = [0, 1, 0, 0, 0, 0];
     assert_eq!(upgrade(&|_| {}, &[&header[..], &[255; 4]].concat()), Ok(2));
-    // An assignor that has something to say beside, bytes that are nothing, and members that are not consumers.
+    // An assignment with user data, a malformed assignment, a malformed subscription, and members that are not
+    // consumers.
     assert_eq!(upgrade(&|_| {}, &[&header[..], &[0, 0, 0, 1, 7]].concat()), Err(ErrorCode::GroupIdNotFound));
     assert_eq!(upgrade(&|_| {}, &[0, 1, 0]), Err(ErrorCode::GroupIdNotFound));
     let malformed = |request: &mut JoinRequest| request.protocols[0].1 = bytes::Bytes::from_static(b"?");
