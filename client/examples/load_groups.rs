@@ -1,12 +1,13 @@
-//! Load for the group coordinator of one node: commits, members that come and go, and how soon it answers.
+//! Load generator for the group coordinator of one node: offset commits, rebalances, and offset loading after a
+//! restart.
 //!
-//! Driven by `bench/groups`.
+//! Used by `bench/groups`.
 //!
 //! ```text
-//! load_groups commits HOST:PORT TOPIC GROUPS PARTITIONS COUNT RATE   COUNT commits of one partition each, RATE a second
-//!                                                                    or, with 0, each once the one before is answered
-//! load_groups members HOST:PORT TOPIC MEMBERS HEARTBEAT_MS           a classic group forms; one more comes, and leaves
-//! load_groups answers HOST:PORT TOPIC GROUPS PARTITIONS COUNT        asks until each group says what it committed last
+//! load_groups commits HOST:PORT TOPIC GROUPS PARTITIONS COUNT RATE   sends COUNT single-partition commits, RATE per second;
+//!                                                                    with RATE 0, each after the previous response
+//! load_groups members HOST:PORT TOPIC MEMBERS HEARTBEAT_MS           forms a classic group; one more member joins and leaves
+//! load_groups answers HOST:PORT TOPIC GROUPS PARTITIONS COUNT        polls until every group returns its last committed offsets
 //! ```
 
 use client::consumer::{
@@ -34,12 +35,12 @@ use std::{
     time::Duration,
 };
 
-/// The versions that name topics, and that a group is asked for in a list.
+/// Request versions that identify topics by name and, for OffsetFetch, take a list of groups.
 const COMMIT_VERSION: i16 = 9;
 const FETCH_VERSION: i16 = 9;
-/// How long to wait before what a node was not ready for is tried again.
+/// The delay before a retry or the next poll.
 const RETRY_BACKOFF: Duration = Duration::from_millis(2);
-/// How long anything may take.
+/// The timeout of every wait in this program.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn main() {
@@ -65,7 +66,7 @@ fn number<T: FromStr>(text: &str) -> T {
     text.parse().unwrap_or_else(|_| panic!("{text} is not a number that fits"))
 }
 
-/// What is committed: by how many groups, of how many partitions each, how often.
+/// A commit workload: the number of groups, the partitions per group, and the total number of commits.
 #[derive(Clone)]
 struct Load {
     address: String,
@@ -81,8 +82,8 @@ impl Load {
         Self { address, topic, groups: number(groups), partitions: number(partitions), count: number(count) }
     }
 
-    /// The groups commit side by side, each on its own connection, one commit after another. What should have been sent while
-    /// the one before it was under way counts from when it should have been: nothing hides that a node falls behind.
+    /// Runs the groups concurrently, each committing sequentially on its own connection. Latency is measured from the
+    /// scheduled send time, which avoids coordinated omission when the node falls behind.
     async fn commit(self, rate: u64) {
         let start = time::now();
         let interval = (rate > 0).then(|| Duration::from_secs(self.groups).div_f64(rate as f64));
@@ -108,14 +109,14 @@ impl Load {
     async fn commit_one(self, group: u64, start: Instant, interval: Option<Duration>) -> Vec<Duration> {
         let connection =
             Connection::connect(&self.address, ConnectionOptions::default()).await.expect("the node is there");
-        // It is what creates `__consumer_offsets`.
+        // FindCoordinator triggers the creation of `__consumer_offsets`.
         let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![group_id(group).0]);
         connection.call(&find).await.expect("a node tells who coordinates");
         let mut latencies = Vec::new();
         for nth in 0..self.count / self.groups {
             let mut due = time::now();
             if let Some(interval) = interval {
-                // Not all groups at once.
+                // Stagger the groups across the interval.
                 due = start + interval.mul_f64(nth as f64 + group as f64 / self.groups as f64);
                 time::sleep_until(due).await;
             }
@@ -133,7 +134,7 @@ impl Load {
         latencies
     }
 
-    /// The group's Nth commit: that it has come to N in one partition after another.
+    /// Builds the group's Nth commit: offset N, for the next partition in round-robin order.
     fn request(&self, group: u64, nth: u64) -> OffsetCommitRequest {
         let partition = OffsetCommitRequestPartition::default()
             .with_partition_index(i32::try_from(nth % self.partitions).expect("so many partitions do not exist"))
@@ -145,7 +146,7 @@ impl Load {
             .with_topics(vec![OffsetCommitRequestTopic::default().with_name(topic).with_partitions(vec![partition])])
     }
 
-    /// Asks for all that the groups have committed, again and again until all of it is there.
+    /// Polls OffsetFetch until every group returns its committed offsets, and checks them.
     async fn verify_offsets(self) {
         let start = time::now();
         let mut groups = (0..self.groups).collect::<BTreeSet<u64>>();
@@ -191,10 +192,10 @@ fn group_id(group: u64) -> GroupId {
     GroupId(StrBytes::from_string(format!("group-{group}")))
 }
 
-/// In which generation each member has got its partitions, and when.
+/// The latest assignment of each member: its generation, its time and its partitions.
 type AssignmentTable = Arc<Lock<BTreeMap<usize, (Generation, Instant, BTreeSet<PartitionName>)>>>;
 
-/// Writes on the board what its member is assigned.
+/// A rebalance listener that records the assignment of its member.
 struct AssignmentRecorder {
     member: usize,
     table: AssignmentTable,
@@ -212,7 +213,8 @@ impl RebalanceListener for AssignmentRecorder {
     }
 }
 
-/// A group with as many members as the topic has partitions: how long it takes until all are in one generation.
+/// Measures how long a group of `count` members takes to reach one generation: at startup, after a join and after a
+/// leave.
 async fn rebalances(address: &str, topic: &str, count: usize, heartbeat: Duration) {
     let table: AssignmentTable = Arc::new(Lock::new(10, BTreeMap::new()));
     let member = |member| Member::start(address, topic, heartbeat, member, &table);
@@ -230,7 +232,7 @@ async fn rebalances(address: &str, topic: &str, count: usize, heartbeat: Duratio
     await_stable("it leaves", start, &table, count).await;
 }
 
-/// One consumer, with connections of its own, that polls until it leaves.
+/// A consumer with separate connections that polls until it leaves the group.
 struct Member {
     consumer: Arc<Consumer>,
     polling: task::JoinHandle<()>,
@@ -267,7 +269,8 @@ impl Member {
     }
 }
 
-/// Waits until all of the members are in one generation that began after `begin`, and says how long that was.
+/// Waits until all members have an assignment from one generation that started after `start`, and prints the elapsed
+/// time.
 async fn await_stable(what: &str, start: Instant, table: &AssignmentTable, count: usize) {
     loop {
         assert!(start.elapsed() < TIMEOUT, "{what}: not in {TIMEOUT:?}");

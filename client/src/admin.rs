@@ -1,7 +1,8 @@
-//! Creates, alters, deletes and describes topics, describes the cluster and its configuration, and looks after groups.
+//! The admin client: manages topics, configuration and consumer groups, and describes the cluster.
 //!
-//! Each call goes to any broker, which passes it on to the controller where it must, or to the one that the question is for; it
-//! is asked again, or elsewhere, until the timeout while nobody can answer. It holds no state of its own. Driven by `cli` and `sim`'s workloads.
+//! A request goes to any broker, which forwards it to the controller if necessary, or to the specific broker that it
+//! concerns. Retriable failures are retried, possibly on another broker, until the timeout. The admin client keeps no
+//! state. Used by `cli` and by the workloads of `sim`.
 
 mod config_resources;
 mod coordinators;
@@ -45,20 +46,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::time::Duration;
 
-/// The wait before a call is asked again.
+/// The backoff between retries of a request.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
-/// How long one broker may take, within a call's timeout.
+/// The timeout of one attempt on one broker, within the timeout of the whole call.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
-/// Partitions in one answer of DescribeTopicPartitions: what Kafka's own tools ask for.
+/// The partition limit of one DescribeTopicPartitions response. Kafka's tools request the same limit.
 const PARTITIONS_PER_PAGE: i32 = 2000;
 
-/// The first version of DeleteTopics whose entries are structs of a name or an id.
+/// The first version of DeleteTopics that identifies each topic by a struct with a name or an id.
 const NAMES_OR_IDS_FROM: i16 = 6;
 
-/// What became of each of several things, by name.
+/// The result for each topic, group or partition of a call, by name.
 pub type AdminResults<T> = BTreeMap<String, Result<T, ClientError>>;
 
-/// An administrator's view of a cluster. Cheap to clone.
+/// An admin client for one cluster. Cheap to clone.
 #[derive(Clone)]
 pub struct Admin {
     cluster: Cluster,
@@ -66,17 +67,17 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// Administers a cluster; each call takes `timeout` at most.
+    /// Creates an admin client. Each call takes at most `timeout`.
     pub fn new(cluster: Cluster, timeout: Duration) -> Self {
         Self { cluster, timeout }
     }
 
-    /// Creates topics. With `validate_only` nothing is created, but the answer is the same.
+    /// Creates topics. With `validate_only`, returns the same results without creating anything.
     ///
-    /// An answer that is lost leaves the topic created, and the repeated question refused with `TOPIC_ALREADY_EXISTS`.
+    /// If a response is lost, the topic is created and the retry fails with `TOPIC_ALREADY_EXISTS`.
     ///
     /// # Errors
-    /// When nobody answers. What a controller says against one topic is that topic's outcome.
+    /// When no broker responds. An error for a single topic is returned in that topic's result.
     pub async fn create_topics(
         &self,
         topics: &[NewTopic],
@@ -108,13 +109,13 @@ impl Admin {
         }
     }
 
-    /// Gives topics more partitions: by name, how many each is to have. Which brokers keep them is left to the cluster. With
-    /// `validate_only` nothing is added, but the answer is the same.
+    /// Increases the partition count of each topic to the given total. The controller assigns the replicas. With
+    /// `validate_only`, returns the same results without adding partitions.
     ///
-    /// An answer that is lost leaves the partitions added, and the repeated question refused with `INVALID_PARTITIONS`.
+    /// If a response is lost, the partitions are added and the retry fails with `INVALID_PARTITIONS`.
     ///
     /// # Errors
-    /// When nobody answers. What a controller says against one topic is that topic's outcome.
+    /// When no broker responds. An error for a single topic is returned in that topic's result.
     pub async fn create_partitions(
         &self,
         counts: &BTreeMap<String, i32>,
@@ -148,7 +149,7 @@ impl Admin {
     /// Deletes topics by name.
     ///
     /// # Errors
-    /// When nobody answers. What a controller says against one topic is that topic's outcome.
+    /// When no broker responds. An error for a single topic is returned in that topic's result.
     pub async fn delete_topics(&self, topics: &[String]) -> Result<AdminResults<()>, ClientError> {
         let deadline = time::now() + self.timeout;
         let mut results = AdminResults::new();
@@ -177,10 +178,10 @@ impl Admin {
         }
     }
 
-    /// Every topic of the cluster, by name.
+    /// Lists all topics of the cluster, sorted by name.
     ///
     /// # Errors
-    /// When nobody answers.
+    /// When no broker responds.
     pub async fn list_topics(&self) -> Result<Vec<TopicListing>, ClientError> {
         let request = MetadataRequest::default().with_topics(None).with_allow_auto_topic_creation(false);
         let response = self.call(&request, time::now() + self.timeout).await?;
@@ -189,11 +190,11 @@ impl Admin {
         Ok(topics)
     }
 
-    /// Describes topics: by DescribeTopicPartitions where it is served (KIP-966), which tells of eligible leader replicas, else
-    /// by Metadata.
+    /// Describes topics with DescribeTopicPartitions (KIP-966), which includes the eligible leader replicas. Falls back
+    /// to Metadata if the broker does not support that API.
     ///
     /// # Errors
-    /// When nobody answers. What a broker says against one topic is that topic's outcome.
+    /// When no broker responds. An error for a single topic is returned in that topic's result.
     pub async fn describe_topics(&self, topics: &[String]) -> Result<AdminResults<TopicDescription>, ClientError> {
         let deadline = time::now() + self.timeout;
         let paged = self.describe_paged(topics, deadline).await;
@@ -214,7 +215,7 @@ impl Admin {
         topics: &[String],
         deadline: time::Instant,
     ) -> Result<AdminResults<TopicDescription>, ClientError> {
-        // A page begins where the last one ended, so the topics are asked in order.
+        // Each page continues at the cursor of the previous one, so the topics are requested in sorted order.
         let mut names: Vec<&String> = topics.iter().collect();
         names.sort();
         let mut described: AdminResults<TopicDescription> = AdminResults::new();
@@ -239,10 +240,10 @@ impl Admin {
         }
     }
 
-    /// Describes the cluster: its id, its controller, its brokers, fenced ones where the answer tells (KIP-1073).
+    /// Describes the cluster: its id, its controller and its brokers. Does not request fenced brokers (KIP-1073).
     ///
     /// # Errors
-    /// When nobody answers, or a broker refuses.
+    /// When no broker responds, or the broker returns an error.
     pub async fn describe_cluster(&self) -> Result<ClusterDescription, ClientError> {
         let request = DescribeClusterRequest::default().with_include_fenced_brokers(false);
         let response = self.call(&request, time::now() + self.timeout).await?;
@@ -253,10 +254,11 @@ impl Admin {
         }
     }
 
-    /// Describes the configuration of topics and brokers, all keys with their synonyms. A broker's is asked of itself.
+    /// Describes all configuration keys of the resources, with their synonyms. The request for a broker resource goes
+    /// to that broker.
     ///
     /// # Errors
-    /// When nobody answers. What a broker says against one resource is that resource's outcome.
+    /// When no broker responds. An error for a single resource is returned in that resource's description.
     pub async fn describe_configs(&self, resources: &[ConfigResource]) -> Result<Vec<ConfigDescription>, ClientError> {
         let deadline = time::now() + self.timeout;
         let mut by_broker: BTreeMap<Option<BrokerId>, Vec<&ConfigResource>> = BTreeMap::new();
@@ -277,14 +279,14 @@ impl Admin {
         Ok(described)
     }
 
-    /// Changes single keys of the configuration of topics and brokers (IncrementalAlterConfigs, KIP-339); a resource changes
-    /// as a whole or not at all. A broker's is changed through itself. With `validate_only` nothing changes, but the answer
-    /// is the same.
+    /// Alters individual configuration keys (IncrementalAlterConfigs, KIP-339). The changes to one resource are atomic.
+    /// The request for a broker resource goes to that broker. With `validate_only`, returns the same results without
+    /// changing anything.
     ///
-    /// An answer that is lost leaves the change made; the repeated question makes it again, which changes nothing more.
+    /// If a response is lost, the change is applied and the retry has no further effect.
     ///
     /// # Errors
-    /// When nobody answers. What is said against one resource is that resource's outcome.
+    /// When no broker responds. An error for a single resource is returned in that resource's result.
     pub async fn incremental_alter_configs(
         &self,
         changes: &BTreeMap<ConfigResource, AlterConfigOps>,
@@ -314,12 +316,12 @@ impl Admin {
         Ok(results)
     }
 
-    /// One call to any broker, repeated elsewhere until the deadline while nobody can answer.
+    /// Sends a request to any broker. Retries retriable failures, possibly on another broker, until the deadline.
     async fn call<R: Request + Clone>(&self, request: &R, deadline: time::Instant) -> Result<R::Response, ClientError> {
         self.call_with(|_| request.clone(), deadline, |remaining| self.cluster.any_connection(remaining)).await
     }
 
-    /// One call to this broker, repeated until the deadline while it cannot answer.
+    /// Sends a request to `broker`. Retries retriable failures until the deadline.
     async fn call_broker<R: Request + Clone>(
         &self,
         broker: BrokerId,
@@ -330,7 +332,7 @@ impl Admin {
     }
 
     async fn connection_to(&self, broker: BrokerId, remaining: Duration) -> Result<Connection, ClientError> {
-        // A broker is known by its metadata.
+        // The broker's address comes from the metadata, which may be missing or stale.
         match self.cluster.connection(broker, ConnectionPurpose::General, remaining).await {
             Err(error @ ClientError::NoBroker { .. }) => {
                 self.cluster.refresh().await?;
@@ -340,7 +342,8 @@ impl Admin {
         }
     }
 
-    /// One call, of the request that `make` makes for the version, on the connection that `connect` finds.
+    /// Sends the request that `make` builds for the negotiated version on the connection that `connect` returns, with
+    /// retries.
     async fn call_with<R: Request, F>(
         &self,
         make: impl Fn(i16) -> R,
@@ -365,7 +368,7 @@ impl Admin {
         }
     }
 
-    /// One call, made once.
+    /// Makes a single attempt, without retries.
     async fn call_once<R: Request, F>(
         &self,
         make: &impl Fn(i16) -> R,
@@ -390,13 +393,13 @@ impl Admin {
     }
 }
 
-/// Whether asking again would change nothing. An unknown topic is not asked for again, though a fetch of it would be.
+/// Returns whether a result must not be retried. An unknown topic is final here, although a fetch would retry it.
 fn is_final<T>(result: &Result<T, ClientError>) -> bool {
     let code = result.as_ref().err().and_then(ClientError::code);
     !matches!(code, Some(ErrorCode::NotController | ErrorCode::BrokerNotAvailable | ErrorCode::ThrottlingQuotaExceeded))
 }
 
-/// Waits before another attempt. False when there is no time for one.
+/// Sleeps for the retry backoff. Returns false, without sleeping, if the backoff would reach the deadline.
 async fn back_off(deadline: time::Instant, failures: &mut u32) -> bool {
     *failures = failures.saturating_add(1);
     let until = time::now() + BACKOFF.after(*failures, rand::next());

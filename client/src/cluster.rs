@@ -1,8 +1,8 @@
-//! A cluster as a client sees it: who leads what, and a connection to each broker.
+//! The client's cluster metadata and connection pool: the leader of each partition, and connections to the brokers.
 //!
-//! Metadata is asked for when somebody wants it, when a connection closes, and now and then; the answer goes into the
-//! [`ClusterView`]. It never retries a caller's request: a caller hears that something changed, and asks again. Driven by
-//! `producer`, `consumer` and `admin`.
+//! Metadata is refreshed on demand, when a connection closes, and periodically; the response updates the
+//! [`ClusterView`]. This module never retries a caller's request: the caller is notified of the change and retries.
+//! Used by `producer`, `consumer` and `admin`.
 
 mod pool;
 mod refresh;
@@ -25,35 +25,36 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The rank of a cluster's lock: under it, only a connection's is taken.
+/// The rank of the cluster lock. Only a connection's lock may be taken while it is held.
 const RANK: u8 = 80;
 
-/// After how long without an answer a broker that is being connected to may lead no longer.
+/// The interval of metadata refreshes while a connection attempt is pending, because the broker may no longer be the
+/// leader.
 const CONNECT_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Where to find a cluster, and how to follow it.
+/// The configuration for bootstrapping and for metadata refreshes.
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
-    /// Brokers to ask first, each `host:port`; one that answers is enough.
+    /// The bootstrap brokers, each as `host:port`. One reachable broker is enough.
     pub bootstrap: Vec<String>,
-    /// How to open connections.
+    /// The options for each connection.
     pub connection: ConnectionOptions,
-    /// Metadata older than this is asked for again, though nobody wants it (`metadata.max.age.ms`).
+    /// The age after which metadata is refreshed even if no caller requests it (`metadata.max.age.ms`).
     pub metadata_age_max: Duration,
-    /// How long one broker may take over a Metadata request before the next one is asked as well.
+    /// The time to wait for a Metadata response before the request is also sent to the next broker.
     pub metadata_hedge: Duration,
-    /// How long one broker may take over a Metadata request at all.
+    /// The timeout of a Metadata request to one broker.
     pub metadata_timeout: Duration,
-    /// The wait between refreshes that succeed but leave somebody wanting: an election goes on.
+    /// The backoff between successful refreshes that are requested in quick succession, as during a leader election.
     pub refresh_backoff: Backoff,
-    /// The wait before connecting to a broker again, and before asking again when no broker answers.
+    /// The backoff before reconnecting to a broker, and before retrying a refresh to which no broker responded.
     pub reconnect_backoff: Backoff,
-    /// Whether asking for a topic that is missing may create it (`allow.auto.create.topics`).
+    /// Whether a Metadata request may create a missing topic (`allow.auto.create.topics`).
     pub allow_auto_topic_creation: bool,
 }
 
 impl ClusterOptions {
-    /// The usual options, for the cluster that has these brokers in it.
+    /// Returns the default options with the given bootstrap brokers.
     pub fn new<S: Into<String>>(bootstrap: impl IntoIterator<Item = S>) -> Self {
         Self {
             bootstrap: bootstrap.into_iter().map(Into::into).collect(),
@@ -68,13 +69,14 @@ impl ClusterOptions {
     }
 }
 
-/// A handle on what one client knows of a cluster. Cheap to clone; connections close when the last handle is dropped.
+/// A handle to a client's cluster metadata and connections. Cheap to clone; dropping the last handle closes the
+/// connections.
 #[derive(Clone)]
 pub struct Cluster {
     handle: Arc<Handle>,
 }
 
-/// Ends the refreshing and closes the connections when nobody is left to use them.
+/// Stops the refresh task and closes the connections when the last handle is dropped.
 struct Handle {
     shared: Arc<Shared>,
 }
@@ -82,36 +84,36 @@ struct Handle {
 struct Shared {
     options: ClusterOptions,
     state: Lock<State>,
-    /// Counts every change of the view and of a connection.
+    /// A counter that is incremented on every change to the metadata or to a connection.
     changes: watch::Sender<u64>,
     refreshes: watch::Sender<RefreshResult>,
-    /// Somebody wants newer metadata. A permit left here makes the next refresh follow at once.
+    /// Signals a request for a metadata refresh. A stored permit triggers another refresh after the current one.
     refresh_requested: Notify,
-    /// Woken once, at the end.
+    /// Notified once, when the cluster is closed.
     closing: Notify,
 }
 
 struct State {
     view: ClusterView,
     pool: ConnectionPool<Connection>,
-    /// The topics that somebody has asked for.
+    /// The topics that each Metadata request includes.
     tracked: BTreeSet<Arc<str>>,
-    /// Somebody wants to know of all topics.
+    /// Whether Metadata requests cover all topics.
     tracks_all: bool,
     refreshes_started: u64,
     closed: bool,
 }
 
-/// How the newest refresh ended.
+/// The result of the latest metadata refresh.
 #[derive(Clone, Debug)]
 struct RefreshResult {
-    /// Which refresh it was, counted from 1; 0 before the first.
+    /// The number of the refresh, counted from 1; 0 before the first one.
     number: u64,
     error: Option<ClientError>,
 }
 
 impl Cluster {
-    /// Starts to follow the cluster. Nothing is asked before somebody wants something.
+    /// Starts the metadata refresh task. Metadata is fetched lazily, not at startup.
     pub fn new(options: ClusterOptions) -> Self {
         let pool = ConnectionPool::new(options.reconnect_backoff);
         let state = State {
@@ -134,26 +136,26 @@ impl Cluster {
         Self { handle: Arc::new(Handle { shared }) }
     }
 
-    /// Everything that is believed of the cluster now.
+    /// Returns a snapshot of the cached metadata.
     pub fn view(&self) -> ClusterView {
         self.handle.shared.state.lock().view.clone()
     }
 
-    /// The name of the topic with this identity, if it is known. Asks nobody.
+    /// Returns the cached name of the topic with `topic_id`. Sends no request.
     pub fn topic_name(&self, topic_id: TopicId) -> Option<Arc<str>> {
         self.handle.shared.state.lock().view.topic_name(topic_id).cloned()
     }
 
-    /// A topic that is known already. Asks nobody.
+    /// Returns the cached metadata of a topic. Sends no request.
     pub fn cached_topic(&self, name: &str) -> Option<Arc<TopicMetadata>> {
         self.handle.shared.state.lock().view.topic(name).cloned()
     }
 
-    /// The topic named `name`, asked for until it is known.
+    /// Returns the metadata of the topic `name`, refreshing until it is available.
     ///
     /// # Errors
-    /// [`ClientError::UnknownTopic`] when brokers answer without it until the timeout, what the cluster says against it when
-    /// that is for good (a bad name, no authorization), and [`ClientError::NoBroker`] when none answers.
+    /// [`ClientError::UnknownTopic`] if the topic is still missing at the timeout, the broker's error if it is not
+    /// retriable (an invalid name, an authorization failure), and [`ClientError::NoBroker`] if no broker responds.
     pub async fn topic(&self, name: &str, timeout: Duration) -> Result<Arc<TopicMetadata>, ClientError> {
         if let Some(topic) = self.cached_topic(name) {
             return Ok(topic);
@@ -181,7 +183,7 @@ impl Cluster {
         }
     }
 
-    /// Includes a topic in every refresh from now on, and wants one if it is new.
+    /// Includes `topic` in all future refreshes, and requests a refresh if it was not tracked yet.
     pub fn track(&self, topic: &str) {
         let mut state = self.handle.shared.state.lock();
         if !state.tracked.contains(topic) {
@@ -191,7 +193,7 @@ impl Cluster {
         }
     }
 
-    /// Asks for every topic that there is in every refresh from now on: for a consumer with a pattern.
+    /// Includes all topics in all future refreshes, as a consumer with a pattern subscription requires.
     pub fn track_all(&self) {
         let was_tracked = std::mem::replace(&mut self.handle.shared.state.lock().tracks_all, true);
         if !was_tracked {
@@ -199,13 +201,13 @@ impl Cluster {
         }
     }
 
-    /// The names of the topics that exist, as far as is known, for which `is_wanted` holds. Asks nobody.
+    /// Returns the names of the existing topics in the cached metadata that satisfy `predicate`. Sends no request.
     pub fn topics_where(&self, mut predicate: impl FnMut(&str, &TopicMetadata) -> bool) -> BTreeSet<Arc<str>> {
         let state = self.handle.shared.state.lock();
         state.view.existing().filter(|(name, topic)| predicate(name, topic)).map(|(name, _)| name.clone()).collect()
     }
 
-    /// How many partitions each of these topics has, as far as is known. One that does not exist is left out. Asks nobody.
+    /// Returns the cached partition count of each topic, omitting topics that do not exist. Sends no request.
     pub fn partition_counts(&self, topics: &BTreeSet<Arc<str>>) -> BTreeMap<Arc<str>, i32> {
         let state = self.handle.shared.state.lock();
         let count = |topic: &Arc<str>| {
@@ -215,24 +217,24 @@ impl Cluster {
         topics.iter().filter_map(count).collect()
     }
 
-    /// Who leads the partition, as far as is known. Asks nobody.
+    /// Returns the cached leader of the partition. Sends no request.
     pub fn leader(&self, partition: &PartitionName) -> Option<Leader> {
         self.handle.shared.state.lock().view.leader(partition)
     }
 
-    /// The partition's leader and the id of its topic, from the same metadata. Sends no request.
+    /// Returns the partition's leader and the id of its topic, from the same metadata. Sends no request.
     pub fn leader_and_topic_id(&self, partition: &PartitionName) -> Option<(Leader, TopicId)> {
         let state = self.handle.shared.state.lock();
         Some((state.view.leader(partition)?, state.view.topic(&partition.topic)?.topic_id))
     }
 
-    /// Who leads each of these partitions, as far as is known, under one lock.
+    /// Returns the cached leader of each partition, from the same metadata.
     pub fn leaders<'a>(&self, partitions: impl IntoIterator<Item = &'a PartitionName>) -> Vec<Option<Leader>> {
         let state = self.handle.shared.state.lock();
         partitions.into_iter().map(|partition| state.view.leader(partition)).collect()
     }
 
-    /// Takes in a leader that a broker named in an error (KIP-951), for a request about the topic with `topic_id`.
+    /// Applies a leader hint from an error response (KIP-951) to a request for the topic with `topic_id`.
     pub fn update_leader(
         &self,
         partition: &PartitionName,
@@ -245,15 +247,15 @@ impl Cluster {
         }
     }
 
-    /// Wants newer metadata soon, without waiting for it.
+    /// Requests a metadata refresh without waiting for it.
     pub fn request_refresh(&self) {
         self.handle.shared.refresh_requested.notify_one();
     }
 
-    /// Waits for metadata that was asked for after this call began.
+    /// Requests a metadata refresh, and waits for one that started after this call.
     ///
     /// # Errors
-    /// [`ClientError::NoBroker`] when no broker answers, and [`ClientError::Stopped`] after [`Cluster::close`].
+    /// [`ClientError::NoBroker`] if no broker responds, and [`ClientError::Stopped`] after [`Cluster::close`].
     pub async fn refresh(&self) -> Result<(), ClientError> {
         let shared = &self.handle.shared;
         let mut refreshes = shared.refreshes.subscribe();
@@ -273,12 +275,13 @@ impl Cluster {
         }
     }
 
-    /// A channel that changes whenever the view or a connection does.
+    /// Returns a receiver that is notified whenever the metadata or a connection changes.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.handle.shared.changes.subscribe()
     }
 
-    /// The connection to `broker` in `lane` if it is open now. Otherwise it is being opened: [`Cluster::changes`] tells.
+    /// Returns the connection to `broker` for `purpose` if it is open. Otherwise starts connecting;
+    /// [`Cluster::changes`] signals the result.
     pub fn open_connection(&self, broker: BrokerId, purpose: ConnectionPurpose) -> Option<Connection> {
         let shared = &self.handle.shared;
         let found = {
@@ -298,10 +301,11 @@ impl Cluster {
         None
     }
 
-    /// The connection to `broker` in `lane`, waited for.
+    /// Returns the connection to `broker` for `purpose`, waiting until it is open.
     ///
     /// # Errors
-    /// [`ClientError::NoBroker`] when it is not open by then, [`ClientError::Stopped`] after [`Cluster::close`].
+    /// [`ClientError::NoBroker`] if it is not open within the timeout, and [`ClientError::Stopped`] after
+    /// [`Cluster::close`].
     pub async fn connection(
         &self,
         broker: BrokerId,
@@ -311,10 +315,11 @@ impl Cluster {
         connection(&self.handle.shared, broker, purpose, timeout).await
     }
 
-    /// A connection to any broker, in [`Lane::Ask`]. Finds brokers first if it knows none.
+    /// Returns a [`ConnectionPurpose::General`] connection to any broker. Refreshes the metadata first if no broker is
+    /// known.
     ///
     /// # Errors
-    /// [`ClientError::NoBroker`] when none answers until the timeout.
+    /// [`ClientError::NoBroker`] if no broker responds within the timeout.
     pub async fn any_connection(&self, timeout: Duration) -> Result<Connection, ClientError> {
         let deadline = time::now() + timeout;
         let mut changes = self.changes();
@@ -343,7 +348,7 @@ impl Cluster {
         }
     }
 
-    /// Stops following and closes every connection; what waits here is told [`ClientError::Stopped`].
+    /// Stops metadata refreshes and closes all connections. Pending calls fail with [`ClientError::Stopped`].
     pub fn close(&self) {
         self.handle.shared.close();
     }
@@ -384,7 +389,7 @@ fn now() -> MonotonicMillis {
     MonotonicMillis(time::now().as_millis())
 }
 
-/// Opens one connection, tells whoever waits for it, and waits for its end.
+/// Opens one connection, notifies the callers that wait for it, and removes it from the pool when it closes.
 async fn run_connection(
     shared: Arc<Shared>,
     broker: BrokerId,
@@ -415,12 +420,12 @@ async fn run_connection(
     let ended = shared.state.lock().pool.ended(broker, purpose, attempt, now());
     drop(ended);
     shared.changed();
-    // Whoever was reached through it may have stopped leading.
+    // The broker may no longer be the leader of its partitions.
     shared.refresh_requested.notify_one();
 }
 
-/// Opens a connection. As long as that takes, newer metadata is wanted now and then: a machine that has just lost its power
-/// refuses nothing and answers nothing, and somebody else may lead by now.
+/// Opens a connection, and requests metadata refreshes periodically while the attempt is pending. A host that lost
+/// power neither accepts nor refuses the connection, and its partitions may have new leaders by now.
 async fn connect(shared: &Shared, endpoint: &str) -> Result<Connection, ClientError> {
     let mut connecting = pin!(Connection::connect(endpoint, shared.options.connection.clone()));
     loop {
@@ -431,7 +436,7 @@ async fn connect(shared: &Shared, endpoint: &str) -> Result<Connection, ClientEr
     }
 }
 
-/// As [`Cluster::connection`], without keeping the cluster followed.
+/// Like [`Cluster::connection`], but holds no handle, so it does not keep the cluster open.
 fn connection(
     shared: &Arc<Shared>,
     broker: BrokerId,

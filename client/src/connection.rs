@@ -1,8 +1,8 @@
-//! One TCP connection to a broker or a controller, pipelined: many requests wait for their answers at once.
+//! A pipelined TCP connection to a broker or controller: many requests can be in flight at once.
 //!
-//! A request is queued and, when nobody else is writing, written by its caller on the spot; whoever writes takes turns
-//! of what is queued. One task reads, and completes the waiting callers by correlation id. It never retries, never reconnects and
-//! knows no topology: `cluster` does. Brokers and controllers drive it directly, for replication, Raft and metadata.
+//! The caller queues a request and writes it immediately, unless another writer is already draining the queue. One task
+//! reads responses and matches them to callers by correlation id. Reconnects and topology are left to `cluster`, and
+//! retries to the caller. Brokers and controllers use connections directly, for replication, Raft and metadata.
 
 mod handshake;
 mod outgoing;
@@ -27,22 +27,22 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-/// The rank of a connection's lock: a leaf, taken under any other.
+/// The rank of the connection lock: a leaf that may be taken under any other lock.
 const RANK: u8 = 90;
 
-/// How to open a connection and how to behave on it.
+/// The client id, timeouts and size limits of a connection.
 #[derive(Clone, Debug)]
 pub struct ConnectionOptions {
-    /// Kafka's `client.id`: shows in the peer's logs and quotas.
+    /// The `client.id`, which the peer uses in its logs and for quotas.
     pub client_id: String,
-    /// How long opening may take, the ApiVersions exchange included.
+    /// The timeout for connecting, including the ApiVersions exchange.
     pub connect_timeout: Duration,
-    /// The deadline of a request whose call names no other. Where one is not answered for longer, whether or not anybody still
-    /// waits, the connection is not used again: a machine that is gone says nothing (`NetworkClient.handleTimedOutRequests`).
+    /// The default request timeout. If a request has no response for longer, even an abandoned one, the connection is
+    /// not reused, because a failed host never closes it (`NetworkClient.handleTimedOutRequests`).
     pub request_timeout: Duration,
-    /// The largest answer, in bytes; a peer that announces a larger one is cut off.
+    /// The maximum response size in bytes. A larger frame closes the connection.
     pub frame_bytes_max: usize,
-    /// Bytes that may wait to be written before [`Connection::send_unanswered`] waits too.
+    /// The number of unwritten bytes above which [`Connection::send_one_way`] waits.
     pub queued_bytes_max: usize,
 }
 
@@ -58,14 +58,14 @@ impl Default for ConnectionOptions {
     }
 }
 
-/// A handle on one open connection. Cheap to clone; the connection closes when the last handle, and the last
-/// [`PendingResponse`], is dropped.
+/// A handle to an open connection. Cheap to clone; the connection closes when the last handle and the last
+/// [`PendingResponse`] are dropped.
 #[derive(Clone)]
 pub struct Connection {
     handle: Arc<Handle>,
 }
 
-/// Closes the connection when nobody can ask anything on it any more.
+/// Closes the connection when the last handle is dropped.
 struct Handle {
     shared: Arc<Shared>,
 }
@@ -75,20 +75,20 @@ struct Shared {
     options: ConnectionOptions,
     versions: PeerVersions,
     state: Lock<State>,
-    /// Woken once, when the connection closes.
+    /// Notified once, when the connection closes.
     closing: Notify,
-    /// Woken whenever queued bytes have been written.
+    /// Notified whenever queued bytes have been written.
     written: Notify,
-    /// How many bytes have arrived; wraps around.
+    /// The total number of bytes received; wraps around.
     received_bytes: AtomicUsize,
 }
 
 struct State {
-    /// The queue of frames, and the writing half while nobody writes.
+    /// The queued frames, and the write half while no writer is active.
     outgoing: SendQueue<WriteHalf>,
-    /// Who waits for which correlation id.
+    /// The API key and the waiting caller of each in-flight request, by correlation id.
     waiting: BTreeMap<i32, (i16, oneshot::Sender<Result<Bytes, ClientError>>)>,
-    /// What nobody waits for any more and was not answered, and when the peer counts as silent for it.
+    /// Sent requests that the caller abandoned, each with the deadline after which the peer is unresponsive.
     abandoned: BTreeMap<i32, time::Instant>,
     /// The correlation id of the next request.
     correlation_next: i32,
@@ -96,11 +96,11 @@ struct State {
 }
 
 impl Connection {
-    /// Opens a connection to `address`, written `host:port`, and asks the peer for its versions.
+    /// Connects to `address`, given as `host:port`, and negotiates the API versions.
     ///
     /// # Errors
-    /// [`ClientError::Connect`], [`ClientError::ConnectTimedOut`], [`ClientError::Protocol`] when the peer does not answer
-    /// ApiVersions as Kafka does, and [`ClientError::Closed`] when it hangs up instead.
+    /// [`ClientError::Connect`], [`ClientError::ConnectTimedOut`], [`ClientError::Protocol`] if the ApiVersions
+    /// response is invalid, and [`ClientError::Closed`] if the peer disconnects first.
     pub async fn connect(address: &str, options: ConnectionOptions) -> Result<Self, ClientError> {
         let after = options.connect_timeout;
         match time::timeout(after, Self::open(address, options)).await {
@@ -146,20 +146,20 @@ impl Connection {
         Ok(Self { handle: Arc::new(Handle { shared }) })
     }
 
-    /// The peer's address, as it was given to [`Connection::connect`].
+    /// Returns the peer's address as it was passed to [`Connection::connect`].
     pub fn address(&self) -> &str {
         &self.handle.shared.address
     }
 
-    /// The versions in which the peer serves the API `key`, or nothing when it does not.
+    /// Returns the versions of the API `key` that the peer supports, or `None` if it does not support the API.
     pub fn versions(&self, key: ApiKey) -> Option<VersionRange> {
         self.handle.shared.versions.get(&key.0).copied()
     }
 
-    /// The highest version of `R` that the codec, our API table and the peer all know.
+    /// Returns the highest version of `R` that the codec, our API table and the peer all support.
     ///
     /// # Errors
-    /// [`ClientError::UnsupportedVersion`] when there is none.
+    /// [`ClientError::UnsupportedVersion`] if there is no common version.
     pub fn version_of<R: Request>(&self) -> Result<i16, ClientError> {
         let mut ours = R::VERSIONS;
         if let Some(api) = api::find(ApiKey(R::KEY)) {
@@ -175,7 +175,7 @@ impl Connection {
         })
     }
 
-    /// Sends `request` at the highest common version, and waits for its answer until the connection's request timeout.
+    /// Sends `request` at the highest common version, and waits for the response until the request timeout.
     ///
     /// # Errors
     /// See [`Connection::submit`] and [`PendingResponse::wait`].
@@ -183,7 +183,7 @@ impl Connection {
         self.call_with_timeout(request, self.handle.shared.options.request_timeout).await
     }
 
-    /// As [`Connection::call`], with a deadline of its own. For a long poll: the wait asked of the peer, and some.
+    /// Like [`Connection::call`], with an explicit timeout. For a long poll, pass the maximum wait plus a margin.
     ///
     /// # Errors
     /// See [`Connection::submit`] and [`PendingResponse::wait`].
@@ -196,7 +196,7 @@ impl Connection {
         self.submit(version, request, timeout)?.wait().await
     }
 
-    /// As [`Connection::call`], for a response of any size: the timeout starts again as long as bytes arrive.
+    /// Like [`Connection::call`], for a response of any size: the timeout restarts as long as bytes arrive.
     ///
     /// # Errors
     /// See [`Connection::submit`] and [`PendingResponse::wait`].
@@ -207,7 +207,7 @@ impl Connection {
         self.submit(self.version_of::<R>()?, request, options.request_timeout)?.wait_extending(has_grown).await
     }
 
-    /// As [`Connection::call`], in the version told, which the peer is not asked about: the caller knows.
+    /// Like [`Connection::call`], at `version`, which is not checked against the peer's supported versions.
     ///
     /// # Errors
     /// See [`Connection::submit`] and [`PendingResponse::wait`].
@@ -215,12 +215,12 @@ impl Connection {
         self.submit(version, request, self.handle.shared.options.request_timeout)?.wait().await
     }
 
-    /// Queues `request` now and returns the answer to wait for: requests submitted one after another leave in that order.
+    /// Queues `request` and returns its pending response. Requests are sent in the order of submission.
     ///
-    /// The deadline counts from here. Dropping the answer takes the request back if it has not left yet.
+    /// The timeout starts now. Dropping the pending response cancels the request if it has not been sent yet.
     ///
     /// # Errors
-    /// [`ClientError::Encode`], and [`ClientError::Closed`] when the connection is closed already.
+    /// [`ClientError::Encode`], and [`ClientError::Closed`] if the connection is already closed.
     pub fn submit<R: Request>(
         &self,
         version: i16,
@@ -235,28 +235,27 @@ impl Connection {
         Ok(PendingResponse { connection, correlation_id, version, deadline, timeout, receiver, response: PhantomData })
     }
 
-    /// Queues a request that the peer does not answer: Produce with `acks=0`.
+    /// Queues a request that has no response: Produce with `acks=0`. Success means only that it was queued.
     ///
     /// # Errors
-    /// [`ClientError::Encode`], and [`ClientError::Closed`] when the connection is closed already. Success says only that the
-    /// request was queued.
+    /// [`ClientError::Encode`], and [`ClientError::Closed`] if the connection is already closed.
     pub fn submit_one_way<R: Request>(&self, version: i16, request: &R) -> Result<(), ClientError> {
         self.handle.shared.queue(version, request, None)?;
         flush(&self.handle.shared);
         Ok(())
     }
 
-    /// As [`Connection::submit_unanswered`], at the highest common version, and only once there is room in the queue.
+    /// Like [`Connection::submit_one_way`], at the highest common version, after waiting for queue capacity.
     ///
     /// # Errors
-    /// As there, and [`ClientError::UnsupportedVersion`].
+    /// Those of [`Connection::submit_one_way`], and [`ClientError::UnsupportedVersion`].
     pub async fn send_one_way<R: Request>(&self, request: &R) -> Result<(), ClientError> {
         let version = self.version_of::<R>()?;
         self.wait_for_capacity().await;
         self.submit_one_way(version, request)
     }
 
-    /// Waits until the peer has taken so much of what is queued that more may be, or the connection is closed.
+    /// Applies backpressure: waits until the unwritten bytes are within the limit, or the connection is closed.
     pub async fn wait_for_capacity(&self) {
         let shared = &self.handle.shared;
         loop {
@@ -269,17 +268,17 @@ impl Connection {
         }
     }
 
-    /// Closes the connection and fails every waiting call. Harmless when it is closed already.
+    /// Closes the connection and fails all pending requests. Does nothing if it is already closed.
     pub fn close(&self) {
         self.handle.shared.close(CloseCause::Local);
     }
 
-    /// Whether the connection is closed, from whichever side.
+    /// Returns whether either side has closed the connection.
     pub fn is_closed(&self) -> bool {
         self.handle.shared.state.lock().closed.is_some()
     }
 
-    /// Waits until the connection is closed, and says why. Holds no handle: the future does not keep the connection open.
+    /// Waits until the connection is closed, and returns the cause. The future does not keep the connection open.
     pub fn closed(&self) -> impl Future<Output = CloseCause> + Send + 'static {
         let shared = self.handle.shared.clone();
         async move {
@@ -292,7 +291,7 @@ impl Connection {
         }
     }
 
-    /// Whether both handles are of one connection.
+    /// Returns whether both handles refer to the same connection.
     pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.handle, &other.handle)
     }
@@ -310,7 +309,7 @@ impl Drop for Handle {
     }
 }
 
-/// The answer to a submitted request, on its way.
+/// The future response to a submitted request.
 pub struct PendingResponse<R: Request> {
     connection: Connection,
     correlation_id: i32,
@@ -322,17 +321,17 @@ pub struct PendingResponse<R: Request> {
 }
 
 impl<R: Request> PendingResponse<R> {
-    /// The version that the request was sent in, and its answer will be in.
+    /// Returns the API version of the request and its response.
     pub fn version(&self) -> i16 {
         self.version
     }
 
-    /// Waits for the answer.
+    /// Waits for the response and decodes it.
     ///
     /// # Errors
-    /// [`ClientError::Timeout`] past the deadline, [`ClientError::Closed`] when the connection closes first (`sent` says
-    /// whether the peer may have seen the request), and [`ClientError::Protocol`] when the answer cannot be decoded, which
-    /// closes the connection.
+    /// [`ClientError::Timeout`] after the deadline, [`ClientError::Closed`] if the connection closes first (`sent` is
+    /// true if the peer may have received the request), and [`ClientError::Protocol`] if the response cannot be
+    /// decoded, which closes the connection.
     pub async fn wait(self) -> Result<R::Response, ClientError> {
         self.wait_extending(|| false).await
     }
@@ -346,7 +345,7 @@ impl<R: Request> PendingResponse<R> {
         }
         let frame = match waited {
             Ok(Ok(frame)) => frame?,
-            // The waiter was dropped unanswered: only a close does that.
+            // The sender is dropped without a result only when the connection closes.
             Ok(Err(_)) => return Err(shared.closed_error(true)),
             Err(_) => {
                 let sent = !self.cancel();
@@ -377,14 +376,14 @@ impl<R: Request> Drop for PendingResponse<R> {
 }
 
 impl Shared {
-    /// Puts a request at the end of the queue, under the next correlation id.
+    /// Appends a request to the send queue, and assigns it the next correlation id.
     fn queue<R: Request>(
         self: &Arc<Self>,
         version: i16,
         request: &R,
         sender: Option<oneshot::Sender<Result<Bytes, ClientError>>>,
     ) -> Result<i32, ClientError> {
-        // Encoded under a placeholder outside the lock; the correlation id goes in once it is known.
+        // Encode outside the lock with a placeholder correlation id, which is patched below.
         let mut bytes = encode_request(0, Some(&self.options.client_id), version, request)
             .map_err(|cause| ClientError::Encode { api: api_name::<R>(), version, cause: cause.to_string() })?;
         self.close_if_unresponsive();
@@ -406,7 +405,7 @@ impl Shared {
         Ok(correlation_id)
     }
 
-    /// Queues a request that the simulated world holds back, whether or not anybody still waits for its answer.
+    /// Queues a request after a delay injected by the simulator, even if the caller has abandoned it.
     async fn queue_later(self: Arc<Self>, frame: RequestFrame, delay: Duration) {
         time::sleep(delay).await;
         {
@@ -419,7 +418,7 @@ impl Shared {
         flush(&self);
     }
 
-    /// Hands over an answer that the simulated world holds back.
+    /// Delivers a response after a delay injected by the simulator.
     async fn complete_later(self: Arc<Self>, frame: Bytes, delay: Duration) {
         time::sleep(delay).await;
         if let Err(cause) = self.complete(frame) {
@@ -427,7 +426,7 @@ impl Shared {
         }
     }
 
-    /// How long the simulated world holds this answer back.
+    /// Returns the delay that the simulator injects for this response, if any.
     fn response_delay(&self, frame: &Bytes) -> Option<Duration> {
         injected_delay(HoldPoint::Inbound, || {
             let correlation_id = response_correlation_id(frame).ok()?;
@@ -435,8 +434,8 @@ impl Shared {
         })
     }
 
-    /// Forgets who waits for `correlation_id`, and unqueues its request. True when nothing of the request has left; where it
-    /// has, the peer has until `silent_at` to answer it.
+    /// Removes the caller that waits for `correlation_id`, and dequeues its request. Returns true if the request was
+    /// unsent; otherwise the peer must respond by `due_at`.
     fn cancel(&self, correlation_id: i32, due_at: time::Instant) -> bool {
         let mut state = self.state.lock();
         if state.waiting.remove(&correlation_id).is_none() {
@@ -449,7 +448,7 @@ impl Shared {
         is_unsent
     }
 
-    /// Looked at whenever somebody asks something: a connection that nobody uses is nobody's trouble.
+    /// Closes the connection if an abandoned request is overdue. Runs on each new request, so it needs no timer.
     fn close_if_unresponsive(&self) {
         let is_overdue = |state: &State| state.abandoned.values().any(|due_at| *due_at <= time::now());
         if is_overdue(&self.state.lock()) {
@@ -462,7 +461,7 @@ impl Shared {
         state.closed.is_none() && state.outgoing.queued_bytes() > self.options.queued_bytes_max
     }
 
-    /// Closes once: fails every waiting call, wakes the reader, drops the writing half.
+    /// Fails all pending requests, wakes the reader and drops the write half. Only the first call has an effect.
     fn close(&self, cause: CloseCause) {
         let (waiting, unsent, writer) = {
             let mut state = self.state.lock();
@@ -477,7 +476,7 @@ impl Shared {
         for (correlation_id, (_, sender)) in waiting {
             let sent = !unsent.contains(&correlation_id);
             let error = ClientError::Closed { address: self.address.clone(), cause: cause.clone(), sent };
-            // Nobody left to tell is nothing to worry about.
+            // The caller may have stopped waiting.
             let _ = sender.send(Err(error));
         }
         drop(writer);
@@ -493,7 +492,7 @@ impl Shared {
         ClientError::Closed { address: self.address.clone(), cause: self.close_cause(), sent }
     }
 
-    /// Hands an answer to whoever waits for it. A late one, whose caller gave up, is dropped.
+    /// Delivers a response to its caller. A late response to an abandoned request is dropped.
     fn complete(&self, frame: Bytes) -> Result<(), String> {
         let correlation_id = response_correlation_id(&frame).map_err(|cause| cause.to_string())?;
         let mut state = self.state.lock();
@@ -502,7 +501,7 @@ impl Shared {
         state.abandoned.remove(&correlation_id);
         drop(state);
         match waiting {
-            // A caller that has gone away meanwhile is nothing to worry about.
+            // The caller may have stopped waiting.
             Some((_, sender)) => drop(sender.send(Ok(frame))),
             None if correlation_id < 0 || correlation_id >= newest => {
                 return Err(format!("an answer to request {correlation_id}, which nobody asked"));
@@ -513,18 +512,18 @@ impl Shared {
     }
 }
 
-/// Where the correlation id lies in an encoded request: after length, API key and version.
+/// The byte position of the correlation id in an encoded request: after the length, API key and version.
 const CORRELATION_AT: usize = 8;
 
 fn api_name<R: Request>() -> &'static str {
     api::find(ApiKey(R::KEY)).map_or("an API that is not in the table", |api| api.name)
 }
 
-/// Writes what is queued, unless somebody is at it already: at once as far as the socket takes it, else in a task of its own.
+/// Writes the queued frames unless a writer is active: inline until the socket blocks, then in a spawned task.
 fn flush(shared: &Arc<Shared>) {
     let Some(writer) = shared.state.lock().outgoing.start_writing() else { return };
     let mut writing: Pin<Box<dyn Future<Output = ()> + Send>> = Box::pin(write_queued(shared.clone(), writer));
-    // With nobody to wake: if it has to wait, the task polls again with a waker of its own.
+    // A no-op waker is enough: if the write is pending, the spawned task polls it again with its own waker.
     if writing.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
         task::spawn(writing);
     }
@@ -546,7 +545,7 @@ async fn write_queued(shared: Arc<Shared>, mut writer: WriteHalf) {
         let rest: Vec<BodySlice> = rest.iter().cloned().map(BodySlice::Bytes).collect();
         let written = runtime::select! {
             written = writer.send(head, &rest) => written,
-            // A peer that takes nothing would hold the half, and its socket, for ever.
+            // A peer that does not read would otherwise hold the write half and the socket forever.
             () = closing.as_mut() => return,
         };
         if let Err(cause) = written {

@@ -1,9 +1,9 @@
-//! Reads the records of assigned partitions, each from its position on, in order.
+//! The consumer: reads each assigned partition in offset order, starting at its fetch position.
 //!
-//! A poll asks the machine in [`positions`] what to ask the leaders, sends that, and takes records from what has arrived; each
-//! request has a task that waits for its answer. Nothing is asked while nobody polls. It has no opinion on what an answer
-//! means for a position: the machine does; and none on what a group says: the machine in [`membership`] does. Driven by whoever
-//! consumes: `cli`, `sim`'s workloads.
+//! A poll sends the requests that the state machine in [`positions`] plans, and returns records from the fetch buffer.
+//! Each request runs in its own task. Fetches are sent only during a poll. This module is the I/O layer: [`positions`]
+//! interprets the leaders' responses, and [`membership`] the coordinator's. Used by `cli` and by the workloads of
+//! `sim`.
 
 pub mod assignors;
 pub mod completed_fetch;
@@ -40,45 +40,45 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The rank of a consumer's lock: under it, a cluster's and a connection's are taken.
+/// The lock rank of a consumer. Cluster and connection locks may be taken while it is held.
 const RANK: u8 = 70;
 
-/// Which records a consumer may see (`isolation.level`).
+/// Controls how transactional records are read (`isolation.level`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum IsolationLevel {
-    /// All that the high watermark has passed.
+    /// All records below the high watermark.
     #[default]
     ReadUncommitted,
-    /// Of transactions, only the records of those that were committed.
+    /// Non-transactional records, and the records of committed transactions.
     ReadCommitted,
 }
 
-/// How to consume. The defaults are those of Kafka's client, but for the reset policy.
+/// The consumer configuration. The defaults match the Java client's, except for the offset reset strategy.
 #[derive(Clone, Debug)]
 pub struct ConsumerOptions {
-    /// Which records may be seen.
+    /// Controls how transactional records are read (`isolation.level`).
     pub isolation_level: IsolationLevel,
-    /// Where to begin without a position, and when its data is gone (`auto.offset.reset`); nothing is `none`.
+    /// Where to start when the position is missing or out of range (`auto.offset.reset`). `None` means `none`.
     pub auto_offset_reset: Option<OffsetResetStrategy>,
-    /// How long a leader may wait for records before it answers (`fetch.max.wait.ms`).
+    /// The maximum time that a leader waits for records before it responds (`fetch.max.wait.ms`).
     pub fetch_max_wait: Duration,
-    /// Bytes that a leader waits for (`fetch.min.bytes`).
+    /// The minimum number of bytes that a leader waits for (`fetch.min.bytes`).
     pub fetch_min_bytes: i32,
-    /// Bytes that one answer may have (`fetch.max.bytes`); the first batch comes whole in any case.
+    /// The maximum bytes per fetch response (`fetch.max.bytes`). The first batch is always returned in full.
     pub fetch_max_bytes: i32,
-    /// Bytes that one partition may have in it (`max.partition.fetch.bytes`).
+    /// The maximum bytes per partition in a fetch response (`max.partition.fetch.bytes`).
     pub max_partition_fetch_bytes: i32,
-    /// Records that one poll may return (`max.poll.records`).
+    /// The maximum number of records that one poll returns (`max.poll.records`).
     pub max_poll_records: usize,
-    /// How long one request may take, beyond the wait asked of the leader (`request.timeout.ms`).
+    /// The request timeout (`request.timeout.ms`). A fetch gets `fetch.max.wait.ms` in addition.
     pub request_timeout: Duration,
-    /// The wait before a leader is asked again, unless there is a newer one.
+    /// The backoff before a failed request is retried. A leader change ends it early.
     pub retry_backoff: Backoff,
-    /// Compute each batch's checksum (`check.crcs`).
+    /// Whether to verify the CRC of each batch (`check.crcs`).
     pub check_crc: bool,
-    /// The most bytes that one batch may have when it is decompressed.
+    /// The maximum decompressed size of a batch, in bytes.
     pub batch_budget: usize,
-    /// The group that the consumer belongs to, or at least commits for.
+    /// The group that the consumer joins, or only commits offsets for.
     pub group: Option<GroupOptions>,
 }
 
@@ -101,33 +101,33 @@ impl Default for ConsumerOptions {
     }
 }
 
-/// A record as it was read.
+/// A record returned by a poll.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerRecord {
-    /// The topic, by name.
+    /// The topic name.
     pub topic: Arc<str>,
-    /// The topic's id, which tells it from another topic that had or gets its name; zero where the cluster has no ids.
+    /// The topic id, which changes when the topic is recreated. Zero if the cluster has no topic ids.
     pub topic_id: TopicId,
-    /// The partition.
+    /// The partition that the record was read from.
     pub partition: PartitionIndex,
-    /// Its offset.
+    /// The offset of the record in its partition.
     pub offset: Offset,
-    /// The leader epoch of its batch.
+    /// The leader epoch of the record's batch.
     pub leader_epoch: LeaderEpoch,
-    /// When it happened by its producer, or was appended by the leader, as the topic has it.
+    /// The create time or the log append time, depending on the topic configuration.
     pub timestamp: WallMillis,
-    /// Which of the two.
+    /// Whether the timestamp is the create time or the log append time.
     pub timestamp_type: TimestampType,
-    /// Its key.
+    /// The key, or `None` for a null key.
     pub key: Option<Bytes>,
-    /// Its value.
+    /// The value, or `None` for a null value.
     pub value: Option<Bytes>,
-    /// What it carries beside.
+    /// The record headers.
     pub headers: Vec<RecordHeader>,
 }
 
 impl ConsumerRecord {
-    /// What to commit once it is processed, and of which partition: that what follows is read next.
+    /// Returns the partition and the offset to commit once this record is processed: its offset plus one.
     pub fn offset_to_commit(&self) -> (PartitionName, OffsetAndMetadata) {
         let committed = OffsetAndMetadata {
             offset: self.offset.plus(1),
@@ -138,58 +138,58 @@ impl ConsumerRecord {
     }
 }
 
-/// Why a poll yields no records.
+/// An error from a poll or a subscription.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConsumerError {
-    /// The partition cannot be read on from its position. Said once; the partition rests until a seek.
+    /// The partition cannot be fetched from its position. Reported once; fetching resumes after a seek.
     #[error("{partition}: {cause}")]
     Position {
-        /// Which partition.
+        /// The affected partition.
         partition: PartitionName,
-        /// Why.
+        /// The reason why the position is unusable.
         cause: PositionError,
     },
-    /// A batch is damaged. The position stays before it; it is fetched anew by the next poll.
+    /// A batch is corrupt. The position stays before it, so the next poll fetches it again.
     #[error("{partition}: the batch at offset {offset} is damaged: {cause}")]
     CorruptBatch {
-        /// Which partition.
+        /// The affected partition.
         partition: PartitionName,
-        /// The position, which is in the batch or before it.
+        /// The fetch position, which is inside or before the batch.
         offset: Offset,
-        /// What is wrong with it.
+        /// The validation or decoding error.
         cause: BatchError,
     },
-    /// The consumer is no member of its group.
+    /// The consumer could not join its group, or was removed from it.
     #[error("group: {0}")]
     Group(#[from] GroupError),
-    /// It takes a group to subscribe ([`ConsumerOptions::group`]).
+    /// The operation requires a group ([`ConsumerOptions::group`]).
     #[error("the consumer has no group")]
     NoGroup,
-    /// The pattern is not a regular expression.
+    /// The pattern is not a valid regular expression.
     #[error("not a pattern: {0}")]
     InvalidPattern(String),
-    /// Only a coordinator by KIP-848 (`group.protocol=consumer`) knows which topics match a pattern.
+    /// Server-side pattern subscription requires `group.protocol=consumer` (KIP-848).
     #[error("a coordinator of the classic protocol takes no pattern")]
     RemotePatternUnsupported,
-    /// The consumer is closed.
+    /// The client has been closed.
     #[error(transparent)]
     Client(#[from] ClientError),
 }
 
-/// The first record at or after a timestamp.
+/// The result of a lookup by timestamp: the first record at or after that timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetAndTimestamp {
-    /// Its offset.
+    /// The offset of the record.
     pub offset: Offset,
-    /// Its timestamp.
+    /// The timestamp of the record.
     pub timestamp: WallMillis,
-    /// Its leader epoch, if the leader says.
+    /// The leader epoch of the record, if the leader returned one.
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
-/// A consumer. Its partitions are assigned by hand, or by the group that it subscribes in ([`group`]).
+/// A Kafka consumer. Its partitions are assigned manually, or by its consumer group ([`group`]).
 ///
-/// One that is dropped without [`Consumer::close`] is as one that died: its group waits for it until its session ends.
+/// Dropping it without [`Consumer::close`] is like a crash: the group keeps the member until its session expires.
 pub struct Consumer {
     shared: Arc<Shared>,
 }
@@ -198,13 +198,13 @@ struct Shared {
     cluster: Cluster,
     options: ConsumerOptions,
     state: Lock<State>,
-    /// Something has arrived, or the poller has a duty.
+    /// Wakes a poll when a response has arrived or a rebalance callback is pending.
     poll_wakeup: Notify,
-    /// The membership has something to do.
+    /// Wakes the membership task.
     group_wakeup: Notify,
-    /// What the membership waits for does not matter any more.
+    /// Cancels the membership task's in-flight request or wait.
     group_interrupted: Notify,
-    /// Held while a commit is under way, so that a later one does not overtake it.
+    /// Held while a commit is in flight, so that a later commit cannot overtake it.
     commit_lock: AsyncMutex<()>,
 }
 
@@ -212,13 +212,13 @@ struct State {
     positions: SubscriptionState,
     group: Option<GroupContext>,
     is_closed: bool,
-    /// What has arrived and is not all taken, the oldest first.
+    /// Completed fetches that are not fully consumed, oldest first.
     fetch_buffer: VecDeque<BufferedFetch>,
-    /// Failures in a row of requests to each broker.
+    /// The number of consecutive request failures per broker.
     failures: BTreeMap<BrokerId, u32>,
 }
 
-/// What one fetch brought for one partition.
+/// The buffered fetch result of one partition.
 struct BufferedFetch {
     partition: PartitionName,
     topic_id: TopicId,
@@ -227,7 +227,7 @@ struct BufferedFetch {
 }
 
 impl Consumer {
-    /// A consumer on a cluster, with nothing assigned.
+    /// Creates a consumer with an empty assignment.
     pub fn new(cluster: Cluster, options: ConsumerOptions) -> Self {
         let state = State {
             positions: SubscriptionState::new(options.auto_offset_reset),
@@ -248,11 +248,11 @@ impl Consumer {
         Self { shared: Arc::new(shared) }
     }
 
-    /// Replaces the assignment. Partitions that stay keep their position; new ones begin where the group has committed, if
-    /// there is a group, and else as the reset policy says.
+    /// Replaces the manual assignment. Retained partitions keep their position. New ones start at the group's committed
+    /// offset, if there is one, and otherwise follow the offset reset strategy.
     ///
     /// # Panics
-    /// When the consumer is subscribed: its group assigns.
+    /// If the consumer is subscribed.
     pub fn assign(&self, partitions: impl IntoIterator<Item = PartitionName>) {
         let partitions: Vec<PartitionName> = partitions.into_iter().collect();
         for partition in &partitions {
@@ -268,61 +268,61 @@ impl Consumer {
         }
     }
 
-    /// The assigned partitions, in order.
+    /// Returns the assigned partitions, sorted.
     pub fn assignment(&self) -> Vec<PartitionName> {
         self.shared.state.lock().positions.assignment().cloned().collect()
     }
 
-    /// Goes to an offset. False when the partition is not assigned.
+    /// Sets the offset of the next fetch. Returns false if the partition is not assigned.
     pub fn seek(&self, partition: &PartitionName, offset: Offset) -> bool {
         self.seek_to_position(partition, FetchPosition { offset, leader_epoch: None })
     }
 
-    /// Goes to a position that was known before: with its leader epoch it is validated first, so that a truncation meanwhile
-    /// is reported (KIP-320). False when the partition is not assigned.
+    /// Seeks to a saved position. A position with a leader epoch is validated first, so that log truncation is detected
+    /// (KIP-320). Returns false if the partition is not assigned.
     pub fn seek_to_position(&self, partition: &PartitionName, position: FetchPosition) -> bool {
         self.shared.reset_recreated();
         self.shared.state.lock().positions.seek(partition, position)
     }
 
-    /// Goes to the first offset that the log still has. False when the partition is not assigned.
+    /// Seeks to the log start offset. Returns false if the partition is not assigned.
     pub fn seek_to_beginning(&self, partition: &PartitionName) -> bool {
         self.shared.state.lock().positions.seek_to(partition, OffsetResetStrategy::Earliest)
     }
 
-    /// Goes behind the last record. False when the partition is not assigned.
+    /// Seeks to the end of the partition. Returns false if the partition is not assigned.
     pub fn seek_to_end(&self, partition: &PartitionName) -> bool {
         self.shared.state.lock().positions.seek_to(partition, OffsetResetStrategy::Latest)
     }
 
-    /// Reads no records of a partition until it is resumed; it stays assigned. False when it is not assigned.
+    /// Suspends fetching from a partition, which stays assigned. Returns false if it is not assigned.
     pub fn pause(&self, partition: &PartitionName) -> bool {
         self.shared.state.lock().positions.pause(partition)
     }
 
-    /// Reads records of a partition again. False when it is not assigned.
+    /// Resumes fetching from a paused partition. Returns false if it is not assigned.
     pub fn resume(&self, partition: &PartitionName) -> bool {
         self.shared.state.lock().positions.resume(partition)
     }
 
-    /// The partitions that are paused, in order.
+    /// Returns the paused partitions, sorted.
     pub fn paused(&self) -> Vec<PartitionName> {
         self.shared.state.lock().positions.paused().cloned().collect()
     }
 
-    /// The next offset that will be read, nothing while it is not known: before the leader has said it, or after a failure.
+    /// Returns the position of the next record, or `None` before it is resolved or after a position error.
     pub fn position(&self, partition: &PartitionName) -> Option<FetchPosition> {
         self.shared.state.lock().positions.position(partition)
     }
 
-    /// The next records, at most `poll_records_max` of them: at once what there is, else whatever comes first until the timeout.
+    /// Returns up to `max_poll_records` records. If none are buffered, waits for the first ones until the timeout.
     ///
-    /// Records of one partition come in the order of their offsets. A poll that is dropped before its end loses none, but may
-    /// call the user of a rebalance again. A member of a group is rebalanced in its polls alone, and has to poll every
-    /// `max.poll.interval.ms`; the records of a poll count as done with the next one, for automatic commits.
+    /// The records of a partition are in offset order. A cancelled poll loses no records, but the rebalance listener
+    /// may be called again. A group member rebalances only during polls, and must poll within `max.poll.interval.ms`.
+    /// Auto-commit treats the records of a poll as processed once the next poll starts.
     ///
     /// # Errors
-    /// [`ConsumerError`], about one partition: the others are read on by the next poll. About the group: see [`GroupError`].
+    /// [`ConsumerError`] for one partition (the next poll continues with the others), or a [`GroupError`].
     pub async fn poll(&self, timeout: Duration) -> Result<Vec<ConsumerRecord>, ConsumerError> {
         let shared = &self.shared;
         let deadline = time::now() + timeout;
@@ -339,7 +339,7 @@ impl Consumer {
             let wake_at = fetcher::send_requests(shared).into_iter().chain(commit_at).min();
             let records = self.drain()?;
             if !records.is_empty() {
-                // What is drained now is fetched while the caller works.
+                // Prefetch the drained partitions while the caller processes the records.
                 fetcher::send_requests(shared);
                 return Ok(records);
             }
@@ -356,7 +356,7 @@ impl Consumer {
         }
     }
 
-    /// Takes records from what has arrived. An error that comes after some records waits for the next call.
+    /// Drains records from the fetch buffer. An error that follows some records is deferred to the next call.
     fn drain(&self) -> Result<Vec<ConsumerRecord>, ConsumerError> {
         let mut guard = self.shared.state.lock();
         let state = &mut *guard;
@@ -385,7 +385,7 @@ impl Consumer {
                     state.fetch_buffer.pop_front();
                     return Err(ConsumerError::CorruptBatch { partition, offset: position.offset, cause });
                 }
-                // Fetched anew, and found damaged again, by the next poll.
+                // The next poll fetches the batch again and reports the corruption.
                 Err(_) => drop(state.fetch_buffer.pop_front()),
             }
         }
@@ -397,10 +397,10 @@ impl Consumer {
         Ok(records)
     }
 
-    /// The first offset that each partition's log still has.
+    /// Returns the log start offset of each partition.
     ///
     /// # Errors
-    /// The last error about any of them, when not all have answered by the timeout.
+    /// The last error of any partition, if not all of them are resolved before the timeout.
     pub async fn beginning_offsets(
         &self,
         partitions: &[PartitionName],
@@ -409,10 +409,10 @@ impl Consumer {
         self.offsets_at(partitions, EARLIEST, timeout).await
     }
 
-    /// The offset behind each partition's last record: the high watermark, or with `read_committed` the last stable offset.
+    /// Returns each partition's end offset: the high watermark, or the last stable offset with `read_committed`.
     ///
     /// # Errors
-    /// As [`Consumer::beginning_offsets`].
+    /// See [`Consumer::beginning_offsets`].
     pub async fn end_offsets(
         &self,
         partitions: &[PartitionName],
@@ -432,10 +432,10 @@ impl Consumer {
         Ok(listed.into_iter().filter_map(|(partition, listed)| Some((partition, listed.offset?))).collect())
     }
 
-    /// For each partition the first record at or after a timestamp; nothing when there is none that late.
+    /// Returns each partition's first record at or after the given timestamp, or `None` if there is none.
     ///
     /// # Errors
-    /// As [`Consumer::beginning_offsets`].
+    /// See [`Consumer::beginning_offsets`].
     pub async fn offsets_for_times(
         &self,
         timestamps: BTreeMap<PartitionName, WallMillis>,
@@ -449,7 +449,7 @@ impl Consumer {
         Ok(found.collect())
     }
 
-    /// Asks the leaders until every partition has been answered.
+    /// Sends ListOffsets requests, with retries, until every partition is resolved.
     async fn list_offsets(
         &self,
         mut pending: BTreeMap<PartitionName, WallMillis>,
@@ -486,14 +486,14 @@ impl Drop for Consumer {
 }
 
 impl Shared {
-    /// Ends what goes on beside polls.
+    /// Marks the consumer as closed and stops the membership task.
     fn stop(&self) {
         self.state.lock().is_closed = true;
         self.group_interrupted.notify_waiters();
         self.group_wakeup.notify_one();
     }
 
-    /// One request to each leader about what is still wanted. Returns an error when something is left.
+    /// Sends one ListOffsets request per leader. Returns an error if any partition remains unresolved.
     async fn list_offsets_once(
         &self,
         pending: &mut BTreeMap<PartitionName, WallMillis>,
@@ -548,7 +548,7 @@ impl Shared {
         }
     }
 
-    /// The wait before a broker is asked again, after one more failure or, with none, after all's well.
+    /// Updates a broker's count of consecutive failures, and returns its retry backoff in milliseconds.
     fn backoff_ms(&self, state: &mut State, broker: BrokerId, has_failed: bool) -> u64 {
         let failures = if has_failed { state.failures.get(&broker).copied().unwrap_or(0).saturating_add(1) } else { 0 };
         state.failures.insert(broker, failures);
@@ -557,7 +557,7 @@ impl Shared {
 }
 
 impl BufferedFetch {
-    /// Takes up to `room` records. True when there are no more.
+    /// Appends up to `limit` records to `records`. Returns true if the fetch is exhausted.
     fn drain(&mut self, limit: usize, records: &mut Vec<ConsumerRecord>) -> Result<bool, BatchError> {
         for _ in 0..limit {
             let Some((leader_epoch, record)) = self.fetched.next_record()? else { return Ok(true) };

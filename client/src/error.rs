@@ -1,145 +1,146 @@
-//! What can go wrong between a client and a cluster, one enum for all of this crate's calls but `produce` and `poll`.
+//! Client errors: the error type of all calls in this crate except `produce` and `poll`.
 
 use protocol::error_code::ErrorCode;
 use std::io;
 use std::time::Duration;
 
-/// Why a call to a peer has no answer, or a bad one.
+/// A request failed, or its response was an error.
 ///
-/// It can be cloned, because one closed connection fails many waiting calls.
+/// The type is `Clone` because one closed connection fails many in-flight requests.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
-    /// The connection could not be opened: refused, unreachable, an address that no name server knows.
+    /// The connection could not be opened: it was refused, the host is unreachable, or its name does not resolve.
     #[error("cannot connect to {address}: {cause}")]
     Connect {
-        /// Whom we tried, `host:port`.
+        /// The peer's address, as `host:port`.
         address: String,
-        /// What the operating system said, by kind.
+        /// The kind of the I/O error.
         kind: io::ErrorKind,
-        /// What the operating system said, in its words.
+        /// The operating system's error message.
         cause: String,
     },
-    /// The connection was not opened, or its versions not negotiated, in time.
+    /// Connecting or negotiating API versions timed out.
     #[error("cannot connect to {address}: no answer within {after:?}")]
     ConnectTimedOut {
-        /// Whom we tried, `host:port`.
+        /// The peer's address, as `host:port`.
         address: String,
-        /// How long we waited.
+        /// The timeout that expired.
         after: Duration,
     },
-    /// The connection closed before the answer came.
+    /// The connection closed before the response arrived.
     #[error("the connection to {address} closed: {cause}")]
     Closed {
-        /// The peer, `host:port`.
+        /// The peer's address, as `host:port`.
         address: String,
-        /// Why it closed.
+        /// The reason why the connection closed.
         cause: CloseCause,
-        /// Whether any byte of this request may have left. False: the peer has certainly not seen it.
+        /// Whether any byte of the request may have been sent. If false, the peer has certainly not received it.
         sent: bool,
     },
-    /// The answer did not come in time. The connection stays; a late answer is dropped.
+    /// The request timed out. The connection stays open, and a late response is discarded.
     #[error("no answer from {address} to {api} within {after:?}")]
     Timeout {
-        /// The peer, `host:port`.
+        /// The peer's address, as `host:port`.
         address: String,
-        /// The API asked, by name.
+        /// The name of the API.
         api: &'static str,
-        /// How long we waited.
+        /// The timeout that expired.
         after: Duration,
-        /// Whether any byte of this request may have left. False: the peer has certainly not seen it.
+        /// Whether any byte of the request may have been sent. If false, the peer has certainly not received it.
         sent: bool,
     },
-    /// The peer sent bytes that are not an answer to what we asked.
+    /// The peer sent bytes that are not a valid response to the request.
     #[error("{address} broke the protocol: {cause}")]
     Protocol {
-        /// The peer, `host:port`.
+        /// The peer's address, as `host:port`.
         address: String,
-        /// Which rule it broke.
+        /// A description of the violation.
         cause: String,
     },
-    /// We cannot put this request into bytes: a caller's mistake, such as a field that the version does not have.
+    /// The request cannot be encoded. This is the caller's error, such as setting a field that the version does not
+    /// have.
     #[error("cannot encode {api} at version {version}: {cause}")]
     Encode {
-        /// The API asked, by name.
+        /// The name of the API.
         api: &'static str,
-        /// The version it was to be encoded in.
+        /// The requested API version.
         version: i16,
-        /// What the codec said.
+        /// The codec's error message.
         cause: String,
     },
-    /// We and the peer share no version of this API.
+    /// The client and the peer have no version of this API in common.
     #[error("{address} does not serve {api} in versions {min} to {max}")]
     UnsupportedVersion {
-        /// The peer, `host:port`.
+        /// The peer's address, as `host:port`.
         address: String,
-        /// The API asked, by name.
+        /// The name of the API.
         api: &'static str,
-        /// Our lowest version.
+        /// The lowest version that the client supports.
         min: i16,
-        /// Our highest version.
+        /// The highest version that the client supports.
         max: i16,
     },
-    /// The peer answered with an error of Kafka's closed set.
+    /// The peer responded with a Kafka error code.
     #[error("{code}: {}", message.as_deref().unwrap_or(code.message()))]
     Broker {
-        /// The error.
+        /// The error code in the response.
         code: ErrorCode,
-        /// What the broker added to it.
+        /// The broker's error message, if any.
         message: Option<String>,
     },
-    /// The metadata does not say who leads this partition, or it has no such topic, and the time for finding out is over.
+    /// The timeout expired while the metadata had no leader for the partition, or did not contain its topic.
     #[error("no leader known for {topic}-{partition}")]
     NoLeader {
-        /// The topic, by name.
+        /// The topic name.
         topic: String,
-        /// The partition's index.
+        /// The partition index.
         partition: i32,
     },
-    /// The metadata has no such topic.
+    /// The topic is not in the metadata.
     #[error("no topic named {topic}")]
     UnknownTopic {
-        /// The topic, by name.
+        /// The topic name.
         topic: String,
     },
-    /// No broker of the bootstrap list and none known since answers.
+    /// No bootstrap server or discovered broker responds.
     #[error("no broker answers; the last error: {last}")]
     NoBroker {
-        /// What the last one tried gave, in words.
+        /// The error message of the last attempt.
         last: String,
     },
-    /// Whatever was to carry out the call has been shut down.
+    /// The client component that handles the call has been shut down.
     #[error("the client is closed")]
     Stopped,
 }
 
-/// Why a connection closed.
+/// The reason why a connection closed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CloseCause {
-    /// The peer closed its side.
+    /// The peer closed the connection.
     #[error("the peer closed it")]
     Peer,
-    /// We closed it, by `Connection::close` or by dropping its last handle.
+    /// The client closed the connection, with `Connection::close` or by dropping the last handle.
     #[error("this side closed it")]
     Local,
-    /// Reading or writing failed.
+    /// A socket read or write failed.
     #[error("{0}")]
     Io(String),
-    /// A request was not answered in its time, nor in the time of any: the peer may be gone without a word.
+    /// A request got no response within its own timeout or the connection's request timeout. The peer may have crashed.
     #[error("the peer is silent")]
     Unresponsive,
-    /// The peer broke the protocol, so nothing more that it says can be trusted.
+    /// The peer violated the protocol, so its later responses cannot be trusted.
     #[error("the peer broke the protocol: {0}")]
     Protocol(String),
 }
 
 impl ClientError {
-    /// An error that a broker answered with, `None` for `NONE`; a code outside Kafka's set counts as `UNKNOWN_SERVER_ERROR`.
+    /// Converts a response's error code. Returns `None` for `NONE`. Unknown codes become `UNKNOWN_SERVER_ERROR`.
     pub fn from_code(code: i16, message: Option<String>) -> Option<Self> {
         let code = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
         (code != ErrorCode::None).then_some(Self::Broker { code, message })
     }
 
-    /// Whether the same call may succeed later or elsewhere. Says nothing about whether it has had an effect already.
+    /// Returns whether a retry may succeed, later or on another broker. The failed request may still have taken effect.
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Connect { .. }
@@ -155,7 +156,7 @@ impl ClientError {
         }
     }
 
-    /// Whether the peer has certainly not seen the request: nothing of it left this side.
+    /// Returns whether no byte of the request was sent, so that the peer has certainly not received it.
     pub fn is_unsent(&self) -> bool {
         match self {
             Self::Connect { .. }
@@ -171,15 +172,15 @@ impl ClientError {
         }
     }
 
-    /// Closes `connection` if this is a timeout on it: a broker answers each connection in order, so nothing asked behind this
-    /// would be answered either, and a peer that is gone is noticed no other way.
+    /// Closes `connection` if this error is a timeout. A broker responds in order on each connection, so later requests
+    /// would time out too, and a timeout is the only sign of a dead peer.
     pub fn close_on_timeout(&self, connection: &crate::Connection) {
         if matches!(self, Self::Timeout { .. }) {
             connection.close();
         }
     }
 
-    /// The broker's error code, when the broker answered with one.
+    /// Returns the error code, if the broker responded with one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Broker { code, .. } => Some(*code),

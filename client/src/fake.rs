@@ -1,7 +1,8 @@
-//! A small cluster inside a test: brokers that speak the wire on real or simulated sockets, with faults by script.
+//! A fake cluster for this crate's tests: brokers that serve the Kafka protocol on real or simulated sockets, with
+//! scripted fault injection.
 //!
-//! All brokers share one log of each partition, so a change of leader loses nothing unless a test truncates. They know the
-//! rules that a client relies on (leadership, leader epochs, sequences) and no others. Only for this crate's tests.
+//! All brokers share one log per partition, so a leader change loses no records unless the test truncates the log. The
+//! brokers enforce only the rules that a client relies on: leadership, leader epochs and sequence numbers.
 
 mod consumer_group;
 mod group;
@@ -25,27 +26,27 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The one topic there is from the beginning.
+/// The only topic that exists when the cluster starts.
 pub(crate) const TOPIC: &str = "orders";
 
-/// What a broker does with the next request of a kind, other than answering it well.
+/// A fault that a broker injects into the next request of an API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RequestFault {
-    /// It answers with this error, and does nothing.
+    /// Responds with this error without applying the request.
     Reject(ErrorCode),
-    /// It does what was asked, and answers with this error.
+    /// Applies the request, then responds with this error.
     ApplyAndReject(ErrorCode),
-    /// It closes the connection, and does nothing.
+    /// Closes the connection without applying the request.
     Disconnect,
-    /// It does what was asked, and closes the connection.
+    /// Applies the request, then closes the connection without responding.
     ApplyAndDisconnect,
-    /// It waits before it does anything.
+    /// Waits before it handles the request.
     Delay(Duration),
-    /// It does what was asked, and waits before it answers.
+    /// Applies the request, then waits before it responds.
     ApplyAndDelay(Duration),
 }
 
-/// A handle on the cluster. Cheap to clone.
+/// A handle to the fake cluster. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct FakeCluster {
     shared: Arc<Shared>,
@@ -53,7 +54,7 @@ pub(crate) struct FakeCluster {
 
 struct Shared {
     state: Lock<State>,
-    /// Records were appended.
+    /// Wakes waiting fetches after an append.
     appended: Notify,
 }
 
@@ -62,17 +63,17 @@ struct State {
     topic_id: TopicId,
     partitions: BTreeMap<PartitionIndex, FakePartition>,
     faults: BTreeMap<ApiKey, VecDeque<RequestFault>>,
-    /// Every request that was read, with its broker and version.
+    /// The broker, API key and version of every request received.
     requests: Vec<(BrokerId, ApiKey, i16)>,
-    /// The newest ApiVersions that is understood.
+    /// The highest supported version of ApiVersions.
     api_versions_max: i16,
-    /// The newest version of other APIs, where it is not the newest there is; nothing of one that is not served.
+    /// Overrides of the highest supported version of other APIs. `None` disables the API.
     versions_max: BTreeMap<ApiKey, Option<i16>>,
     producer_ids: i64,
     group: group::FakeGroup,
-    /// So many listings of all topics leave out [`TOPIC`]: the broker that is asked has not heard of it.
+    /// The number of upcoming all-topics metadata responses that omit [`TOPIC`], to simulate stale metadata.
     stale_listings: u32,
-    /// Topics created through the wire.
+    /// The topics created by CreateTopics, with their partition counts.
     created: BTreeMap<String, i32>,
 }
 
@@ -82,7 +83,7 @@ struct RunningBroker {
 }
 
 impl FakeCluster {
-    /// Starts so many brokers, numbered from 1; broker 1 leads every partition of [`TOPIC`].
+    /// Starts `brokers` brokers, numbered from 1. Broker 1 leads every partition of [`TOPIC`].
     pub(crate) async fn start(brokers: i32, partitions: i32) -> Self {
         let state = State {
             brokers: BTreeMap::new(),
@@ -112,7 +113,7 @@ impl FakeCluster {
         task::spawn(accept(self.clone(), broker, listener, stopped));
     }
 
-    /// Stops a broker: its connections close, its port refuses.
+    /// Stops a broker. Its connections close, and new connections are refused.
     pub(crate) fn stop_broker(&self, broker: BrokerId) {
         let running = self.shared.state.lock().brokers.remove(&broker).expect("it runs");
         running.stop.request();
@@ -127,7 +128,7 @@ impl FakeCluster {
         brokers.into_iter().map(|broker| self.address(broker)).collect()
     }
 
-    /// Elects a leader in the next leader epoch.
+    /// Makes `leader` the partition's leader, and bumps the leader epoch.
     pub(crate) fn elect(&self, partition: PartitionIndex, leader: BrokerId) {
         self.with_partition(partition, |partition| partition.elect(Some(leader)));
     }
@@ -139,12 +140,12 @@ impl FakeCluster {
         state.partitions.values_mut().for_each(|partition| *partition = FakePartition::new(BrokerId(1)));
     }
 
-    /// Looks at a partition, or changes it.
+    /// Runs a closure with mutable access to a partition.
     pub(crate) fn with_partition<T>(&self, partition: PartitionIndex, f: impl FnOnce(&mut FakePartition) -> T) -> T {
         f(self.shared.state.lock().partitions.get_mut(&partition).expect("the partition exists"))
     }
 
-    /// What the next requests of this kind meet, one after another.
+    /// Queues faults for the next requests of this API, one per request.
     pub(crate) fn inject(&self, api: ApiKey, faults: impl IntoIterator<Item = RequestFault>) {
         self.shared.state.lock().faults.entry(api).or_default().extend(faults);
     }
@@ -153,30 +154,30 @@ impl FakeCluster {
         self.shared.state.lock().api_versions_max = version;
     }
 
-    /// Serves an API up to this version, or not at all.
+    /// Limits an API to this version, or disables it with `None`.
     pub(crate) fn set_version_max(&self, api: ApiKey, version: Option<i16>) {
         self.shared.state.lock().versions_max.insert(api, version);
     }
 
-    /// The next listings of all topics are behind, and leave out [`TOPIC`].
+    /// Makes the next `listings` all-topics metadata responses omit [`TOPIC`].
     pub(crate) fn omit_from_listings(&self, listings: u32) {
         self.shared.state.lock().stale_listings = listings;
     }
 
-    /// The versions in which requests of this kind were sent.
+    /// Returns the version of each request received for this API.
     pub(crate) fn versions_seen(&self, api: ApiKey) -> Vec<i16> {
         let state = self.shared.state.lock();
         state.requests.iter().filter(|(_, key, _)| *key == api).map(|(_, _, version)| *version).collect()
     }
 
-    /// How many heartbeats a broker has read.
+    /// Returns the number of heartbeats that a broker has received.
     pub(crate) fn heartbeat_count(&self, broker: BrokerId) -> usize {
         let state = self.shared.state.lock();
         let is_heartbeat = |key: ApiKey| key == api::HEARTBEAT || key == api::CONSUMER_GROUP_HEARTBEAT;
         state.requests.iter().filter(|(to, key, _)| *to == broker && is_heartbeat(*key)).count()
     }
 
-    /// Appends records as some producer would, and tells waiting fetches.
+    /// Appends a batch directly to the log, and wakes waiting fetches.
     pub(crate) fn append(&self, partition: PartitionIndex, batch: &Bytes) -> Offset {
         let offset =
             self.with_partition(partition, |partition| partition.append(batch)).expect("the batch is in order");
@@ -210,7 +211,7 @@ async fn accept(cluster: FakeCluster, broker: BrokerId, listener: Listener, stop
     }
 }
 
-/// Answers one connection in order until it closes, or a fault closes it.
+/// Serves the requests of one connection in order, until the client or a fault closes it.
 async fn serve(cluster: FakeCluster, broker: BrokerId, stream: Stream) {
     let (mut read, mut write) = stream.into_split();
     let frames = FrameReader::new(8 << 20);
@@ -248,7 +249,7 @@ async fn serve(cluster: FakeCluster, broker: BrokerId, stream: Stream) {
     }
 }
 
-/// Runs a test over real sockets, and in simulated worlds of several seeds.
+/// Runs a test on the real runtime, and in the simulator with several seeds.
 pub(crate) fn run_real_and_simulated<F>(test: fn() -> F)
 where
     F: Future<Output = ()> + 'static,
@@ -263,7 +264,7 @@ where
     }
 }
 
-/// Waits until something holds; a test that waits in vain fails.
+/// Waits until the condition holds. Panics after 20 seconds.
 pub(crate) async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = time::now() + Duration::from_secs(20);
     while !condition() {
@@ -272,7 +273,7 @@ pub(crate) async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) 
     }
 }
 
-/// The leader epoch as a test writes it.
+/// Shorthand for a leader epoch in tests.
 pub(crate) fn epoch(leader_epoch: i32) -> LeaderEpoch {
     LeaderEpoch(leader_epoch)
 }

@@ -1,10 +1,11 @@
-//! A client of a Kafka cluster: the connection that brokers and controllers use too, and producer, consumer and admin on it.
+//! A Kafka client: a producer, a consumer and an admin client, built on the connection that brokers and controllers
+//! also use.
 //!
-//! It never stores anything, and knows nothing of how a broker works inside. Whatever can be wrong about Kafka's client
-//! rules (sequences, positions, memberships, which metadata is newer) is in pure machines: [`producer::batches`],
-//! [`producer::sequence`], [`consumer::positions`], [`consumer::membership`], [`consumer::assignors`], [`cluster::view`],
-//! [`retry`]. Around them stand thin shells on `runtime`, so that the same client runs over real sockets and inside a
-//! simulated node.
+//! The client persists nothing and does not depend on broker internals. Kafka's client logic (sequence numbers, fetch
+//! positions, group membership, metadata staleness) is in pure state machines: [`producer::batches`],
+//! [`producer::sequence`], [`consumer::positions`], [`consumer::membership`], [`consumer::assignors`],
+//! [`cluster::view`], [`retry`]. A thin I/O layer on `runtime` drives them, so the same client runs over real sockets
+//! and in a simulated node.
 
 pub mod admin;
 pub mod cluster;
@@ -32,17 +33,17 @@ use protocol::ids::PartitionIndex;
 use std::fmt;
 use std::sync::Arc;
 
-/// A partition by the name of its topic: what people and most client APIs say. Cheap to clone.
+/// A topic-partition that identifies its topic by name, as most client APIs do. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartitionName {
-    /// The topic, by name.
+    /// The topic name.
     pub topic: Arc<str>,
-    /// Which of the topic's partitions.
+    /// The partition index.
     pub partition: PartitionIndex,
 }
 
 impl PartitionName {
-    /// The partition `partition` of `topic`.
+    /// Creates the name of partition `partition` of `topic`.
     pub fn new(topic: &str, partition: PartitionIndex) -> Self {
         Self { topic: Arc::from(topic), partition }
     }

@@ -1,7 +1,9 @@
-//! Sends records to the partitions of topics, in order, and tells of each one where it lies or what is known of its fate.
+//! The producer: sends records to partitions in order, and reports each record's offset or whether it may have been
+//! appended.
 //!
-//! One task asks the machine in [`batches`] what to send, and sends it; each request has a task that waits for its answer. It
-//! has no opinion on retries and sequences: the machines do. Driven by whoever produces: `cli`, `sim`'s workloads.
+//! One task sends the requests that the state machine in [`batches`] plans, and one task per request waits for its
+//! response. The state machines make all decisions on retries and sequence numbers. Used by `cli` and by the workloads
+//! of `sim`.
 
 pub mod accumulator;
 pub mod batch;
@@ -33,23 +35,23 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// The rank of a producer's lock: under it, a cluster's and a connection's are taken.
+/// The rank of the producer lock. The cluster lock and a connection's lock may be taken while it is held.
 const RANK: u8 = 70;
 
-/// Who must have a record before it is acknowledged (`acks`).
+/// The replicas that must have a record before it is acknowledged (`acks`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Acks {
-    /// Nobody: the record is sent and forgotten.
+    /// `acks=0`: the producer does not wait for a response.
     None,
-    /// The leader.
+    /// `acks=1`: the leader has appended the record.
     Leader,
-    /// Every in-sync replica.
+    /// `acks=all`: all in-sync replicas have the record.
     #[default]
     All,
 }
 
 impl Acks {
-    /// The number on the wire.
+    /// Returns the value of `acks` in a Produce request.
     pub const fn code(self) -> i16 {
         match self {
             Self::None => 0,
@@ -59,35 +61,37 @@ impl Acks {
     }
 }
 
-/// How to produce. The defaults are those of Kafka's client.
+/// The producer configuration. The defaults follow Kafka's Java client.
 #[derive(Clone, Debug)]
 pub struct ProducerOptions {
-    /// Who must have a record before it is acknowledged.
+    /// The acknowledgement level (`acks`).
     pub acks: Acks,
-    /// Whether each record is appended once and in order however often it is sent (KIP-98). Needs [`Acks::All`]: with any
-    /// other, it is off.
+    /// Whether each record is appended exactly once and in order despite retries (KIP-98). Requires [`Acks::All`]; with
+    /// any other level, idempotence is disabled.
     pub idempotent: bool,
-    /// What batches are compressed with.
+    /// The compression codec for batches (`compression.type`).
     pub compression: Compression,
-    /// The size at which a batch is sent without lingering, before compression (`batch.size`).
+    /// The uncompressed size in bytes at which a batch is sent without lingering (`batch.size`).
     pub batch_bytes: usize,
-    /// The most bytes in one request, and in one record (`max.request.size`).
+    /// The maximum size of a request, and of a record, in bytes (`max.request.size`).
     pub request_bytes: usize,
     /// How long a batch waits for more records (`linger.ms`).
     pub linger: Duration,
-    /// How long a record may take from its call to its answer (`delivery.timeout.ms`).
+    /// The maximum time from enqueuing a record to reporting its result (`delivery.timeout.ms`).
     pub delivery_timeout: Duration,
-    /// How long one request may take (`request.timeout.ms`).
+    /// The timeout of one request (`request.timeout.ms`).
     pub request_timeout: Duration,
-    /// How often a batch may be sent again, within the delivery timeout (`retries`).
+    /// The maximum number of retries of a batch within the delivery timeout (`retries`).
     pub retries_max: u32,
-    /// The wait before a batch is sent again, unless a newer leader is known (`retry.backoff.ms`, `retry.backoff.max.ms`).
+    /// The backoff before a retry, which is skipped if a newer leader is known (`retry.backoff.ms`,
+    /// `retry.backoff.max.ms`).
     pub retry_backoff: Backoff,
-    /// Requests to one broker that may be under way; at most 5 with idempotence, which is what a broker remembers.
+    /// The maximum number of in-flight requests per broker. Capped at 5 with idempotence, because a broker retains 5
+    /// batches per producer.
     pub in_flight_max: usize,
-    /// Bytes of records that may be unfinished; more of them wait (`buffer.memory`).
+    /// The maximum total bytes of incomplete records; further sends wait (`buffer.memory`).
     pub buffer_bytes: usize,
-    /// How long a call may wait for metadata, and for room in the buffer (`max.block.ms`).
+    /// The maximum time that a send waits for metadata, and for buffer memory (`max.block.ms`).
     pub block_max: Duration,
 }
 
@@ -111,7 +115,7 @@ impl Default for ProducerOptions {
     }
 }
 
-/// The most batches of one producer and partition that a broker remembers (`ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
+/// The number of batches that a broker retains per producer and partition (`ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
 const NUM_BATCHES_TO_RETAIN: usize = 5;
 
 impl ProducerOptions {
@@ -134,23 +138,23 @@ impl ProducerOptions {
 /// A record to produce.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerRecord {
-    /// Decides the partition, if the call does not.
+    /// The key, which determines the partition unless the caller specifies one.
     pub key: Option<Bytes>,
-    /// What it says; nothing deletes the key on a compacted topic.
+    /// The value; `None` is a tombstone, which deletes the key in a compacted topic.
     pub value: Option<Bytes>,
-    /// What it carries beside.
+    /// The record headers.
     pub headers: Vec<RecordHeader>,
-    /// When it happened; now, if it does not say.
+    /// The create time; `None` uses the current time.
     pub timestamp: Option<WallMillis>,
 }
 
 impl ProducerRecord {
-    /// A record of this value alone.
+    /// Creates a record with only a value.
     pub fn value(value: impl Into<Bytes>) -> Self {
         Self { value: Some(value.into()), ..Self::default() }
     }
 
-    /// The same record with a key.
+    /// Sets the record's key.
     #[must_use]
     pub fn with_key(mut self, key: impl Into<Bytes>) -> Self {
         self.key = Some(key.into());
@@ -158,7 +162,8 @@ impl ProducerRecord {
     }
 }
 
-/// A producer. Cheap to clone; what is not sent when the last handle is dropped is refused: [`Producer::close`] first.
+/// A Kafka producer. Cheap to clone. Dropping the last handle fails all unsent records, so call [`Producer::close`]
+/// first.
 #[derive(Clone)]
 pub struct Producer {
     handle: Arc<Handle>,
@@ -172,33 +177,33 @@ struct Shared {
     cluster: Cluster,
     options: ProducerOptions,
     state: Lock<State>,
-    /// Bytes of records that may still come.
+    /// The available buffer memory, with one permit per byte.
     buffer: Arc<Semaphore>,
-    /// There may be something to send.
+    /// Wakes the sender task when a batch may be ready to send.
     wake: Notify,
-    /// Some batch is finished.
+    /// Notified when a batch completes.
     progress: Notify,
-    /// Woken once, at the end.
+    /// Notified once, when the producer stops.
     closing: Notify,
 }
 
 struct State {
     batches: RecordAccumulator<Waiter>,
     sticky: BTreeMap<Arc<str>, StickyPartitioner>,
-    /// Somebody is asking a broker for a producer id.
+    /// Whether a task is requesting a producer id.
     acquiring: bool,
-    /// Why nothing more is taken.
+    /// The reason why the producer accepts no more records.
     stopped: Option<ClientError>,
 }
 
-/// Who waits for one record, and the room that the record takes meanwhile.
+/// The result channel of one record, and the buffer memory that the record holds until it completes.
 #[derive(Debug)]
 struct Waiter {
     sender: oneshot::Sender<Result<RecordMetadata, ProduceError>>,
     _permit: OwnedSemaphorePermit,
 }
 
-/// What will become of one record. Records enqueued one after another to one partition are appended in that order.
+/// The future result of sending one record. Records that are enqueued to one partition are appended in that order.
 #[derive(Debug)]
 pub struct FutureRecordMetadata {
     receiver: oneshot::Receiver<Result<RecordMetadata, ProduceError>>,
@@ -216,7 +221,7 @@ impl Future for FutureRecordMetadata {
 }
 
 impl Producer {
-    /// Starts a producer on a cluster.
+    /// Creates a producer and starts its sender task.
     pub fn new(cluster: Cluster, options: ProducerOptions) -> Self {
         let capacity = options.buffer_bytes.min(Semaphore::MAX_PERMITS);
         let batches = RecordAccumulator::new(options.accumulator_config());
@@ -234,10 +239,11 @@ impl Producer {
         Self { handle: Arc::new(Handle { shared }) }
     }
 
-    /// Produces a record and waits for what becomes of it. Without `partition`, its key decides, or any partition will do.
+    /// Sends a record and waits for the result. Without `partition`, the key's hash or the sticky partitioner selects
+    /// the partition.
     ///
     /// # Errors
-    /// [`ProduceError`], whose kind says whether the record may be in the log all the same.
+    /// [`ProduceError`], whose kind indicates whether the record may have been appended anyway.
     pub async fn send(
         &self,
         topic: &str,
@@ -247,10 +253,11 @@ impl Producer {
         self.enqueue(topic, partition, record).await?.await
     }
 
-    /// Puts a record in line, and returns what will become of it. Waits for metadata and for room in the buffer.
+    /// Adds a record to the accumulator, and returns a future of its result. Waits for metadata and for buffer memory.
     ///
     /// # Errors
-    /// Always of the kind [`ProduceErrorKind::Refused`]: no such topic or partition, too large, no room in time, closed.
+    /// Always of kind [`ProduceErrorKind::Rejected`]: the topic or partition is unknown, the record is too large, the
+    /// buffer stayed full, or the producer is closed.
     pub async fn enqueue(
         &self,
         topic: &str,
@@ -276,7 +283,7 @@ impl Producer {
         Ok(FutureRecordMetadata { receiver })
     }
 
-    /// Sends what is in line without lingering, and waits until all of it is finished, one way or the other.
+    /// Sends all buffered records without lingering, and waits until each has succeeded or failed.
     pub async fn flush(&self) {
         let shared = &self.handle.shared;
         let newest = shared.state.lock().batches.begin_flush();
@@ -292,7 +299,8 @@ impl Producer {
         }
     }
 
-    /// Takes no more records, and finishes those in line until the timeout; what is left then is refused, or its fate unknown.
+    /// Stops accepting records and flushes until the timeout. The remaining records then fail as rejected or with an
+    /// unknown outcome.
     pub async fn close(&self, timeout: Duration) {
         self.handle.shared.state.lock().stopped.get_or_insert(ClientError::Stopped);
         let _ = time::timeout(timeout, self.flush()).await;
@@ -306,7 +314,7 @@ impl Drop for Handle {
     }
 }
 
-/// Ends a flush, also one that is given up.
+/// Ends a flush when dropped, so that a cancelled flush ends too.
 struct FlushGuard<'a>(&'a Shared);
 
 impl Drop for FlushGuard<'_> {
@@ -331,7 +339,7 @@ impl Shared {
         self.state.lock().stopped.clone().map_or(Ok(()), Err)
     }
 
-    /// The partition that a record goes to, once the topic is known.
+    /// Waits for the topic's metadata, and selects the partition for a record.
     async fn partition_of(
         &self,
         topic: &str,
@@ -341,7 +349,7 @@ impl Shared {
         let mut known = self.cluster.topic(topic, self.options.block_max).await?;
         if let Some(partition) = partition {
             if !known.partitions.contains_key(&partition) {
-                // The topic may have grown.
+                // Partitions may have been added since the last refresh.
                 self.cluster.refresh().await?;
                 known = self.cluster.topic(topic, self.options.block_max).await?;
             }
@@ -369,7 +377,7 @@ impl Shared {
         Ok(PartitionName { topic: name, partition })
     }
 
-    /// Room for a record in the buffer.
+    /// Reserves `bytes` of buffer memory, waiting for at most `max.block.ms`.
     async fn buffer_permit(&self, bytes: usize) -> Result<OwnedSemaphorePermit, ClientError> {
         let limit = self.options.request_bytes.min(self.options.buffer_bytes);
         if bytes > limit {
@@ -390,7 +398,7 @@ impl Shared {
         }
     }
 
-    /// Tells the waiters of finished batches.
+    /// Reports the result of each record in the completed batches.
     fn complete_batches(&self, finished: Vec<CompletedBatch<Waiter>>) {
         if finished.is_empty() {
             return;
@@ -406,14 +414,14 @@ impl Shared {
                     offset: base_offset.map(|base| base.plus(delta)),
                     log_append_time,
                 });
-                // Whoever no longer wants to know is nothing to worry about.
+                // The caller may have dropped the future.
                 let _ = waiter.sender.send(result);
             }
         }
         self.progress.notify_waiters();
     }
 
-    /// Ends the producer: what waits is given up, what is under way is answered as it comes.
+    /// Stops the producer. Unsent batches fail; in-flight batches complete when their responses arrive.
     fn stop(&self) {
         let finished = {
             let mut state = self.state.lock();

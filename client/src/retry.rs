@@ -1,41 +1,42 @@
-//! Pure. How long to wait before trying again: exponential backoff with jitter.
+//! Pure. Exponential retry backoff with jitter.
 //!
-//! The random number is given in, so that the same run waits the same times. Driven by `cluster`, `producer`, `consumer`
-//! and `admin`, and by whoever calls a peer again.
+//! The caller supplies the random number, so that a simulated run is deterministic. Used by `cluster`, `producer`,
+//! `consumer` and `admin`, and by other code that retries requests to a peer.
 
 use std::time::Duration;
 
-/// Exponential backoff between two bounds, each wait spread by twenty percent either way (KIP-580).
+/// Exponential backoff between two bounds, with 20% jitter in either direction (KIP-580).
 ///
-/// The first failure waits about `first`, each further one twice as long, never longer than `longest` and its spread.
+/// The delay is `initial` after the first failure, and doubles with each further failure up to `max`. Jitter is applied
+/// last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
-    /// The wait after the first failure.
+    /// The delay after the first failure, before jitter.
     pub initial: Duration,
-    /// The wait that no number of failures goes past, before its spread.
+    /// The maximum delay, before jitter.
     pub max: Duration,
 }
 
 impl Backoff {
-    /// A backoff from `first` to `longest`.
+    /// Creates a backoff that grows from `initial` to `max`.
     ///
     /// # Panics
-    /// When `first` is longer than `longest`.
+    /// If `initial` is greater than `max`.
     pub const fn new(initial: Duration, max: Duration) -> Self {
         assert!(initial.as_nanos() <= max.as_nanos(), "the first wait is not longer than the longest");
         Self { initial, max }
     }
 
-    /// The wait after `failures` failures in a row, given a number that is uniform over all of `u64`.
+    /// Returns the delay after `failures` consecutive failures, or zero if there were none.
     ///
-    /// No failures: no wait.
+    /// `random` must be uniformly distributed over `u64`.
     pub fn after(&self, failures: u32, random: u64) -> Duration {
         if failures == 0 {
             return Duration::ZERO;
         }
         let doublings = (failures - 1).min(30);
         let wait = self.initial.saturating_mul(1 << doublings).min(self.max);
-        // From 80 to 120 percent, in thousandths.
+        // The jitter factor: 80 to 120 percent, in thousandths.
         let thousandths = 800 + (random % 401);
         let nanos = wait.as_nanos().saturating_mul(u128::from(thousandths)) / 1000;
         Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))

@@ -1,4 +1,4 @@
-//! Lists the resources that exist only through their settings (KIP-1142).
+//! Lists configuration resources that exist only as dynamic configuration (KIP-1142).
 
 use super::Admin;
 use super::description::{CLIENT_METRICS, ConfigResource, GROUP};
@@ -7,8 +7,8 @@ use protocol::messages::ListConfigResourcesRequest;
 use runtime::time;
 
 impl Admin {
-    /// Lists the client metrics subscriptions and the groups that have settings of their own (ListConfigResources). A broker
-    /// that serves only version 0 lists no groups.
+    /// Lists the client metrics subscriptions and the groups that have dynamic configuration (ListConfigResources). A
+    /// broker that serves only version 0 lists no groups.
     ///
     /// # Errors
     /// When no broker responds, or the broker returns an error.

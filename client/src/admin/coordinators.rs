@@ -1,6 +1,8 @@
-//! Asks the coordinators of groups, each about its own, until all have answered or the time is over.
+//! Coordinator lookup and retries for admin requests: sends each group's request to its coordinator until it completes
+//! or times out.
 //!
-//! It has no opinion on what is asked: a [`Question`] says it for a version, and reads the answer. Driven by `groups`.
+//! A [`AdminApiHandler`] builds the request for a version and parses the response; this module is independent of the
+//! API. Used by `groups`.
 
 use super::{ATTEMPT_TIMEOUT, Admin, AdminResults, back_off};
 use crate::cluster::ConnectionPurpose;
@@ -13,26 +15,27 @@ use runtime::time::{self, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long a coordinator may take to be reached before it is asked anew who coordinates: a broker that died is not waited for.
+/// The timeout for connecting to a coordinator. After it, the coordinator is looked up again, because the broker may
+/// have failed.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The first version of FindCoordinator that asks for several groups at once (KIP-699).
+/// The first version of FindCoordinator that looks up several groups in one request (KIP-699).
 const BATCHED_LOOKUP_FROM: i16 = 4;
 
-/// What the coordinators of groups are asked.
+/// Builds the requests and parses the responses of one group coordinator API.
 pub(super) trait AdminApiHandler {
-    /// The request.
+    /// The request type of the API.
     type Request: Request;
-    /// What is made of the answer about one group.
+    /// The result for one group.
     type Output;
-    /// The last version that says it as it is meant.
+    /// The highest version that this handler supports.
     const VERSION_MAX: i16 = i16::MAX;
-    /// The first version in which one request can be about several groups.
+    /// The first version in which one request can cover several groups.
     const BATCHED_FROM: i16 = 0;
 
-    /// The request about these groups.
+    /// Builds the request for `groups` at `version`.
     fn build_request(&self, groups: &[&str], version: i16) -> Self::Request;
 
-    /// What `broker` answered, by group.
+    /// Parses the response of `broker` into a result for each group.
     fn handle_response(
         &self,
         broker: BrokerId,
@@ -41,12 +44,12 @@ pub(super) trait AdminApiHandler {
     ) -> AdminResults<Self::Output>;
 }
 
-/// The groups of each coordinator, and those that have none.
+/// The groups of each coordinator, and the groups whose lookup failed.
 type CoordinatorLookup = (BTreeMap<BrokerId, Vec<String>>, Vec<(String, ClientError)>);
 
 impl Admin {
-    /// Asks about each of these groups. A coordinator that is gone, or is not ready, is looked for again until the deadline;
-    /// every group has an outcome then.
+    /// Sends the request for each group to its coordinator, and returns a result for every group. If a coordinator is
+    /// unavailable or still loading, repeats the lookup until the deadline.
     pub(super) async fn call_coordinators<Q: AdminApiHandler>(
         &self,
         handler: &Q,
@@ -73,7 +76,7 @@ impl Admin {
         }
     }
 
-    /// Asks any broker who coordinates these groups.
+    /// Looks up the coordinators of `groups` with FindCoordinator on any broker.
     async fn find_coordinators(&self, groups: &BTreeSet<String>, deadline: Instant) -> CoordinatorLookup {
         let (mut found, mut failed) = (BTreeMap::new(), Vec::new());
         let mut remaining = groups.clone();
@@ -100,7 +103,7 @@ impl Admin {
                 }
                 remaining.remove(&group);
             }
-            // One that the broker says nothing of is asked about again in the next round, if there is time.
+            // A group that is missing from the response is looked up in the next round, if time remains.
             if !response.coordinators.is_empty() {
                 break;
             }
@@ -114,7 +117,7 @@ impl Admin {
         (found, failed)
     }
 
-    /// Asks one coordinator, once.
+    /// Sends the requests for `groups` to one coordinator, without retries.
     async fn call_coordinator<Q: AdminApiHandler>(
         &self,
         handler: &Q,
@@ -167,7 +170,7 @@ async fn send_request<R: Request>(
     result.inspect_err(|error| error.close_on_timeout(connection))
 }
 
-/// Whether the same question may be answered later, or elsewhere.
+/// Returns whether the request may succeed later or on another coordinator.
 fn should_retry<T>(result: &Result<T, ClientError>) -> bool {
     result.as_ref().is_err_and(|error| match error.code() {
         Some(code) => is_coordinator_error(code),
@@ -175,7 +178,7 @@ fn should_retry<T>(result: &Result<T, ClientError>) -> bool {
     })
 }
 
-/// Whether an error says that the broker does not coordinate the group, or not yet.
+/// Returns whether `code` means that the broker is not the group's coordinator, or is not ready yet.
 pub(super) fn is_coordinator_error(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -183,7 +186,7 @@ pub(super) fn is_coordinator_error(code: ErrorCode) -> bool {
     )
 }
 
-/// Who coordinates each group, from an answer about several, or about the one that was `asked` for.
+/// Returns the coordinator of each group in a response. A response before version 4 covers only the group `requested`.
 fn coordinators(response: &FindCoordinatorResponse, requested: &str) -> Vec<(String, Result<BrokerId, ClientError>)> {
     let parse = |code, message: &Option<StrBytes>, broker| {
         let error = ClientError::from_code(code, message.as_ref().map(ToString::to_string));

@@ -1,4 +1,4 @@
-//! Deleting records: each partition is asked of its leader.
+//! DeleteRecords: advances the log start offset of partitions, with one request per leader.
 
 use super::{ATTEMPT_TIMEOUT, Admin, back_off};
 use crate::PartitionName;
@@ -11,20 +11,20 @@ use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, MetadataRe
 use runtime::time::{self, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// "Before the high watermark" on the wire.
+/// The offset that stands for the high watermark in a DeleteRecords request.
 const HIGH_WATERMARK: i64 = -1;
 
-/// What became of each partition: the lowest offset that any live replica keeps.
+/// The result for each partition: its low watermark, the lowest log start offset among the live replicas.
 pub type DeleteRecordsResults = BTreeMap<PartitionName, Result<Offset, ClientError>>;
 
 type RecordsToDelete = BTreeMap<PartitionName, Option<Offset>>;
 
 impl Admin {
-    /// Deletes the records of partitions before an offset; without one, all that are committed (KIP-107). Leaders that
-    /// change are looked for until the timeout.
+    /// Deletes the records before the given offset in each partition; `None` deletes up to the high watermark
+    /// (KIP-107). Follows leader changes until the timeout.
     ///
     /// # Errors
-    /// When nobody answers. What a broker says against one partition is that partition's outcome.
+    /// When no broker responds. An error for a single partition is returned in that partition's result.
     pub async fn delete_records(&self, partitions: &RecordsToDelete) -> Result<DeleteRecordsResults, ClientError> {
         let deadline = time::now() + self.timeout;
         let (mut remaining, mut results) = (partitions.clone(), DeleteRecordsResults::new());
@@ -41,7 +41,7 @@ impl Admin {
                 }
             }
             remaining.retain(|name, _| match results.get(name) {
-                // An unknown topic is not asked for again, though a fetch of it would be.
+                // An unknown topic is not retried, although a fetch would retry it.
                 Some(Err(error)) => error.is_retriable() && error.code() != Some(ErrorCode::UnknownTopicOrPartition),
                 Some(Ok(_)) => false,
                 None => true,
@@ -58,7 +58,7 @@ impl Admin {
         }
     }
 
-    /// Who leads these partitions, and why others cannot be asked.
+    /// Returns the leaders of the partitions, and an error for each partition whose metadata lookup failed.
     async fn leaders_of(
         &self,
         partitions: &RecordsToDelete,
@@ -86,7 +86,7 @@ impl Admin {
                 Some(partition) if partition.leader_id.0 >= 0 => {
                     leaders.insert(name.clone(), partition.leader_id.into());
                 }
-                // Nobody leads it at present.
+                // The partition currently has no leader.
                 Some(_) => {}
                 None => failed.extend(ClientError::from_code(unknown, None).map(|error| (name.clone(), Err(error)))),
             }

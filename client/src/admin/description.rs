@@ -1,6 +1,7 @@
-//! Pure. What an administrator asks for and is told: topics, brokers, configuration, without the wire's shapes.
+//! Pure. The argument and result types of the admin client for topics, brokers and configuration, independent of the
+//! wire format.
 //!
-//! Driven by `admin`.
+//! Used by `admin`.
 
 use crate::error::ClientError;
 use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
@@ -17,20 +18,21 @@ use std::collections::BTreeMap;
 /// A topic to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// How many partitions; nothing leaves it to the cluster (`num.partitions`).
+    /// The number of partitions; `None` uses the cluster's `num.partitions`.
     pub partitions: Option<i32>,
-    /// How many replicas of each; nothing leaves it to the cluster (`default.replication.factor`).
+    /// The replication factor; `None` uses the cluster's `default.replication.factor`.
     pub replication_factor: Option<i16>,
-    /// The replicas of each partition, the preferred leader first. When given, the two counts above are not.
+    /// A manual replica assignment for each partition, preferred leader first. If it is set, the two counts above must
+    /// be `None`.
     pub assignments: BTreeMap<PartitionIndex, Vec<BrokerId>>,
-    /// Its configuration, where it differs from the cluster's.
+    /// The topic-level configuration overrides.
     pub configs: BTreeMap<String, String>,
 }
 
 impl NewTopic {
-    /// A topic of so many partitions with so many replicas each.
+    /// Specifies a topic with the given partition count and replication factor.
     pub fn new(name: &str, partitions: i32, replication_factor: i16) -> Self {
         Self {
             name: name.to_owned(),
@@ -40,7 +42,7 @@ impl NewTopic {
         }
     }
 
-    /// The same topic with one more key of configuration.
+    /// Adds a configuration override.
     #[must_use]
     pub fn with_config(mut self, key: &str, value: &str) -> Self {
         self.configs.insert(key.to_owned(), value.to_owned());
@@ -67,14 +69,14 @@ impl NewTopic {
     }
 }
 
-/// A topic that was created.
+/// The metadata that CreateTopics returns for a new topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// Its identity; all zeroes from controllers that do not say (CreateTopics before version 7).
+    /// The topic id; all zeroes before CreateTopics version 7.
     pub topic_id: TopicId,
-    /// How many partitions it has, if the controller says.
+    /// The number of partitions, if the controller returns it.
     pub partitions: Option<i32>,
-    /// How many replicas each has, if the controller says.
+    /// The replication factor, if the controller returns it.
     pub replication_factor: Option<i16>,
 }
 
@@ -88,16 +90,16 @@ impl CreatedTopic {
     }
 }
 
-/// A topic in a list.
+/// One entry in the list of the cluster's topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicListing {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// Its identity.
+    /// The topic id.
     pub topic_id: TopicId,
-    /// Whether the cluster keeps its own state in it.
+    /// Whether this is an internal topic, such as `__consumer_offsets`.
     pub is_internal: bool,
-    /// How many partitions it has.
+    /// The number of partitions.
     pub partitions: usize,
 }
 
@@ -112,35 +114,36 @@ impl TopicListing {
     }
 }
 
-/// A topic as it is.
+/// The current metadata of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicDescription {
-    /// Its identity.
+    /// The topic id.
     pub topic_id: TopicId,
-    /// Whether the cluster keeps its own state in it.
+    /// Whether this is an internal topic, such as `__consumer_offsets`.
     pub is_internal: bool,
-    /// Its partitions, from zero on.
+    /// The partitions, ordered by index.
     pub partitions: Vec<PartitionDescription>,
 }
 
-/// A partition as it is.
+/// The leader, replicas and ISR of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionDescription {
-    /// Its index.
+    /// The partition index.
     pub partition: PartitionIndex,
-    /// Who leads it, or nobody.
+    /// The leader, or `None` if the partition has no leader.
     pub leader: Option<BrokerId>,
-    /// In which leader epoch.
+    /// The current leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// Who should hold it, the preferred leader first.
+    /// The assigned replicas, preferred leader first.
     pub replicas: Vec<BrokerId>,
-    /// Who is in sync.
+    /// The in-sync replicas.
     pub isr: Vec<BrokerId>,
-    /// Who may be elected when nobody in the ISR can be (KIP-966); nothing when the broker does not say.
+    /// The replicas that can be elected when no ISR member is available (KIP-966); `None` if the broker does not return
+    /// them.
     pub eligible_leader_replicas: Option<Vec<BrokerId>>,
-    /// Who was eligible last (KIP-966); nothing when the broker does not say.
+    /// The last known ELR (KIP-966); `None` if the broker does not return it.
     pub last_known_eligible_leader_replicas: Option<Vec<BrokerId>>,
-    /// Which replicas are not there.
+    /// The assigned replicas that are offline.
     pub offline_replicas: Vec<BrokerId>,
 }
 
@@ -193,29 +196,29 @@ impl TopicDescription {
     }
 }
 
-/// The cluster as it is.
+/// The id, controller and brokers of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterDescription {
-    /// Its id.
+    /// The cluster id.
     pub cluster_id: String,
-    /// The broker to send a controller's requests to.
+    /// The broker that accepts requests for the controller.
     pub controller: Option<BrokerId>,
-    /// Its brokers, by id.
+    /// The brokers, sorted by id.
     pub brokers: Vec<BrokerDescription>,
 }
 
-/// A broker as clients reach it.
+/// A broker and its advertised endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerDescription {
-    /// Its id.
+    /// The broker id.
     pub broker_id: BrokerId,
-    /// The name or address that it advertises.
+    /// The advertised host name or IP address.
     pub host: String,
-    /// The port that it advertises.
+    /// The advertised port.
     pub port: i32,
-    /// The rack that it stands in, if it says.
+    /// The broker's rack, if it has one.
     pub rack: Option<String>,
-    /// Whether it is fenced.
+    /// Whether the broker is fenced.
     pub is_fenced: bool,
 }
 
@@ -238,12 +241,12 @@ impl ClusterDescription {
     }
 }
 
-/// What has a configuration.
+/// A resource that has configuration.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConfigResource {
     /// A topic, by name.
     Topic(String),
-    /// A broker, or with nothing the defaults of all brokers.
+    /// A broker; `None` is the cluster-wide default for all brokers.
     Broker(Option<BrokerId>),
     /// A group, by its id (KIP-848).
     Group(String),
@@ -258,7 +261,7 @@ pub(super) const CLIENT_METRICS: i8 = 16;
 pub(super) const GROUP: i8 = 32;
 
 impl ConfigResource {
-    /// The broker to ask about it, if it has to be a certain one.
+    /// Returns the broker that must receive requests for this resource, or `None` if any broker can.
     pub(super) fn broker(&self) -> Option<BrokerId> {
         match self {
             Self::Topic(_) | Self::Group(_) | Self::ClientMetrics(_) => None,
@@ -266,7 +269,7 @@ impl ConfigResource {
         }
     }
 
-    /// Its type and its name on the wire.
+    /// Returns the resource type and resource name of the wire format.
     fn type_and_name(&self) -> (i8, String) {
         match self {
             Self::Topic(name) => (TOPIC, name.clone()),
@@ -311,21 +314,21 @@ impl ConfigResource {
     }
 }
 
-/// What to do with one key of a configuration (KIP-339).
+/// An incremental operation on one configuration key (KIP-339).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AlterConfigOp {
-    /// Give it this value.
+    /// Sets the value.
     Set(String),
-    /// Take its value back, so that the next source holds.
+    /// Deletes the value, so that the next configuration source applies.
     Delete,
-    /// Add these to its list, separated by commas.
+    /// Adds these comma-separated values to a list-valued key.
     Append(String),
-    /// Take these from its list, separated by commas.
+    /// Removes these comma-separated values from a list-valued key.
     Subtract(String),
 }
 
 impl AlterConfigOp {
-    /// The operation's number on the wire (`AlterConfigOp.OpType`), and the value that goes with it.
+    /// Returns the operation's wire code (`AlterConfigOp.OpType`) and its value.
     fn to_wire(&self) -> (i8, Option<&str>) {
         match self {
             Self::Set(value) => (0, Some(value)),
@@ -336,41 +339,42 @@ impl AlterConfigOp {
     }
 }
 
-/// What is to change in a resource's configuration, by key.
+/// The operations on the configuration of one resource, by key.
 pub type AlterConfigOps = BTreeMap<String, AlterConfigOp>;
 
-/// The configuration of a resource, or why it is not told.
+/// The configuration of a resource, or the error that the broker returned for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigDescription {
-    /// Whose it is.
+    /// The described resource.
     pub resource: ConfigResource,
-    /// Its entries, by key.
+    /// The configuration entries, by key.
     pub entries: Result<BTreeMap<String, ConfigEntry>, ClientError>,
 }
 
-/// One key of a configuration.
+/// The value and attributes of one configuration key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigEntry {
-    /// Its value; nothing when it is sensitive.
+    /// The value; `None` if the key is sensitive.
     pub value: Option<String>,
-    /// Where the value comes from, as on the wire: 1 topic, 2 broker, 3 brokers' default, 4 static, 5 default.
+    /// The source of the value, as its wire code: 1 topic, 2 dynamic broker, 3 dynamic broker default, 4 static broker,
+    /// 5 default.
     pub source: i8,
-    /// Whether it can be changed.
+    /// Whether the key cannot be altered.
     pub is_read_only: bool,
-    /// Whether its value is withheld.
+    /// Whether the value is sensitive, in which case the broker omits it.
     pub is_sensitive: bool,
-    /// Where else a value stands, the one in force first.
+    /// The values of the key in each configuration source, in order of precedence.
     pub synonyms: Vec<ConfigSynonym>,
 }
 
-/// A place where a key has a value.
+/// The value of a key in one configuration source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigSynonym {
-    /// The key there.
+    /// The name of the key in that source.
     pub name: String,
-    /// The value there.
+    /// The value in that source.
     pub value: Option<String>,
-    /// Which place, as in [`ConfigEntry::source`].
+    /// The source, encoded as in [`ConfigEntry::source`].
     pub source: i8,
 }
 

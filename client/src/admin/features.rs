@@ -1,4 +1,4 @@
-//! The levels of the cluster's features, such as `metadata.version` (KIP-584).
+//! Describes and upgrades the cluster's finalized feature levels, such as `metadata.version` (KIP-584).
 
 use super::Admin;
 use crate::error::ClientError;
@@ -7,10 +7,10 @@ use protocol::messages::{ApiVersionsRequest, StrBytes, UpdateFeaturesRequest};
 use runtime::time;
 
 impl Admin {
-    /// Asks any broker for the finalized level of a feature (ApiVersions); 0 if there is none.
+    /// Returns the finalized level of a feature from any broker (ApiVersions), or 0 if the feature is not finalized.
     ///
     /// # Errors
-    /// When no broker answers.
+    /// When no broker responds.
     pub async fn finalized_level(&self, name: &str) -> Result<i16, ClientError> {
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("gregor"))
@@ -20,10 +20,10 @@ impl Admin {
         Ok(finalized.map_or(0, |feature| feature.max_version_level))
     }
 
-    /// Finalizes a higher level of a feature, or only checks that it could be (UpdateFeatures).
+    /// Upgrades the finalized level of a feature (UpdateFeatures). With `validate_only`, only validates the upgrade.
     ///
     /// # Errors
-    /// `INVALID_UPDATE_VERSION` with the node that does not support the level, or when no broker answers.
+    /// `INVALID_UPDATE_VERSION`, which names the node that does not support the level, or when no broker responds.
     pub async fn upgrade_feature(&self, name: &str, level: i16, validate_only: bool) -> Result<(), ClientError> {
         let update = FeatureUpdateKey::default().with_feature(name.to_owned().into()).with_max_version_level(level);
         let request = UpdateFeaturesRequest::default()

@@ -1,6 +1,6 @@
-//! Consumer groups: which there are, who is in them, how far they have come; and what an administrator changes of that.
+//! Consumer group administration: lists, describes and deletes groups, and manages their committed offsets.
 //!
-//! Which groups there are is asked of every broker; anything about one group is asked of its coordinator.
+//! ListGroups goes to every broker. A request for a specific group goes to that group's coordinator.
 
 mod description;
 mod offsets;
@@ -24,13 +24,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 impl Admin {
-    /// The groups of the cluster, by name: all of them, or those in one of these states and of one of these types (ListGroups;
-    /// KIP-518 and KIP-848 for the filters).
+    /// Lists the groups of the cluster, sorted by group id (ListGroups). A non-empty `states` (KIP-518) or `types`
+    /// (KIP-848) filters the list.
     ///
-    /// A broker that cannot tell yet, because it still reads what it coordinates, is asked again until the timeout.
+    /// Retries until the timeout while a coordinator is still loading its groups.
     ///
     /// # Errors
-    /// When one broker does not answer: its groups would be missing. A filter that a broker's version does not have.
+    /// When any broker does not respond, because the list would be incomplete, or when a broker's version does not
+    /// support a filter.
     pub async fn list_groups(
         &self,
         states: &BTreeSet<GroupState>,
@@ -44,7 +45,8 @@ impl Admin {
         loop {
             match self.list_once(&request, deadline).await {
                 Err(error) if error.is_retriable() => {
-                    // A broker that has died stays among the others until it is fenced, and its groups are nobody's until then.
+                    // A failed broker stays in the broker list until it is fenced, and its groups have no coordinator
+                    // until then.
                     if !back_off(deadline, &mut failures).await {
                         return Err(error);
                     }
@@ -55,7 +57,7 @@ impl Admin {
         }
     }
 
-    /// Asks every broker once.
+    /// Sends ListGroups to every broker, without retries.
     async fn list_once(
         &self,
         request: &ListGroupsRequest,
@@ -74,11 +76,11 @@ impl Admin {
         Ok(listed)
     }
 
-    /// Describes groups of consumers, those of the consumer protocol by ConsumerGroupDescribe (KIP-848) and the others by
-    /// DescribeGroups, as `Admin.describeConsumerGroups` does.
+    /// Describes consumer groups, as `Admin.describeConsumerGroups` does: with ConsumerGroupDescribe (KIP-848) first,
+    /// and with DescribeGroups for classic groups.
     ///
     /// # Errors
-    /// Each group has an outcome of its own. `GROUP_ID_NOT_FOUND` where there is no such group.
+    /// Errors are returned per group: `GROUP_ID_NOT_FOUND` if the group does not exist.
     pub async fn describe_groups(&self, groups: &BTreeSet<String>) -> AdminResults<GroupDescription> {
         let deadline = time::now() + self.timeout;
         let mut results = self.call_coordinators(&DescribeConsumerGroupsHandler, groups, deadline).await;
@@ -90,18 +92,18 @@ impl Admin {
         results
     }
 
-    /// Deletes groups with all that they have committed (DeleteGroups, KIP-229).
+    /// Deletes groups and their committed offsets (DeleteGroups, KIP-229).
     ///
-    /// An answer that is lost leaves the group deleted, and the repeated question refused with `GROUP_ID_NOT_FOUND`.
+    /// If a response is lost, the group is deleted and the retry fails with `GROUP_ID_NOT_FOUND`.
     ///
     /// # Errors
-    /// Each group has an outcome of its own. `NON_EMPTY_GROUP` while it has members.
+    /// Errors are returned per group: `NON_EMPTY_GROUP` if the group has members.
     pub async fn delete_groups(&self, groups: &BTreeSet<String>) -> AdminResults<()> {
         self.call_coordinators(&DeleteGroupsHandler, groups, time::now() + self.timeout).await
     }
 }
 
-/// Whether a group that is no consumer group by this error may be a classic one.
+/// Returns whether a group for which ConsumerGroupDescribe failed with `error` may be a classic group.
 fn may_be_classic(error: &ClientError) -> bool {
     match error {
         ClientError::UnsupportedVersion { .. } => true,

@@ -8,7 +8,7 @@ use protocol::messages::{DescribeClientQuotasRequest, StrBytes};
 use runtime::time;
 use std::collections::BTreeMap;
 
-/// Which entities of one type a filter matches (`ClientQuotaFilterComponent`).
+/// Selects the entities of one type that a quota filter matches (`ClientQuotaFilterComponent`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QuotaMatch {
     /// The entity of this name.

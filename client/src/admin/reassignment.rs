@@ -1,4 +1,4 @@
-//! Who leads partitions, and on which brokers they are kept: elections, and moves of replicas.
+//! Partition reassignment, leader election and broker unregistration.
 
 use super::{Admin, AdminResults};
 use crate::PartitionName;
@@ -12,21 +12,21 @@ use protocol::messages::{
 use runtime::time;
 use std::collections::BTreeMap;
 
-/// Which leaders are elected (`ElectionType`).
+/// The type of a leader election (Kafka's `ElectionType`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionType {
-    /// The first replica of each, if it is in sync.
+    /// Elects the preferred replica, which is the first in the assignment, if it is in the ISR.
     Preferred,
-    /// Any live replica, where nobody leads: committed records may be lost.
+    /// Elects any live replica if the partition has no leader. Committed records may be lost.
     Unclean,
 }
 
 impl Admin {
-    /// Has leaders elected (ElectLeaders, KIP-460). A partition that has the leader it should have is an outcome with the
-    /// error `ELECTION_NOT_NEEDED`.
+    /// Triggers leader elections (ElectLeaders, KIP-460). A partition that already has the required leader fails with
+    /// `ELECTION_NOT_NEEDED`.
     ///
     /// # Errors
-    /// When nobody answers. What the controller says against one partition is that partition's outcome, by
+    /// When no broker responds. An error for a single partition is returned in that partition's result, keyed by
     /// `topic-partition`.
     pub async fn elect_leaders(
         &self,
@@ -64,10 +64,10 @@ impl Admin {
         Ok(results)
     }
 
-    /// Removes the registration of a broker that will not come back (UnregisterBroker, KIP-631).
+    /// Unregisters a broker that is permanently removed from the cluster (UnregisterBroker, KIP-631).
     ///
     /// # Errors
-    /// What the controller says, or when no broker answers.
+    /// When the controller returns an error, or no broker responds.
     pub async fn unregister_broker(&self, broker_id: BrokerId) -> Result<(), ClientError> {
         let request = UnregisterBrokerRequest::default().with_broker_id(broker_id.into());
         let response = self.call(&request, time::now() + self.timeout).await?;
@@ -75,13 +75,13 @@ impl Admin {
         ClientError::from_code(response.error_code, message).map_or(Ok(()), Err)
     }
 
-    /// Moves partitions to these brokers, the preferred leader first; without brokers, takes back the move that is under way
+    /// Reassigns partitions to the given replicas, preferred leader first; `None` cancels the ongoing reassignment
     /// (AlterPartitionReassignments, KIP-455).
     ///
-    /// An answer that is lost leaves the move begun; the repeated question begins it again, which changes nothing more.
+    /// If a response is lost, the reassignment is started and the retry has no further effect.
     ///
     /// # Errors
-    /// When nobody answers. What the controller says against one partition is that partition's outcome, by
+    /// When no broker responds. An error for a single partition is returned in that partition's result, keyed by
     /// `topic-partition`.
     pub async fn alter_partition_reassignments(
         &self,

@@ -9,12 +9,12 @@ use protocol::messages::{DescribeUserScramCredentialsRequest, StrBytes};
 use runtime::time;
 use std::collections::BTreeMap;
 
-/// What a broker reveals of one credential (`ScramCredentialInfo`).
+/// The mechanism and iteration count of one SCRAM credential, as in Kafka's class of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScramCredentialInfo {
     /// `SCRAM-SHA-256`, `SCRAM-SHA-512` or `UNKNOWN`.
     pub mechanism: &'static str,
-    /// How often the password was hashed.
+    /// The iteration count of the password hash.
     pub iterations: i32,
 }
 
@@ -31,7 +31,7 @@ impl ScramCredentialInfo {
 
 impl Admin {
     /// Describes the credentials of one user, or of all, by user name (DescribeUserScramCredentials). A user without
-    /// credentials is left out.
+    /// credentials is omitted.
     ///
     /// # Errors
     /// When no broker responds, or the broker returns an error other than `RESOURCE_NOT_FOUND`.

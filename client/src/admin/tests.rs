@@ -1,4 +1,4 @@
-//! Administering a cluster, over real and simulated sockets.
+//! Tests of the admin client against a fake cluster, over real and simulated sockets.
 
 use super::*;
 use crate::fake::{FakeCluster, RequestFault, TOPIC, run_real_and_simulated};

@@ -1,4 +1,4 @@
-//! How old the records are that a group has not read: the first one of each partition is fetched, and looked at.
+//! Consumer lag in time: fetches the first unread record of each partition to get its timestamp.
 
 use super::Admin;
 use crate::PartitionName;
@@ -9,16 +9,18 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-/// Bytes that are fetched of each partition at a time: the first record is in its first batch, which comes whole in any case.
+/// The fetch size per partition, in bytes. Only the first batch is needed, and the broker returns it even if it is
+/// larger.
 const PARTITION_BYTES: i32 = 16 << 10;
-/// How long a poll may find nothing before the partitions are looked at again.
+/// The poll timeout, after which the positions of the remaining partitions are checked again.
 const POLL_TIMEOUT: Duration = Duration::from_millis(200);
 
 impl Admin {
-    /// The timestamp of the first record in each of these ranges of offsets: from the next offset that a reader wants to where
-    /// the log ends. Of records that were deleted meanwhile nothing is known, and the first one that is left counts.
+    /// Returns the timestamp of the first record in each offset range, which spans from a consumer's next offset to the
+    /// log end offset. If records were deleted in the meantime, uses the first remaining record.
     ///
-    /// A partition is left out where there is no record, where its records have no timestamp, and where it was not told in time.
+    /// Omits a partition if its range has no record, the record has no timestamp, or the fetch does not complete in
+    /// time.
     pub async fn first_unread_timestamps(
         &self,
         ranges: &BTreeMap<PartitionName, Range<Offset>>,
@@ -27,7 +29,7 @@ impl Admin {
         let options = ConsumerOptions {
             auto_offset_reset: Some(OffsetResetStrategy::Earliest),
             max_partition_fetch_bytes: PARTITION_BYTES,
-            // One record of a partition is enough, and then others come first.
+            // One record per partition is enough; the partition is then paused so that others are fetched.
             max_poll_records: 1,
             ..ConsumerOptions::default()
         };
@@ -60,7 +62,7 @@ impl Admin {
                     return found;
                 }
             }
-            // What is left up to the end may be nothing but marks of transactions, or have been compacted.
+            // The rest of a range may hold only transaction markers, or may have been compacted away.
             remaining.retain(|name, end| consumer.position(name).is_none_or(|position| position.offset < *end));
         }
         found

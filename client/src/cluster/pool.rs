@@ -1,30 +1,32 @@
-//! Pure. The connections to the cluster's brokers: at most one for each broker and lane, and when to try one again.
+//! Pure. The connection pool: at most one connection per broker and purpose, with reconnect backoff.
 //!
-//! It opens nothing itself: it says when to, and is told how that went. `C` is the connection. Driven by `cluster`.
+//! The pool does no I/O: it decides when to connect, and the caller reports the result. `C` is the connection type.
+//! Used by `cluster`.
 
 use crate::retry::Backoff;
 use protocol::ids::{BrokerId, MonotonicMillis};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What a connection is for. A broker answers each connection in order, so a Metadata request behind a long poll would wait
-/// for it: each kind of waiting has a lane of its own.
+/// The class of requests that a connection carries. A broker responds in order on each connection, so each class of
+/// long-running requests has a separate connection: otherwise a Metadata request could block behind a long poll.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConnectionPurpose {
-    /// Questions that are answered at once: metadata, offsets, administration.
+    /// Requests that the broker completes immediately: metadata, offsets and administration.
     General,
     /// Fetch requests, which wait for records.
     Fetch,
     /// Produce requests, which wait for replication.
     Produce,
-    /// What a member of a group says to its coordinator, which waits for the other members.
+    /// Requests of a group member to its coordinator, which may wait for the other members.
     Group,
 }
 
-/// A connection that lived this long was a good one: its end does not lengthen the wait for the next.
+/// The lifetime in milliseconds after which a connection counts as stable: its loss then resets the backoff instead of
+/// increasing it.
 const STABLE_AFTER_MS: u64 = 1000;
 
-/// Names one opening of one connection, so that news of an earlier one changes nothing.
+/// Identifies one connection attempt, so that the result of a stale attempt is ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ConnectAttemptId(u64);
 
@@ -32,7 +34,7 @@ pub(super) struct ConnectAttemptId(u64);
 struct Slot<C> {
     endpoint: String,
     state: State<C>,
-    /// Attempts in a row that led to nothing, or to a connection that closed soon.
+    /// The number of consecutive attempts that failed or whose connection was short-lived.
     failures: u32,
 }
 
@@ -43,18 +45,18 @@ enum State<C> {
     Open { attempt: ConnectAttemptId, connection: C, since: MonotonicMillis },
 }
 
-/// What there is for whoever asks for a connection.
+/// The result of looking up a connection in the pool.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum PoolLookup<C> {
-    /// Here it is.
+    /// The connection is open.
     Open(C),
-    /// Somebody is opening it already.
+    /// Another caller is already connecting.
     Opening,
-    /// The asker is to open it, after this wait, and to report under this number.
+    /// The caller must connect after this backoff, and report the result under this attempt id.
     ToOpen(ConnectAttemptId, Duration),
 }
 
-/// The slots.
+/// The connection state and failure count for each broker and purpose.
 #[derive(Debug)]
 pub(super) struct ConnectionPool<C> {
     slots: BTreeMap<(BrokerId, ConnectionPurpose), Slot<C>>,
@@ -67,7 +69,8 @@ impl<C: Clone> ConnectionPool<C> {
         Self { slots: BTreeMap::new(), backoff, attempts: 0 }
     }
 
-    /// The connection to `broker` in `lane`, or who opens it. One to another endpoint than `endpoint` counts as none.
+    /// Returns the connection to `broker` for `purpose`, or starts an attempt if none is pending. Discards the slot if
+    /// `endpoint` changed.
     pub(super) fn find(
         &mut self,
         broker: BrokerId,
@@ -95,7 +98,7 @@ impl<C: Clone> ConnectionPool<C> {
         }
     }
 
-    /// The attempt led to a connection. False when nobody wants it any more.
+    /// Records that the attempt succeeded. Returns false if the attempt is stale.
     pub(super) fn opened(
         &mut self,
         broker: BrokerId,
@@ -113,7 +116,8 @@ impl<C: Clone> ConnectionPool<C> {
         }
     }
 
-    /// The attempt led to nothing, or its connection has closed. Returns the connection, to be dropped outside any lock.
+    /// Records that the attempt failed or its connection closed. Returns the connection, which must be dropped outside
+    /// any lock.
     pub(super) fn ended(
         &mut self,
         broker: BrokerId,
@@ -137,14 +141,14 @@ impl<C: Clone> ConnectionPool<C> {
         }
     }
 
-    /// Whether the last that was heard of `broker` in `lane` was a failure.
+    /// Returns whether the last connection or attempt to `broker` for `purpose` failed and none is open now.
     pub(super) fn is_failing(&self, broker: BrokerId, purpose: ConnectionPurpose) -> bool {
         self.slots
             .get(&(broker, purpose))
             .is_some_and(|slot| slot.failures > 0 && !matches!(slot.state, State::Open { .. }))
     }
 
-    /// Ends it: everything that is open, to be dropped outside any lock.
+    /// Empties the pool. Returns the open connections, which must be dropped outside any lock.
     pub(super) fn close(&mut self) -> Vec<C> {
         let slots = std::mem::take(&mut self.slots);
         slots

@@ -1,7 +1,8 @@
-//! Keeps the view of a cluster fresh: asks one broker after another for metadata, and takes in what the first one answers.
+//! Metadata refresh: sends hedged Metadata requests to one broker after another, and applies the first successful
+//! response.
 //!
-//! The broker asked moves on each time, because one that is cut off from the others goes on answering with what it last knew.
-//! Driven by `cluster`, as one task of its own.
+//! Each refresh starts with a different broker, because a broker that is partitioned from the cluster keeps returning
+//! stale metadata. Runs as one task, spawned by `cluster`.
 
 use super::{RefreshResult, Shared, connection};
 use crate::cluster::ConnectionPurpose;
@@ -17,19 +18,19 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A refresh this long after the one before begins a new row of them.
+/// The time without a refresh after which the refresh backoff is reset.
 const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(1);
 
-/// Whom to ask.
+/// A destination for a Metadata request.
 #[derive(Clone, Debug)]
 enum Candidate {
-    /// A broker of the view, on the connection that everybody shares.
+    /// A broker from the cached metadata, reached on the shared pooled connection.
     Broker(BrokerId),
-    /// An address of the bootstrap list, on a connection of its own.
+    /// A bootstrap address, reached on a temporary connection.
     Bootstrap(String),
 }
 
-/// Refreshes whenever somebody wants it, and when the metadata has grown old, until the cluster is closed.
+/// Refreshes the metadata on request and when it reaches its maximum age, until the cluster is closed.
 pub(super) async fn run(shared: Arc<Shared>) {
     let closed = shared.clone();
     let mut closing = pin!(closed.closing.notified());
@@ -48,7 +49,7 @@ async fn refresh_loop(shared: Arc<Shared>) {
     let mut finished = time::now();
     let (mut consecutive, mut failures, mut rotation) = (0u32, 0u32, 0usize);
     loop {
-        // Old metadata needs no haste: only a refresh that somebody wants is waited for.
+        // The timeout is not an error: it triggers the periodic refresh.
         let _ = time::timeout(options.metadata_age_max, shared.refresh_requested.notified()).await;
         consecutive = if finished.elapsed() > BACKOFF_RESET_AFTER { 0 } else { consecutive.saturating_add(1) };
         let pause = if failures > 0 {
@@ -94,8 +95,8 @@ async fn refresh_loop(shared: Arc<Shared>) {
     }
 }
 
-/// The candidates in the order of this turn: the known brokers from another one on each time, those that were not reached
-/// last time behind the others, then the bootstrap list.
+/// Returns the candidates in order: the known brokers, rotated by `rotation` and with recently unreachable ones last,
+/// then the bootstrap addresses.
 fn candidates(shared: &Shared, rotation: usize) -> VecDeque<Candidate> {
     let state = shared.state.lock();
     let known: Vec<BrokerId> = state.view.brokers().keys().copied().collect();
@@ -109,7 +110,7 @@ fn candidates(shared: &Shared, rotation: usize) -> VecDeque<Candidate> {
     brokers.chain(bootstrap).collect()
 }
 
-/// Asks one candidate, and one more each time a while passes or one fails, until one has answered.
+/// Sends the request to one candidate, and to another after each hedge delay or failure, until one responds.
 async fn fetch_hedged(
     shared: &Arc<Shared>,
     request: &MetadataRequest,
@@ -125,7 +126,7 @@ async fn fetch_hedged(
             let (shared, request, sender) = (shared.clone(), request.clone(), sender.clone());
             task::spawn(async move {
                 let result = fetch_from(&shared, candidate, &request).await;
-                // Nobody listens any more when another one was faster.
+                // The receiver is dropped if another candidate responded first.
                 let _ = sender.send(result).await;
             });
         } else if in_flight == 0 {
@@ -152,7 +153,7 @@ fn request(shared: &Shared) -> MetadataRequest {
         .with_allow_auto_topic_creation(shared.options.allow_auto_topic_creation)
 }
 
-/// One answer of one candidate. A broker that does not answer in time loses its connection: the next one is a new one.
+/// Fetches metadata from one candidate. A timeout closes the connection, so that the next request uses a new one.
 async fn fetch_from(
     shared: &Arc<Shared>,
     candidate: Candidate,

@@ -1,4 +1,5 @@
-//! Following a cluster whose leaders move and whose brokers go away, over real and simulated sockets.
+//! Tests of metadata refresh and the connection pool under leader changes and broker failures, over real and simulated
+//! sockets.
 
 use super::*;
 use crate::fake::{FakeCluster, RequestFault, TOPIC, run_real_and_simulated};
@@ -12,7 +13,7 @@ fn orders() -> PartitionName {
     PartitionName::new(TOPIC, P0)
 }
 
-/// Waits for a leader, wanting newer metadata all the time as a producer would; says how long it took.
+/// Requests refreshes continuously, as a producer would, until `broker` is the leader. Returns the elapsed time.
 async fn wait_for_leader(cluster: &Cluster, broker: i32) -> Duration {
     let started = time::now();
     let mut changes = cluster.changes();

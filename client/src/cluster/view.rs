@@ -1,8 +1,8 @@
-//! Pure. What a client believes of a cluster: its brokers, its topics, and who leads which partition.
+//! Pure. The client's metadata cache: the brokers, the topics and the leader of each partition.
 //!
-//! Belief only moves forward: a partition's leadership is replaced by one of the same or a later leader epoch and never by an
-//! older one (KIP-320). Topic ids (KIP-516) have no order, so a stale response can replace the right id with an old one: a
-//! replaced id returns only when most responses name it. Driven by `cluster`.
+//! A partition's metadata is replaced only by metadata with the same or a later leader epoch (KIP-320). Topic ids
+//! (KIP-516) have no order, so a stale response can replace the current id with an old one: a replaced id is reinstated
+//! only when most responses contain it. Used by `cluster`.
 
 use crate::PartitionName;
 use protocol::error_code::ErrorCode;
@@ -12,23 +12,24 @@ use protocol::messages::{MetadataResponse, WireBrokerId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A replaced topic id returns when the Metadata responses that name it lead the others by this many. Each refresh asks another
-/// broker, so one stale broker does not bring back a deleted topic while the others respond.
+/// A replaced topic id is reinstated when the Metadata responses that contain it outnumber the others by this margin.
+/// Each refresh goes to a different broker, so one stale broker cannot bring back a deleted topic while the others
+/// respond.
 const REINSTATE_AFTER_RESPONSES: u32 = 3;
 
-/// A broker as clients reach it.
+/// The advertised endpoint and rack of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerAddress {
-    /// The name or address that it advertises.
+    /// The advertised host name or IP address.
     pub host: String,
-    /// The port that it advertises.
+    /// The advertised port.
     pub port: u16,
-    /// The rack that it stands in, if it says.
+    /// The broker's rack, if it has one.
     pub rack: Option<String>,
 }
 
 impl BrokerAddress {
-    /// `host:port`, an IPv6 address in brackets.
+    /// Returns `host:port`, with an IPv6 address in brackets.
     pub fn endpoint(&self) -> String {
         if self.host.contains(':') {
             format!("[{}]:{}", self.host, self.port)
@@ -38,91 +39,92 @@ impl BrokerAddress {
     }
 }
 
-/// A topic as the newest metadata has it.
+/// The cached metadata of a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicMetadata {
-    /// Its identity; all zeroes from brokers that know of none (Metadata before version 10).
+    /// The topic id; all zeroes before Metadata version 10.
     pub topic_id: TopicId,
-    /// Whether the cluster keeps its own state in it.
+    /// Whether this is an internal topic, such as `__consumer_offsets`.
     pub is_internal: bool,
-    /// Its partitions, from zero on.
+    /// The partitions, by index.
     pub partitions: BTreeMap<PartitionIndex, PartitionMetadata>,
 }
 
-/// A partition as the newest metadata has it.
+/// The cached metadata of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionMetadata {
-    /// Who leads it, or nobody.
+    /// The leader, or `None` if the partition has no leader.
     pub leader: Option<BrokerId>,
-    /// In which leader epoch; [`LeaderEpoch::UNKNOWN`] from brokers that do not say (Metadata before version 7).
+    /// The leader epoch; [`LeaderEpoch::UNKNOWN`] before Metadata version 7.
     pub leader_epoch: LeaderEpoch,
-    /// Who should hold it, the preferred leader first.
+    /// The assigned replicas, preferred leader first.
     pub replicas: Vec<BrokerId>,
-    /// Who is in sync.
+    /// The in-sync replicas.
     pub isr: Vec<BrokerId>,
 }
 
-/// A leader that can be asked, and in which leader epoch it was elected.
+/// A partition leader whose address is known, and its leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leader {
-    /// The broker.
+    /// The leader's broker id.
     pub broker: BrokerId,
-    /// Its leader epoch; [`LeaderEpoch::UNKNOWN`] when the metadata does not say.
+    /// The leader epoch; [`LeaderEpoch::UNKNOWN`] if the metadata does not include it.
     pub leader_epoch: LeaderEpoch,
 }
 
-/// All that a client believes of the cluster.
+/// The cluster metadata that a client has cached.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterView {
     cluster_id: Option<String>,
     controller: Option<BrokerId>,
     brokers: BTreeMap<BrokerId, BrokerAddress>,
     topics: BTreeMap<Arc<str>, Arc<TopicMetadata>>,
-    /// What the newest answer said against a topic that was asked for.
+    /// The error that the latest response returned for each requested topic, if any.
     errors: BTreeMap<Arc<str>, ErrorCode>,
     /// Topic ids that another id has replaced under the same name.
     retired: BTreeSet<TopicId>,
-    /// The retired id that the newest responses give a topic, and by how many they lead the other responses.
+    /// For each topic, the retired id that recent responses contain, and the margin by which they outnumber the other
+    /// responses.
     disputed: BTreeMap<Arc<str>, (TopicId, u32)>,
 }
 
 impl ClusterView {
-    /// The cluster's id, once a broker has said it.
+    /// Returns the cluster id, once a broker has reported it.
     pub fn cluster_id(&self) -> Option<&str> {
         self.cluster_id.as_deref()
     }
 
-    /// The broker to send a controller's requests to.
+    /// Returns the broker that accepts requests for the controller.
     pub fn controller(&self) -> Option<BrokerId> {
         self.controller
     }
 
-    /// The brokers that live, by id.
+    /// Returns the live brokers, by id.
     pub fn brokers(&self) -> &BTreeMap<BrokerId, BrokerAddress> {
         &self.brokers
     }
 
-    /// A topic by name, once the metadata has had it.
+    /// Returns the last known metadata of a topic, even if a later response returned an error for it.
     pub fn topic(&self, name: &str) -> Option<&Arc<TopicMetadata>> {
         self.topics.get(name)
     }
 
-    /// The name of the topic with this identity.
+    /// Returns the name of the topic with `topic_id`.
     pub fn topic_name(&self, topic_id: TopicId) -> Option<&Arc<str>> {
         self.topics.iter().find(|(_, topic)| topic.topic_id == topic_id).map(|(name, _)| name)
     }
 
-    /// What the newest answer said against this topic, if anything.
+    /// Returns the error that the latest response returned for this topic, if any.
     pub fn topic_error(&self, name: &str) -> Option<ErrorCode> {
         self.errors.get(name).copied()
     }
 
-    /// The topics that exist, by name: those that the newest answer about them says nothing against.
+    /// Returns the existing topics in name order: those not last reported as `UNKNOWN_TOPIC_OR_PARTITION`.
     pub fn existing(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<TopicMetadata>)> {
         self.topics.iter().filter(|(name, _)| !self.is_unknown(name))
     }
 
-    /// A topic by name, if it exists as far as is known.
+    /// Returns the metadata of a topic, unless it was last reported as `UNKNOWN_TOPIC_OR_PARTITION`.
     pub fn existing_topic(&self, name: &str) -> Option<&Arc<TopicMetadata>> {
         self.topics.get(name).filter(|_| !self.is_unknown(name))
     }
@@ -131,7 +133,7 @@ impl ClusterView {
         self.errors.get(name) == Some(&ErrorCode::UnknownTopicOrPartition)
     }
 
-    /// Takes in an answer about all topics: one that it leaves out does not exist.
+    /// Applies the response to a request for all topics. A cached topic that the response omits is marked as unknown.
     pub fn apply_listing(&mut self, response: &MetadataResponse) {
         self.apply(response);
         let listed: BTreeSet<&str> =
@@ -140,15 +142,16 @@ impl ClusterView {
         self.errors.extend(gone.into_iter().map(|name| (name, ErrorCode::UnknownTopicOrPartition)));
     }
 
-    /// Who leads the partition, if somebody does whose address is known: a broker that is behind may leave it out.
+    /// Returns the partition's leader if its address is known. A response with stale metadata may omit the leader from
+    /// its brokers.
     pub fn leader(&self, partition: &PartitionName) -> Option<Leader> {
         let known = self.topics.get(&partition.topic)?.partitions.get(&partition.partition)?;
         let leader = known.leader.filter(|broker| self.brokers.contains_key(broker))?;
         Some(Leader { broker: leader, leader_epoch: known.leader_epoch })
     }
 
-    /// Takes in an answer to a Metadata request. What it says of brokers replaces what was known; what it says of a partition
-    /// counts unless it is of an older leader epoch, or of an identity of the topic that has been replaced.
+    /// Applies a Metadata response. Its broker list replaces the cached one. Partition metadata is ignored if it has an
+    /// older leader epoch or a topic id that has been replaced.
     pub fn apply(&mut self, response: &MetadataResponse) {
         if let Some(cluster_id) = &response.cluster_id {
             self.cluster_id = Some(cluster_id.to_string());
@@ -210,10 +213,12 @@ impl ClusterView {
         }
     }
 
-    /// Takes in who leads a partition from a Produce or Fetch error (KIP-951). True when that is news: a later leader epoch.
+    /// Applies a leader hint from a Produce or Fetch error (KIP-951). Returns true if the hint has a later leader epoch
+    /// and was applied.
     ///
-    /// `address` is where the leader is, when the answer said so too. `topic_id` is the id that the topic had when the request
-    /// was sent: a leader epoch of a deleted topic would outrank every leader of the topic that replaced it.
+    /// `address` is the leader's endpoint, if the response includes it. `topic_id` is the id that the topic had when
+    /// the request was sent: a leader epoch of a deleted topic would outrank every leader of the topic that replaced
+    /// it.
     pub fn update_leader(
         &mut self,
         partition: &PartitionName,
@@ -265,7 +270,7 @@ mod tests {
     use protocol::messages::{StrBytes, topic_name};
     use uuid::Uuid;
 
-    /// An answer that says: topic "orders" has identity `id`, and its partition 0 the leader `leader` in `epoch`.
+    /// Returns a response in which topic "orders" has topic id `id`, and its partition 0 has `leader` in `epoch`.
     fn orders(id: u128, leader: i32, epoch: i32) -> MetadataResponse {
         let partition = MetadataResponsePartition::default()
             .with_leader_id(WireBrokerId(leader))

@@ -1,6 +1,6 @@
-//! The first exchange on a connection: which APIs the peer serves, and in which versions (KIP-35, KIP-511).
+//! API version negotiation: the ApiVersions exchange that opens each connection (KIP-35, KIP-511).
 //!
-//! Runs before the connection has a reader of its own, so it reads and writes directly. Driven by `connection`.
+//! It runs before the connection's reader task starts, so it uses the socket directly. Used by `connection`.
 
 use super::ConnectionOptions;
 use bytes::{Bytes, BytesMut};
@@ -10,22 +10,22 @@ use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, Request, StrBy
 use runtime::net::{ReadHalf, WriteHalf};
 use std::collections::BTreeMap;
 
-/// The newest ApiVersions that we speak; `kafka-protocol` knows no newer one.
+/// The latest version of ApiVersions that this client and `kafka-protocol` support.
 const LATEST_VERSION: i16 = 4;
 
-/// What the peer serves: an API's key, and the versions.
+/// The version range that the peer supports, by API key.
 pub(super) type PeerVersions = BTreeMap<i16, VersionRange>;
 
-/// Why the peer's versions are not known.
+/// The reason why version negotiation failed.
 #[derive(Debug)]
 pub(super) enum HandshakeError {
-    /// Reading or writing failed, or the peer closed.
+    /// A read or write failed, or the peer closed the connection.
     Io(String),
-    /// The peer's answer is not one.
+    /// The peer's response is malformed or has an error code.
     Protocol(String),
 }
 
-/// The two halves of a new connection, and what was read past the last frame.
+/// The two halves of a new connection, and the bytes that were read past the last frame.
 pub(super) struct RawConnection {
     pub(super) read: ReadHalf,
     pub(super) write: WriteHalf,
@@ -33,7 +33,8 @@ pub(super) struct RawConnection {
     pub(super) frames: FrameReader,
 }
 
-/// Asks for the peer's versions at our newest, and once more as the peer says when it is older (error 35, version 0 layout).
+/// Sends ApiVersions at the latest version. If an older peer returns `UNSUPPORTED_VERSION` (error 35, in the version 0
+/// layout), retries once at the version that the peer offers.
 pub(super) async fn negotiate(
     wire: &mut RawConnection,
     options: &ConnectionOptions,

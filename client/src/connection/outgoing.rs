@@ -1,38 +1,39 @@
-//! Pure. The frames that wait to be written on one connection, and whose turn it is to write.
+//! Pure. The send queue of one connection, which admits one writer at a time.
 //!
-//! The writing half lies here while nobody writes; whoever takes it writes everything that is queued, then gives it back.
+//! The queue holds the write half while it is idle. A writer takes the write half, drains the queue and returns it.
 
 use bytes::Bytes;
 use std::collections::{BTreeSet, VecDeque};
 
-/// The most bytes that are written in one turn, but for a single frame: what is written cannot be taken back any more.
+/// The maximum bytes per write, unless a single frame is larger. Frames that are being written can no longer be
+/// cancelled.
 const WRITE_BYTES_MAX: usize = 256 << 10;
 
-/// A whole encoded request.
+/// An encoded request and its correlation id.
 #[derive(Debug)]
 pub(super) struct RequestFrame {
     pub(super) correlation_id: i32,
     pub(super) bytes: Bytes,
 }
 
-/// Queue and turn. `W` is the writing half.
+/// The unwritten frames and the idle write half. `W` is the type of the write half.
 #[derive(Debug)]
 pub(super) struct SendQueue<W> {
     queue: VecDeque<RequestFrame>,
     queued_bytes: usize,
-    /// Present while nobody writes and the connection is open.
+    /// The write half; present while no writer is active and the connection is open.
     writer: Option<W>,
     closed: bool,
 }
 
-/// What whoever holds the writing half does next.
+/// The next action of the active writer.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum WriteStep<W> {
-    /// Write these, in order; at least one.
+    /// Write these frames in order. There is at least one.
     Write(W, Vec<Bytes>),
-    /// Nothing is left: the half lies in the queue again.
+    /// The queue is empty and holds the write half again.
     Idle,
-    /// The connection has closed: drop the half.
+    /// The connection is closed: drop the write half.
     Closed(W),
 }
 
@@ -50,7 +51,7 @@ impl<W> SendQueue<W> {
         self.queued_bytes
     }
 
-    /// Takes a queued request back. False when it is not in the queue, so has left or is leaving.
+    /// Removes a queued request. Returns false if it is not in the queue, so it has been or is being written.
     pub(super) fn remove(&mut self, correlation_id: i32) -> bool {
         let Some(at) = self.queue.iter().position(|frame| frame.correlation_id == correlation_id) else { return false };
         let frame = self.queue.remove(at).expect("its position was just found");
@@ -58,12 +59,12 @@ impl<W> SendQueue<W> {
         true
     }
 
-    /// The writing half, for the one caller whose turn it is now; nothing when there is nothing to write or somebody writes.
+    /// Takes the write half. Returns `None` if the queue is empty or another writer is active.
     pub(super) fn start_writing(&mut self) -> Option<W> {
         if self.queue.is_empty() { None } else { self.writer.take() }
     }
 
-    /// What to write next, for whoever has the writing half; with nothing queued its turn is over.
+    /// Returns the next frames for the active writer. If the queue is empty, takes the write half back.
     pub(super) fn next_step(&mut self, writer: W) -> WriteStep<W> {
         assert!(self.writer.is_none(), "there is one writing half");
         if self.closed {
@@ -85,7 +86,7 @@ impl<W> SendQueue<W> {
         WriteStep::Write(writer, frames)
     }
 
-    /// Ends it: what never left, and the writing half if nobody writes.
+    /// Closes the queue. Returns the correlation ids of the unsent requests, and the write half if no writer is active.
     pub(super) fn close(&mut self) -> (BTreeSet<i32>, Option<W>) {
         self.queued_bytes = 0;
         self.closed = true;

@@ -1,4 +1,4 @@
-//! A connection against brokers that answer late, wrongly, or not at all, over real and simulated sockets.
+//! Tests of a connection against brokers with late, invalid or missing responses, over real and simulated sockets.
 
 use super::*;
 use crate::fake::{FakeCluster, RequestFault, TOPIC, run_real_and_simulated, wait_until};
@@ -55,7 +55,7 @@ fn connection_pipelines_many_requests() {
         let version = connection.version_of::<MetadataRequest>().expect("it is served");
         let submitted: Vec<_> =
             (0..100).map(|_| connection.submit(version, &metadata(), Duration::from_secs(5)).expect("open")).collect();
-        // Whoever waits for them in another order gets each one's own answer.
+        // Each request gets its own response, even when they are awaited in reverse order.
         for pending in submitted.into_iter().rev() {
             pending.wait().await.expect("an answer");
         }
@@ -83,7 +83,7 @@ fn connection_closes_when_abandoned_request_exceeds_request_timeout() {
         let connection = Connection::connect(&cluster.address(BROKER), options).await.expect("the broker listens");
         cluster.inject(api::METADATA, [RequestFault::Delay(Duration::from_secs(500))]);
         let version = connection.version_of::<MetadataRequest>().expect("it is served");
-        // Nobody waits for this one.
+        // Abandon this request.
         drop(connection.submit(version, &metadata(), SOON).expect("open"));
         let result = connection.call_with_timeout(&metadata(), SOON).await;
         assert!(matches!(result, Err(ClientError::Timeout { sent: true, .. })), "{result:?}");
@@ -111,7 +111,7 @@ fn pending_requests_fail_immediately_when_peer_closes() {
         for (at, pending) in submitted.into_iter().enumerate() {
             match pending.wait().await {
                 Err(ClientError::Closed { sent: true, .. }) => failed += 1,
-                // Answered before the close, unless the close was a reset.
+                // The first response arrives before the close, unless the connection was reset.
                 Ok(_) if at == 0 => {}
                 other => panic!("{other:?} is no close"),
             }
@@ -150,7 +150,7 @@ fn connect_fails_with_connection_refused_when_broker_is_stopped() {
     });
 }
 
-/// Listens, and hands each connection's stream to `serve`.
+/// Starts a listener that passes each accepted stream to `serve`. Returns its address.
 async fn listen<F>(serve: fn(Stream) -> F) -> String
 where
     F: Future<Output = ()> + Send + 'static,
@@ -199,7 +199,7 @@ fn requests_time_out_and_close_completes_when_peer_does_not_read() {
         let connection = connect(&cluster).await;
         cluster.inject(api::METADATA, [RequestFault::Delay(Duration::from_secs(600))]);
         let version = connection.version_of::<MetadataRequest>().expect("it is served");
-        // More than any socket's buffers hold.
+        // The requests exceed the capacity of any socket buffer.
         let topic = MetadataRequestTopic::default().with_name(Some(topic_name(&"x".repeat(200))));
         let large = MetadataRequest::default().with_topics(Some(vec![topic; 5000]));
         let submitted: Vec<_> = (0..40).map(|_| connection.submit(version, &large, SOON * 4).expect("open")).collect();

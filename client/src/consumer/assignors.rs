@@ -1,7 +1,7 @@
-//! Pure. Who reads what: the assignors that consumers of Kafka have in common, by the names that they have there.
+//! Pure. Client-side partition assignors, under the names that Kafka's consumers use for them.
 //!
-//! An assignor is run by the leader of a group alone, over what all of its members said. It never asks the cluster: counts of
-//! partitions are given in. Driven by `membership`.
+//! Only the group leader runs an assignor, over the subscriptions of all members. The caller passes in the partition
+//! counts. Called by `membership`.
 
 mod cooperative_sticky;
 mod range;
@@ -15,46 +15,46 @@ use protocol::ids::PartitionIndex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How many partitions each topic has; one that does not exist is missing.
+/// The partition count of each topic. Topics that do not exist are omitted.
 pub type PartitionCounts = BTreeMap<Arc<str>, i32>;
 
-/// What each member is to read. Every member is in it.
+/// The partitions assigned to each member. Every member has an entry.
 pub type GroupAssignment = BTreeMap<MemberId, BTreeSet<PartitionName>>;
 
-/// A way to share partitions (`partition.assignment.strategy`).
+/// A partition assignment strategy (`partition.assignment.strategy`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Assignor {
-    /// Of each topic a run of partitions to each member: the same numbers of topics with as many partitions go together.
+    /// Assigns each member a contiguous range of each topic. Topics with equal partition counts are co-partitioned.
     Range,
-    /// All partitions of all topics, one to each member in turn.
+    /// Assigns the partitions of all topics to the members in round-robin order.
     RoundRobin,
-    /// As even as can be, with as few moves as can be, and a partition is taken from one member before another gets it
-    /// (KIP-429).
+    /// Balances the assignment with minimal movement, and revokes a partition from its owner before assigning it to
+    /// another member (KIP-429).
     CooperativeSticky,
 }
 
-/// How members give partitions up when a group is rebalanced (`ConsumerPartitionAssignor.RebalanceProtocol`).
+/// Determines when members revoke partitions in a rebalance (`ConsumerPartitionAssignor.RebalanceProtocol`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RebalanceProtocol {
-    /// All, before they join.
+    /// Members revoke all their partitions before they rejoin.
     Eager,
-    /// Those that they lose, after they have joined; then they join once more.
+    /// Members rejoin, revoke only the partitions that move, and then rejoin a second time.
     Cooperative,
 }
 
-/// A member as an assignor sees it.
+/// A group member and its subscription: the input of an assignor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberInfo {
-    /// Its id.
+    /// The member id assigned by the coordinator.
     pub member_id: MemberId,
-    /// Its `group.instance.id`, by which it keeps its place in the order when its id changes.
+    /// The `group.instance.id`. It keeps a static member's sort position stable when its member id changes.
     pub instance_id: Option<Arc<str>>,
-    /// What it said.
+    /// The subscription from the member's JoinGroup request.
     pub subscription: Subscription,
 }
 
 impl Assignor {
-    /// The name that the members of a group agree on.
+    /// Returns the protocol name under which members offer this assignor in JoinGroup.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Range => "range",
@@ -63,24 +63,24 @@ impl Assignor {
         }
     }
 
-    /// The assignor of this name.
+    /// Looks up an assignor by its protocol name.
     pub fn by_name(name: &str) -> Option<Self> {
         [Self::Range, Self::RoundRobin, Self::CooperativeSticky].into_iter().find(|assignor| assignor.name() == name)
     }
 
-    /// Whether members may keep what they have while they join.
+    /// Returns whether members may keep their partitions while they rejoin.
     pub const fn supports_cooperative(self) -> bool {
         matches!(self, Self::CooperativeSticky)
     }
 
-    /// What a subscription carries for this assignor. The sticky one says its generation there too, as members whose
-    /// subscriptions are older than version 2 do (`CooperativeStickyAssignor.subscriptionUserData`).
+    /// Returns the subscription user data for this assignor. The sticky assignor encodes the generation there, for
+    /// compatibility with subscriptions older than version 2 (`CooperativeStickyAssignor.subscriptionUserData`).
     pub fn user_data(self, generation: Option<Generation>) -> Option<Bytes> {
         let generation = generation.unwrap_or(Generation::NONE).0;
         self.supports_cooperative().then(|| Bytes::copy_from_slice(&generation.to_be_bytes()))
     }
 
-    /// Shares the partitions of all subscribed topics among `members`.
+    /// Assigns the partitions of all subscribed topics to `members`.
     pub fn assign(self, members: &[MemberInfo], counts: &PartitionCounts) -> GroupAssignment {
         let mut sorted: Vec<&MemberInfo> = members.iter().collect();
         sorted.sort_by_key(|member| member.sort_key());
@@ -94,7 +94,7 @@ impl Assignor {
     }
 }
 
-/// The way that all of these assignors can do (`ConsumerCoordinator`: the highest that they have in common).
+/// Returns the highest rebalance protocol that all the assignors support, as `ConsumerCoordinator` does.
 pub fn rebalance_protocol(assignors: &[Assignor]) -> RebalanceProtocol {
     if assignors.iter().all(|assignor| assignor.supports_cooperative()) {
         RebalanceProtocol::Cooperative
@@ -104,7 +104,7 @@ pub fn rebalance_protocol(assignors: &[Assignor]) -> RebalanceProtocol {
 }
 
 impl MemberInfo {
-    /// Members with an instance id come first, in the order of those (`AbstractPartitionAssignor.MemberInfo.compareTo`).
+    /// The sort key: static members come first, by instance id (`AbstractPartitionAssignor.MemberInfo.compareTo`).
     fn sort_key(&self) -> (bool, &str) {
         match &self.instance_id {
             Some(instance_id) => (false, instance_id),
@@ -117,18 +117,18 @@ impl MemberInfo {
     }
 }
 
-/// Every member with nothing.
+/// Returns an assignment in which every member has no partitions.
 fn empty_assignment(members: &[&MemberInfo]) -> GroupAssignment {
     members.iter().map(|member| (member.member_id.clone(), BTreeSet::new())).collect()
 }
 
-/// The topics that somebody wants and that exist, in order, with their counts.
+/// Returns the existing topics that any member subscribes to, sorted, with their partition counts.
 fn subscribed_topics<'a>(members: &[&MemberInfo], counts: &'a PartitionCounts) -> Vec<(&'a Arc<str>, i32)> {
     let is_subscribed = |topic: &Arc<str>| members.iter().any(|member| member.subscription.topics.contains(topic));
     counts.iter().filter(|(topic, _)| is_subscribed(topic)).map(|(topic, count)| (topic, *count)).collect()
 }
 
-/// Every partition that somebody wants, in order.
+/// Returns all partitions of the subscribed topics, sorted.
 fn subscribed_partitions(members: &[&MemberInfo], counts: &PartitionCounts) -> Vec<PartitionName> {
     let topics = subscribed_topics(members, counts).into_iter();
     topics.flat_map(|(topic, count)| (0..count).map(move |index| topic_partition(topic, index))).collect()

@@ -1,7 +1,7 @@
-//! Pure. What one fetch brought for one partition: batches, checked and decoded one at a time as their records are taken.
+//! Pure. The fetched batches of one partition, validated and decoded one at a time as their records are consumed.
 //!
-//! Control batches, and with `read_committed` the batches of aborted transactions, are skipped but passed over, so that the
-//! position goes on behind them. Source: Kafka's `CompletedFetch`. Driven by `consumer`.
+//! Control batches are skipped, and with `read_committed` so are the batches of aborted transactions. The position
+//! still advances past them. Source: Kafka's `CompletedFetch`. Called by `consumer`.
 
 use super::positions::FetchPosition;
 use bytes::Bytes;
@@ -9,45 +9,45 @@ use protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use protocol::record_batch::{BatchError, BatchHeader, Record, TimestampType, batches, check_crc, records};
 use std::collections::{BTreeSet, VecDeque};
 
-/// The type of a control record that ends a transaction without effect (`ControlRecordType.ABORT`).
+/// The control record type of an abort marker (`ControlRecordType.ABORT`).
 const ABORT: i16 = 0;
 
-/// How a partition's records are read.
+/// The configuration for validating and decoding fetched batches.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchConfig {
-    /// Leave out the records of aborted transactions.
+    /// Whether to skip the records of aborted transactions.
     pub read_committed: bool,
-    /// Compute each batch's checksum.
+    /// Whether to verify the CRC of each batch.
     pub check_crc: bool,
-    /// The most bytes that one batch may have when it is decompressed.
+    /// The maximum decompressed size of a batch, in bytes.
     pub batch_budget: usize,
 }
 
-/// Batches not yet taken.
+/// An iterator over the records that one fetch returned for one partition.
 #[derive(Debug)]
 pub struct CompletedFetch {
     bytes: Bytes,
-    /// Behind the last batch that was decoded.
+    /// The byte position after the last decoded batch.
     cursor: usize,
     position: FetchPosition,
-    /// Decoded, and not yet taken.
+    /// The decoded records of the current batch that have not been consumed.
     records: VecDeque<Record>,
-    /// The leader epoch of those.
+    /// The leader epoch of the current batch.
     leader_epoch: LeaderEpoch,
-    /// Whose time they carry.
+    /// The timestamp type of the current batch.
     timestamp_type: TimestampType,
-    /// Where the position goes when those are taken: a batch may end in offsets that compaction has removed.
+    /// The position after the current batch. It can skip offsets, because compaction may remove a batch's last records.
     batch_end: Offset,
-    /// Aborted transactions that begin further on, the first one first.
+    /// The aborted transactions that have not been reached yet, sorted by first offset.
     aborted: VecDeque<(ProducerId, Offset)>,
-    /// Producers whose transaction in progress is aborted.
+    /// The producers whose current transaction is aborted.
     aborted_producers: BTreeSet<ProducerId>,
     config: FetchConfig,
 }
 
 impl CompletedFetch {
-    /// What a fetch at `position` brought. `aborted` are the aborted transactions that the leader listed, each by its producer
-    /// and first offset.
+    /// Wraps the result of a fetch at `position`. `aborted` lists the aborted transactions in the response, by producer
+    /// id and first offset.
     pub fn new(
         bytes: Bytes,
         position: FetchPosition,
@@ -69,20 +69,20 @@ impl CompletedFetch {
         }
     }
 
-    /// Where the next record is, or is looked for.
+    /// Returns the position after the records consumed so far.
     pub fn position(&self) -> FetchPosition {
         self.position
     }
 
-    /// Whose time the record carries that was taken last.
+    /// Returns the timestamp type of the record returned last.
     pub fn timestamp_type(&self) -> TimestampType {
         self.timestamp_type
     }
 
-    /// The next record with its leader epoch, or nothing when all are taken.
+    /// Returns the next record and its leader epoch, or `None` if the fetch is exhausted.
     ///
     /// # Errors
-    /// When the next batch is damaged. The position stays before it.
+    /// If the next batch is corrupt. The position stays before it.
     pub fn next_record(&mut self) -> Result<Option<(LeaderEpoch, Record)>, BatchError> {
         loop {
             if let Some(record) = self.records.pop_front() {
@@ -96,7 +96,7 @@ impl CompletedFetch {
         }
     }
 
-    /// Decodes the next batch. False when there is none.
+    /// Decodes the next batch. Returns false if there is none.
     fn next_batch(&mut self) -> Result<bool, BatchError> {
         let bytes = self.bytes.clone();
         let Some(next) = batches(&bytes[self.cursor..]).next() else { return Ok(false) };
@@ -107,7 +107,7 @@ impl CompletedFetch {
         let should_skip = self.should_skip(&header, batch)?;
         let mut decoded = VecDeque::new();
         if !should_skip {
-            // The leader sends whole batches: the first may begin before the position.
+            // The leader sends whole batches, so the first may start before the position.
             let wanted = |record: &Record| record.offset >= self.position.offset;
             decoded = records(batch, self.config.batch_budget)?.into_iter().filter(wanted).collect();
         }
@@ -122,7 +122,7 @@ impl CompletedFetch {
         Ok(true)
     }
 
-    /// Whether the batch's records are not for the reader: control records, and what an aborted transaction wrote.
+    /// Returns whether to skip the batch, because it is a control batch or belongs to an aborted transaction.
     fn should_skip(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<bool, BatchError> {
         if self.config.read_committed && header.has_producer_id() {
             while self.aborted.front().is_some_and(|(_, first)| *first <= header.last_offset()) {
@@ -140,7 +140,7 @@ impl CompletedFetch {
     }
 }
 
-/// Whether a control batch ends a transaction without effect. Its record's key is a version and a type, 16 bits each.
+/// Returns whether a control batch is an abort marker. Its record key is a 16-bit version and a 16-bit type.
 fn is_abort(batch: &[u8], budget: usize) -> Result<bool, BatchError> {
     let control = records(batch, budget)?;
     let key = control.first().and_then(|record| record.key.as_deref());
@@ -159,7 +159,8 @@ mod tests {
     const CONFIG: FetchConfig = FetchConfig { read_committed: true, check_crc: true, batch_budget: 1 << 20 };
     const CONTROL_BIT: u8 = 0x20;
 
-    /// A batch of one-letter records at `base_offset`, in leader epoch 3, of a producer's transaction if there is one.
+    /// Builds a batch of one-letter records at `base_offset` in leader epoch 3. It is transactional if `transaction`
+    /// holds a producer id.
     fn batch(base_offset: i64, values: &str, transaction: Option<i64>) -> Vec<u8> {
         let mut builder = BatchBuilder::new(Compression::Lz4);
         if transaction.is_some() {
@@ -174,7 +175,7 @@ mod tests {
         bytes.to_vec()
     }
 
-    /// The marker that ends a transaction: 0 aborts, 1 commits.
+    /// Builds a transaction marker: type 0 aborts, type 1 commits.
     fn marker(offset: i64, producer_id: i64, kind: u8) -> Vec<u8> {
         let mut builder = BatchBuilder::new(Compression::None).transactional();
         builder.push(WallMillis(0), Some(&[0, 0, 0, kind]), Some(&[0; 6]), &[]);
@@ -197,7 +198,7 @@ mod tests {
         )
     }
 
-    /// What is read, as letters with their offsets, and the position behind it.
+    /// Consumes all records. Returns their letters with offsets, and the final position.
     fn read(mut fetched: CompletedFetch) -> (String, FetchPosition) {
         let mut read = String::new();
         while let Some((_, record)) = fetched.next_record().expect("every batch is sound") {

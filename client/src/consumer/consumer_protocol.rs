@@ -1,7 +1,8 @@
-//! Pure. What consumers of a group tell each other through the coordinator, in Kafka's bytes: subscriptions and assignments.
+//! Pure. The embedded consumer protocol of classic groups: the serialized subscriptions and assignments that members
+//! exchange through the coordinator.
 //!
-//! Both are a version and then the message of that version (`ConsumerProtocol`). It never decides who reads what: `assignors`
-//! does. Driven by `membership` and `assignors`.
+//! Each is a version number followed by a message of that version (`ConsumerProtocol`). This module only encodes and
+//! decodes; `assignors` computes the assignment. Called by `membership` and `assignors`.
 
 use super::membership::Generation;
 use crate::PartitionName;
@@ -15,39 +16,39 @@ use protocol::messages::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The highest version of both messages; a later one is read as if it were this one, for fields are only ever added.
+/// The highest known version of both messages. Later versions only add fields, so they are decoded as this one.
 const HIGHEST_VERSION: i16 = 3;
 
-/// The kind of group that consumers make (`ConsumerProtocol.PROTOCOL_TYPE`).
+/// The protocol type of groups of consumers (`ConsumerProtocol.PROTOCOL_TYPE`).
 pub const PROTOCOL_TYPE: &str = "consumer";
 
-/// What a member would read, and what it has now.
+/// A member's subscribed topics and owned partitions, as sent in JoinGroup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subscription {
-    /// The topics that it wants.
+    /// The subscribed topics.
     pub topics: BTreeSet<Arc<str>>,
-    /// What its assignor has to say beside.
+    /// Assignor-specific data.
     pub user_data: Option<Bytes>,
-    /// The partitions that it has not given up (from version 1).
+    /// The partitions that the member still owns (version 1 and later).
     pub owned: BTreeSet<PartitionName>,
-    /// The generation in which it got them (from version 2); nothing when it is in none.
+    /// The generation in which those partitions were assigned, if any (version 2 and later).
     pub generation: Option<Generation>,
-    /// The rack that it stands in (from version 3).
+    /// The member's rack (version 3 and later).
     pub rack: Option<Arc<str>>,
 }
 
-/// Why bytes are not what a consumer says.
+/// An error in decoding a subscription or an assignment.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConsumerProtocolError {
-    /// They end too soon, or have counts that cannot be.
+    /// The message is truncated or has an invalid element count.
     #[error("not a message of the consumer protocol: {0}")]
     Malformed(String),
-    /// A version below zero.
+    /// The version is negative.
     #[error("version {0} of the consumer protocol does not exist")]
     InvalidVersion(i16),
 }
 
-/// The bytes of a subscription, as `ConsumerProtocol.serializeSubscription` makes them: topics and partitions in order.
+/// Serializes a subscription with sorted topics and partitions, like `ConsumerProtocol.serializeSubscription`.
 pub fn encode_subscription(subscription: &Subscription) -> Bytes {
     let owned = by_topic(&subscription.owned)
         .into_iter()
@@ -62,10 +63,11 @@ pub fn encode_subscription(subscription: &Subscription) -> Bytes {
     encode_versioned(&message)
 }
 
-/// Reads a subscription of any version.
+/// Deserializes a subscription of any version.
 ///
 /// # Errors
-/// [`ConsumerProtocolError`], for what another member may send and no coordinator checks.
+/// [`ConsumerProtocolError`] if the bytes are malformed. They come from another member, and the coordinator does not
+/// validate them.
 pub fn decode_subscription(bytes: &Bytes) -> Result<Subscription, ConsumerProtocolError> {
     let message: ConsumerProtocolSubscription = decode_versioned(bytes)?;
     let owned = message.owned_partitions.iter().flat_map(|topic| partitions_of(&topic.topic, &topic.partitions));
@@ -78,7 +80,7 @@ pub fn decode_subscription(bytes: &Bytes) -> Result<Subscription, ConsumerProtoc
     })
 }
 
-/// The bytes of an assignment, as `ConsumerProtocol.serializeAssignment` makes them.
+/// Serializes an assignment, like `ConsumerProtocol.serializeAssignment`.
 pub fn encode_assignment(partitions: &BTreeSet<PartitionName>) -> Bytes {
     let topics = by_topic(partitions)
         .into_iter()
@@ -86,11 +88,12 @@ pub fn encode_assignment(partitions: &BTreeSet<PartitionName>) -> Bytes {
     encode_versioned(&ConsumerProtocolAssignment::default().with_assigned_partitions(topics.collect()))
 }
 
-/// Reads an assignment of any version. No bytes are no partitions: the coordinator has none for a member that the leader
-/// left out.
+/// Deserializes an assignment of any version. Empty bytes are an empty assignment: the coordinator sends them to a
+/// member that the group leader omitted.
 ///
 /// # Errors
-/// [`ConsumerProtocolError`], for what a leader may send and no coordinator checks.
+/// [`ConsumerProtocolError`] if the bytes are malformed. They come from the group leader, and the coordinator does not
+/// validate them.
 pub fn decode_assignment(bytes: &Bytes) -> Result<BTreeSet<PartitionName>, ConsumerProtocolError> {
     if bytes.is_empty() {
         return Ok(BTreeSet::new());
@@ -132,7 +135,7 @@ fn decode_versioned<M: Decodable>(bytes: &Bytes) -> Result<M, ConsumerProtocolEr
         .map_err(|error| ConsumerProtocolError::Malformed(error.to_string()))
 }
 
-/// Refuses a first count that is larger than the bytes behind it, for which the codec would reserve memory.
+/// Rejects a leading element count that exceeds the remaining bytes, before the codec allocates memory for it.
 fn check_counts(rest: &Bytes) -> Result<(), ConsumerProtocolError> {
     let count = rest.first_chunk().map_or(0, |bytes| i32::from_be_bytes(*bytes));
     if usize::try_from(count).is_ok_and(|count| count <= rest.len()) {

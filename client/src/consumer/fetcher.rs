@@ -1,6 +1,7 @@
-//! Carries out what the machine of a consumer plans: asks leaders for offsets, epochs and records, and hands in the answers.
+//! The fetcher: sends the ListOffsets, OffsetForLeaderEpoch and Fetch requests that the position state machine plans,
+//! and passes the responses back to it.
 //!
-//! Driven by `consumer`, within a poll; each request has a task of its own.
+//! Called by `consumer` during a poll. Each request runs in its own task.
 
 use super::completed_fetch::CompletedFetch;
 use super::group::offset_fetch;
@@ -20,14 +21,14 @@ use runtime::{task, time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The first version of Fetch that names topics by id alone.
+/// The first Fetch version that identifies topics by id only.
 const TOPIC_IDS_FROM: i16 = 13;
-/// "A consumer" where the wire has the id of a replica.
+/// The replica id that identifies a consumer.
 const CONSUMER_REPLICA_ID: WireBrokerId = WireBrokerId(-1);
-/// Asks for a full answer outside any fetch session (KIP-227).
+/// The session epoch of a full fetch without a fetch session (KIP-227).
 const NO_SESSION: i32 = -1;
 
-/// The errands to one leader, by what they ask.
+/// The partition requests for one leader, grouped by API.
 #[derive(Default)]
 struct LeaderRequests {
     offsets: Vec<(PartitionRequest, WallMillis)>,
@@ -36,14 +37,14 @@ struct LeaderRequests {
 }
 
 impl Shared {
-    /// Drops the positions in topics that the metadata knows to be recreated. Runs before positions are used or set.
+    /// Drops the positions in topics that the metadata shows as recreated. Runs before positions are used or set.
     pub(super) fn reset_recreated(&self) {
         let topic_id = |topic: &str| self.cluster.cached_topic(topic).map_or(TopicId::ZERO, |topic| topic.topic_id);
         self.state.lock().positions.reset_recreated(self.options.group.is_some(), topic_id);
     }
 }
 
-/// Asks the leaders, and the group's coordinator, what can be asked now. Returns when to look again.
+/// Sends all requests that are due to the leaders and the group coordinator. Returns when the next retry is due.
 pub(super) fn send_requests(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
     shared.reset_recreated();
     let (awaiting, retry_at) = shared.state.lock().positions.plan_committed(now());
@@ -113,7 +114,7 @@ async fn validate_positions(shared: Arc<Shared>, broker: BrokerId, requests: Vec
     });
 }
 
-/// Hands in one answer for each errand. `told` says whether the answer was one.
+/// Applies each partition's result, or records its failure. `apply` returns false if the result is unusable.
 fn apply_results<T>(
     shared: &Shared,
     broker: BrokerId,
@@ -195,7 +196,7 @@ async fn fetch_records(shared: Arc<Shared>, broker: BrokerId, requests: Vec<(Par
     shared.poll_wakeup.notify_one();
 }
 
-/// What a leader answered for one partition.
+/// The fetch result of one partition.
 enum FetchResult {
     Records(Box<BufferedFetch>),
     Empty,
@@ -203,7 +204,7 @@ enum FetchResult {
     Failed(ErrorCode),
 }
 
-/// One fetch request, and the data of each partition in its answer.
+/// Sends one Fetch request, and returns the response data by partition.
 async fn fetch(
     shared: &Shared,
     broker: BrokerId,
@@ -248,7 +249,7 @@ async fn fetch(
     Ok(by_partition(shared, response, &names))
 }
 
-/// The answer's partitions by name, after taking in the leaders that it names (KIP-951).
+/// Indexes a fetch response by partition, and updates the metadata with its leader hints (KIP-951).
 fn by_partition(
     shared: &Shared,
     response: FetchResponse,

@@ -1,8 +1,8 @@
-//! A consumer as a member of a group: it subscribes, is assigned partitions, commits where it is, and leaves.
+//! Consumer group support: subscription, rebalance callbacks, offset commits and leaving the group.
 //!
-//! What goes on with the coordinator is a task beside the polls (`driving`); what the user sees of it happens in polls alone,
-//! as duties that the membership's machine has for the poller. It has no opinion on what an answer means: the machine does.
-//! Driven by the user of a `Consumer`.
+//! A background task (`driving`) exchanges requests with the coordinator. Their effects reach the application only
+//! during a poll, which runs the rebalance callbacks that the membership state machine has pending. The state machine
+//! interprets all responses. Called by the application through `Consumer`.
 
 mod coordinator;
 mod membership_task;
@@ -28,14 +28,15 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What a user does in a rebalance, on its way.
+/// The future returned by a rebalance listener method.
 pub type ListenerFuture<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 
-/// Who is told of a rebalance, within a poll (`ConsumerRebalanceListener`).
+/// Callbacks that a poll invokes when the assignment changes (`ConsumerRebalanceListener`).
 ///
-/// A poll that is dropped while it tells may tell the same again.
+/// If a poll is cancelled during a callback, the next poll may repeat the callback.
 pub trait RebalanceListener: Send + Sync {
-    /// These are read from now on. Their positions are being asked for: a seek goes before.
+    /// Called with the newly assigned partitions. Their positions are not resolved yet; a seek overrides the committed
+    /// offset.
     fn on_partitions_assigned<'a>(
         &'a self,
         consumer: &'a Consumer,
@@ -45,7 +46,7 @@ pub trait RebalanceListener: Send + Sync {
         Box::pin(ready(()))
     }
 
-    /// These are read no more after this. They are still the consumer's to commit.
+    /// Called before partitions are revoked. The consumer still owns them and can commit their offsets.
     fn on_partitions_revoked<'a>(
         &'a self,
         consumer: &'a Consumer,
@@ -55,7 +56,8 @@ pub trait RebalanceListener: Send + Sync {
         Box::pin(ready(()))
     }
 
-    /// These are others' already: the consumer was thrown out of the group. As revoked, unless it is told apart.
+    /// Called when the consumer was removed from the group, so other members may own the partitions already. The
+    /// default implementation treats them as revoked.
     fn on_partitions_lost<'a>(
         &'a self,
         consumer: &'a Consumer,
@@ -65,23 +67,23 @@ pub trait RebalanceListener: Send + Sync {
     }
 }
 
-/// What the user wants to read.
+/// The subscription as the application specified it.
 #[derive(Clone)]
 enum UserSubscription {
     Topics(BTreeSet<Arc<str>>),
-    /// What matches, as this client sees it.
+    /// A regular expression that the client evaluates.
     Pattern(Regex),
-    /// What matches, as the coordinator sees it.
+    /// A regular expression that the coordinator evaluates.
     RemotePattern(Arc<str>),
 }
 
-/// What a consumer keeps of its group, under its lock.
+/// The consumer's group state, guarded by the consumer's lock.
 pub(super) struct GroupContext {
     membership: Box<dyn Membership>,
     subscription: Option<UserSubscription>,
     listener: Option<Arc<dyn RebalanceListener>>,
     commits: CommitTracker,
-    /// There is a task for the membership.
+    /// Whether the membership task has been spawned.
     has_task: bool,
 }
 
@@ -102,13 +104,13 @@ impl GroupContext {
 }
 
 impl State {
-    /// For whoever has checked that there is a group.
+    /// Returns the group state. The caller must have checked that the consumer has a group.
     fn group(&mut self) -> &mut GroupContext {
         self.group.as_mut().expect("a group's shell runs for a consumer with a group")
     }
 }
 
-/// Marks a poll as under way: a user who waits in one is not slow.
+/// Marks a poll as in progress. Time spent inside a poll does not count against `max.poll.interval.ms`.
 pub(super) struct PollGuard<'a> {
     shared: &'a Shared,
 }
@@ -131,13 +133,13 @@ impl Drop for PollGuard<'_> {
 }
 
 impl Consumer {
-    /// Reads these topics from now on, as a member of the group. Partitions come with the polls.
+    /// Subscribes to these topics as a member of the group. Partitions are assigned during later polls.
     ///
     /// # Errors
     /// [`ConsumerError::NoGroup`].
     ///
     /// # Panics
-    /// When partitions are assigned by hand.
+    /// If partitions are assigned manually.
     pub fn subscribe<'a>(&self, topics: impl IntoIterator<Item = &'a str>) -> Result<(), ConsumerError> {
         let topics: BTreeSet<Arc<str>> = topics.into_iter().map(Arc::from).collect();
         for topic in &topics {
@@ -146,15 +148,15 @@ impl Consumer {
         self.set_subscription(UserSubscription::Topics(topics))
     }
 
-    /// Reads the topics whose whole name matches a regular expression, those that are created later too. This client looks which
-    /// those are, and names them to its group (`subscribe(Pattern)`); a member by KIP-848 may leave that to the coordinator
-    /// ([`Consumer::subscribe_remote_pattern`]).
+    /// Subscribes to all current and future topics whose whole name matches a regular expression. The client evaluates
+    /// the pattern and sends the matching names to the group (`subscribe(Pattern)`). With KIP-848 the coordinator can
+    /// evaluate it instead ([`Consumer::subscribe_remote_pattern`]).
     ///
     /// # Errors
-    /// [`ConsumerError::BadPattern`], and as [`Consumer::subscribe`].
+    /// [`ConsumerError::InvalidPattern`], and the errors of [`Consumer::subscribe`].
     ///
     /// # Panics
-    /// As [`Consumer::subscribe`].
+    /// See [`Consumer::subscribe`].
     pub fn subscribe_pattern(&self, pattern: &str) -> Result<(), ConsumerError> {
         let anchored = Regex::new(&format!("^(?:{pattern})$"))
             .map_err(|error| ConsumerError::InvalidPattern(error.to_string()))?;
@@ -162,27 +164,27 @@ impl Consumer {
         self.set_subscription(UserSubscription::Pattern(anchored))
     }
 
-    /// Reads the topics that match a regular expression of RE2's syntax as a whole, those that are created later too, as the
-    /// coordinator sees it (`subscribe(SubscriptionPattern)`). Members see the same topics at the same time, and no list of all
-    /// topics travels to each of them but for their names. It takes `group.protocol=consumer`. An expression that the
-    /// coordinator does not understand is told by polls, as [`GroupError`](super::GroupError).
+    /// Subscribes to all current and future topics whose whole name matches an RE2 regular expression, evaluated by the
+    /// coordinator (`subscribe(SubscriptionPattern)`). All members see the same topics at the same time, and need the
+    /// list of all topics only to resolve topic names. Requires `group.protocol=consumer`. If the coordinator rejects
+    /// the expression, polls return a [`GroupError`](super::GroupError).
     ///
     /// # Errors
-    /// [`ConsumerError::PatternOfClassicGroup`], and as [`Consumer::subscribe`].
+    /// [`ConsumerError::RemotePatternUnsupported`], and the errors of [`Consumer::subscribe`].
     ///
     /// # Panics
-    /// As [`Consumer::subscribe`].
+    /// See [`Consumer::subscribe`].
     pub fn subscribe_remote_pattern(&self, pattern: &str) -> Result<(), ConsumerError> {
         let group = self.shared.options.group.as_ref().ok_or(ConsumerError::NoGroup)?;
         if matches!(group.protocol, GroupProtocol::Classic(_)) {
             return Err(ConsumerError::RemotePatternUnsupported);
         }
-        // What is assigned is named by id alone; its name is in a listing of all topics.
+        // Assignments identify topics by id only. Resolving their names requires metadata for all topics.
         self.shared.cluster.track_all();
         self.set_subscription(UserSubscription::RemotePattern(Arc::from(pattern)))
     }
 
-    /// Tells `listener` of every rebalance from now on.
+    /// Registers `listener` for all later rebalances.
     ///
     /// # Errors
     /// [`ConsumerError::NoGroup`].
@@ -215,24 +217,24 @@ impl Consumer {
         Ok(())
     }
 
-    /// Who this consumer is in its group, for a producer whose transactions commit its offsets. Nothing without a group.
+    /// Returns the group metadata that a transactional producer needs to commit offsets, or `None` without a group.
     pub fn group_metadata(&self) -> Option<ConsumerGroupMetadata> {
         self.shared.state.lock().group.as_ref().map(|group| group.membership.metadata())
     }
 
-    /// Has the group share its partitions anew, with the next poll. By `group.protocol=consumer` that is the coordinator's to
-    /// decide, and nothing comes of it.
+    /// Triggers a rebalance on the next poll. Has no effect with `group.protocol=consumer`, where only the coordinator
+    /// starts rebalances.
     pub fn enforce_rebalance(&self) {
         if let Some(group) = &mut self.shared.state.lock().group {
             group.membership.request_rejoin("its user wants it");
         }
     }
 
-    /// Carries out what the membership has for the poller, and commits if it is time to. Returns when to commit next. For a
-    /// consumer with a group.
+    /// Runs the pending rebalance callbacks, and starts an auto-commit if one is due. Returns when the next auto-commit
+    /// is due. The consumer must have a group.
     ///
     /// # Errors
-    /// [`ConsumerError::Group`] when the consumer is no member.
+    /// [`ConsumerError::Group`] if the membership has failed.
     pub(super) async fn poll_group(&self) -> Result<Option<MonotonicMillis>, ConsumerError> {
         let shared = &self.shared;
         loop {
@@ -299,8 +301,8 @@ impl Consumer {
         }
     }
 
-    /// Reads nothing any more: commits if that is automatic, tells the user, and leaves the group. Waits for the coordinator
-    /// no longer than `timeout`.
+    /// Commits offsets if auto-commit is enabled, calls the rebalance listener, clears the assignment and leaves the
+    /// group. Waits at most `timeout` for the coordinator.
     pub async fn unsubscribe(&self, timeout: Duration) {
         let shared = &self.shared;
         if shared.options.group.is_none() {
@@ -331,7 +333,8 @@ impl Consumer {
         }
     }
 
-    /// Ends the consumer: as [`Consumer::unsubscribe`], and for good. A static member keeps its partitions until its session ends.
+    /// Unsubscribes ([`Consumer::unsubscribe`]) and closes the consumer. A static member keeps its partitions until its
+    /// session expires.
     pub async fn close(&self, timeout: Duration) {
         self.unsubscribe(timeout).await;
         self.shared.stop();
@@ -339,7 +342,7 @@ impl Consumer {
 }
 
 impl Shared {
-    /// The topics that are wanted, as far as the cluster is known; none where the coordinator knows.
+    /// Returns the subscribed topics according to the cached metadata. Empty for a server-side pattern.
     fn subscribed_topics(&self, subscription: &UserSubscription) -> BTreeSet<Arc<str>> {
         let excludes_internal = self.options.group.as_ref().is_none_or(|group| group.exclude_internal_topics);
         match subscription {

@@ -1,6 +1,6 @@
-//! Asks the leaders of partitions where logs begin and end, and where leader epochs do (ListOffsets, OffsetForLeaderEpoch).
+//! Offset lookups on partition leaders: ListOffsets and OffsetForLeaderEpoch.
 //!
-//! One request to each leader, about all its partitions. It never retries. Driven by `consumer`.
+//! Each call sends one request to one leader, for all the given partitions, and does not retry. Called by `consumer`.
 
 use crate::PartitionName;
 use crate::cluster::{Cluster, ConnectionPurpose, Leader};
@@ -14,29 +14,29 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Asks for the first offset that the log still has (`ListOffsetsRequest.EARLIEST_TIMESTAMP`).
+/// The timestamp that requests the log start offset (`ListOffsetsRequest.EARLIEST_TIMESTAMP`).
 pub(super) const EARLIEST: WallMillis = WallMillis(-2);
-/// Asks for the offset behind the last record (`ListOffsetsRequest.LATEST_TIMESTAMP`).
+/// The timestamp that requests the end offset (`ListOffsetsRequest.LATEST_TIMESTAMP`).
 pub(super) const LATEST: WallMillis = WallMillis(-1);
 
-/// "A consumer" where the wire has the id of a replica.
+/// The replica id that identifies a consumer.
 const CONSUMER_REPLICA_ID: WireBrokerId = WireBrokerId(-1);
 
-/// An offset that a leader named.
+/// The ListOffsets result of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ListedOffset {
-    /// Nothing when no record is that late.
+    /// The offset, or `None` if no record is at or after the timestamp.
     pub(super) offset: Option<Offset>,
-    /// The timestamp of the record there, when it was asked by timestamp.
+    /// The timestamp of the record at that offset, for a lookup by timestamp.
     pub(super) timestamp: WallMillis,
-    /// The leader epoch of the record there, if the leader says.
+    /// The leader epoch of the record at that offset, if the leader returned one.
     pub(super) leader_epoch: Option<LeaderEpoch>,
 }
 
-/// Answers about partitions; a partition that the leader left out is missing.
+/// The result or error code of each partition. Partitions that the response omits have no entry.
 pub(super) type PartitionResponses<T> = BTreeMap<PartitionName, Result<T, ErrorCode>>;
 
-/// Asks one leader for the offsets at `timestamps` ([`EARLIEST`] and [`LATEST`] among them).
+/// Looks up offsets by timestamp on one leader. A timestamp may be [`EARLIEST`] or [`LATEST`].
 pub(super) async fn list_offsets(
     cluster: &Cluster,
     partitions: &[(PartitionName, Leader, WallMillis)],
@@ -80,7 +80,8 @@ pub(super) async fn list_offsets(
     Ok(results)
 }
 
-/// Asks one leader where leader epochs end: for each partition the largest epoch up to the one asked, and its end offset.
+/// Sends OffsetForLeaderEpoch to one leader. Returns, per partition, the largest epoch up to the requested one and its
+/// end offset.
 pub(super) async fn epoch_end_offsets(
     cluster: &Cluster,
     partitions: &[(PartitionName, Leader, LeaderEpoch)],
@@ -119,7 +120,7 @@ pub(super) async fn epoch_end_offsets(
     Ok(results)
 }
 
-/// The error that a code stands for, `None` for `NONE`.
+/// Converts a wire error code. Returns `None` for `NONE`.
 pub(super) fn code_of(code: i16) -> Option<ErrorCode> {
     ClientError::from_code(code, None).and_then(|error| error.code())
 }

@@ -1,8 +1,8 @@
-//! Pure. Where a consumer is in each partition that it was assigned, and what it has to ask before it can go on.
+//! Pure. The fetch position of each assigned partition, with offset reset and log truncation detection (KIP-320).
 //!
-//! A position moves when records are taken, when its user seeks, and when the reset policy says so for data that is gone. It
-//! never moves because a leader changed: then it is validated, and a log that has been truncated below it is reported (KIP-320,
-//! as `SubscriptionState` and `OffsetFetcher`; stricter in that no policy hides a truncation). Driven by `consumer`.
+//! A position moves only when records are consumed, on a seek, or on an offset reset. After a leader change it is
+//! validated, and a truncation below it is reported. Source: Kafka's `SubscriptionState` and `OffsetFetcher`, except
+//! that an offset reset never hides a truncation. Called by `consumer`.
 
 use crate::PartitionName;
 use crate::cluster::Leader;
@@ -12,102 +12,102 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Where to begin when there is no position, or its data is gone.
+/// Where to start when the position is missing or out of range (`auto.offset.reset`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OffsetResetStrategy {
-    /// At the first offset that the log still has.
+    /// At the log start offset.
     Earliest,
-    /// Behind the last record.
+    /// At the end of the partition.
     Latest,
-    /// At the first record that is not older than this (`by_duration`, KIP-1106); behind the last one if all are.
+    /// At the first record no older than this, or at the end if there is none (`by_duration`, KIP-1106).
     ByDuration(Duration),
 }
 
-/// The next record to read.
+/// The position of the next record to fetch from a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchPosition {
-    /// Its offset.
+    /// The offset of the next record.
     pub offset: Offset,
-    /// The leader epoch of the record before it, as far as is known: what the position is validated by.
+    /// The leader epoch of the previous record, if known. Used to validate the position.
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
-/// Why a partition cannot be read on without its user. It rests until a seek.
+/// An error that stops fetching from a partition until the application seeks.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PositionError {
-    /// The log was truncated below the position: records that were read have been lost, and others may stand at their offsets.
+    /// The log was truncated below the position: consumed records were lost, and their offsets may be reused.
     #[error("the log was truncated below offset {}", position.offset)]
     Truncated {
-        /// Where the consumer was.
+        /// The position that failed validation.
         position: FetchPosition,
-        /// The leader epoch and the offset up to which the log is as it was, as far as the leader knows.
+        /// The leader epoch and offset at which the logs diverge, if the leader knows them.
         diverges_at: Option<(LeaderEpoch, Offset)>,
     },
-    /// The offset is not in the log, and the policy is to do nothing about it.
+    /// The offset is out of range, and the reset strategy is `none`.
     #[error("offset {offset} is out of range")]
     OutOfRange {
-        /// Where the consumer was.
+        /// The fetch offset that the leader rejected.
         offset: Offset,
     },
-    /// There is no position to begin at, and the policy is to do nothing about it.
+    /// The partition has no initial offset, and the reset strategy is `none`.
     #[error("no position to begin at")]
     NoOffset,
-    /// The cluster refuses, and would again.
+    /// The broker returned a non-retriable error.
     #[error("{0}")]
     Rejected(ErrorCode),
 }
 
-/// Names one question about one partition. The answer counts only while nothing else has happened to it.
+/// Ties a response to a partition's state. A seek, pause or new assignment invalidates it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchToken(u64);
 
-/// A question to a partition's leader.
+/// One partition's share of a request to its leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionRequest {
-    /// About which partition.
+    /// The partition that the request is for.
     pub tp: PartitionName,
-    /// To hand in with the answer.
+    /// The token to pass back with the response.
     pub token: FetchToken,
-    /// Whom to ask.
+    /// The leader to send the request to.
     pub leader: Leader,
-    /// What to ask.
+    /// The API to call, with its argument.
     pub kind: RequestKind,
 }
 
-/// What to ask a leader.
+/// The request that a partition needs next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestKind {
-    /// Where the log begins or ends (ListOffsets).
+    /// Reset the position (ListOffsets).
     ListOffsets(OffsetResetStrategy),
-    /// Where this leader epoch ends (OffsetForLeaderEpoch).
+    /// Look up the end offset of this leader epoch, to validate the position (OffsetForLeaderEpoch).
     EpochEnd(LeaderEpoch),
-    /// The records from here (Fetch).
+    /// Fetch records from this position.
     Fetch(FetchPosition),
 }
 
-/// What to ask now.
+/// The requests that are due, and when to plan again.
 #[derive(Debug)]
 pub struct PollPlan {
-    /// Questions, in the order of partitions.
+    /// The requests, sorted by partition.
     pub requests: Vec<PartitionRequest>,
-    /// Look again then, if nothing happens before.
+    /// When the earliest retry backoff ends.
     pub wake_at: Option<MonotonicMillis>,
-    /// Some partition has no known leader.
+    /// Whether some partition has no usable leader, so that the metadata must be refreshed.
     pub needs_metadata: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// Waits for what the group has committed.
+    /// Waiting for the group's committed offset.
     Initializing,
     Resetting(OffsetResetStrategy),
     Validating {
         position: FetchPosition,
-        /// The position is known to be out of range: what to do if it proves not to be truncated.
+        /// Whether a fetch returned OFFSET_OUT_OF_RANGE. The position is then reset unless it was truncated.
         out_of_range: bool,
     },
     Fetching(FetchPosition),
-    /// Waits for a seek; the reason has been handed out.
+    /// Stopped after an error, until a seek.
     Failed,
 }
 
@@ -115,22 +115,22 @@ enum State {
 struct PartitionState {
     token: FetchToken,
     state: State,
-    /// A question is under way, or its records are not all taken.
+    /// Whether a request is in flight or fetched records are still buffered.
     is_busy: bool,
-    /// Its user wants no records of it at the moment.
+    /// Whether the application has paused the partition.
     is_paused: bool,
-    /// The newest leader epoch under which the position is known to be good.
+    /// The latest leader epoch in which the position is known to be valid.
     validated_in: LeaderEpoch,
     retry_at: MonotonicMillis,
-    /// The leader epoch that was asked last.
+    /// The leader epoch of the last request.
     requested_in: LeaderEpoch,
-    /// Who was asked for the records that it is busy with.
+    /// The broker of the in-flight or buffered fetch.
     fetched_from: Option<BrokerId>,
-    /// Its `state` and `validated_in` under earlier ids of its topic. An id returns when stale metadata had replaced it.
+    /// `state` and `validated_in` under earlier topic ids. An id can return if stale metadata had replaced it.
     former: BTreeMap<TopicId, (State, LeaderEpoch)>,
 }
 
-/// Every assigned partition.
+/// The assigned partitions of a consumer and their fetch states.
 #[derive(Debug)]
 pub struct SubscriptionState {
     reset: Option<OffsetResetStrategy>,
@@ -144,7 +144,7 @@ pub struct SubscriptionState {
 }
 
 impl SubscriptionState {
-    /// Nothing assigned yet. `reset` is the policy, `auto.offset.reset`; nothing means `none`.
+    /// Creates an empty assignment. `reset` is `auto.offset.reset`, where `None` means `none`.
     pub fn new(reset: Option<OffsetResetStrategy>) -> Self {
         Self {
             reset,
@@ -157,12 +157,12 @@ impl SubscriptionState {
         }
     }
 
-    /// Replaces the assignment. Partitions that stay keep their position, new ones begin as the policy says.
+    /// Replaces the assignment. Retained partitions keep their position; new ones follow the reset strategy.
     pub fn assign(&mut self, partitions: impl IntoIterator<Item = PartitionName>) {
         self.replace(partitions, Self::initialize);
     }
 
-    /// As [`Positions::assign`], for a member of a group: new partitions wait for what the group has committed.
+    /// Like [`SubscriptionState::assign`], but new partitions wait for the group's committed offsets.
     pub fn assign_committed(&mut self, partitions: impl IntoIterator<Item = PartitionName>) {
         self.replace(partitions, |positions, tp| positions.set(&tp, State::Initializing));
     }
@@ -196,8 +196,8 @@ impl SubscriptionState {
         self.set(&tp, state);
     }
 
-    /// Resets the positions in recreated topics, where they would skip records; with a group it asks for the committed offsets again.
-    /// `current` returns a name's id, zero if it is unknown. When a name returns to an earlier id, its earlier positions return too.
+    /// Resets positions in recreated topics, where they would skip records. With a group, refetches committed offsets.
+    /// `current` returns a topic's id, or zero if unknown. If an earlier id returns, its positions are restored.
     pub fn reset_recreated(&mut self, has_group: bool, current: impl Fn(&str) -> TopicId) {
         let mut stale = Vec::new();
         for (topic, known) in &mut self.topic_ids {
@@ -220,7 +220,7 @@ impl SubscriptionState {
                     self.set(&tp, state);
                     self.partitions.get_mut(&tp).expect("it is assigned").validated_in = validated_in;
                 }
-                // A response that is on its way is about the old topic.
+                // Invalidate any in-flight response, which refers to the old topic.
                 (State::Resetting(_), None) => self.set(&tp, state),
                 _ if has_group => self.set(&tp, State::Initializing),
                 _ => self.initialize(tp),
@@ -228,24 +228,22 @@ impl SubscriptionState {
         }
     }
 
-    /// The id of the topic that the positions under this name belong to, if it is known.
+    /// Returns the id of the topic that the positions under this name belong to, if known.
     pub fn topic_id(&self, topic: &str) -> Option<TopicId> {
         self.topic_ids.get(topic).copied().filter(|id| *id != TopicId::ZERO)
     }
 
-    /// The assigned partitions.
+    /// Returns the assigned partitions, sorted.
     pub fn assignment(&self) -> impl Iterator<Item = &PartitionName> {
         self.partitions.keys()
     }
 
-    /// Goes to an offset. With the leader epoch of the record before it, the position is validated first.
-    ///
-    /// False when the partition is not assigned.
+    /// Sets the position, which is validated first if it has a leader epoch. Returns false if not assigned.
     pub fn seek(&mut self, tp: &PartitionName, position: FetchPosition) -> bool {
         self.seek_under_every_id(tp, Self::state_at(position))
     }
 
-    /// Goes to the beginning or the end, as the leader says where that is. False when the partition is not assigned.
+    /// Requests an offset reset with this strategy. Returns false if the partition is not assigned.
     pub fn seek_to(&mut self, tp: &PartitionName, to: OffsetResetStrategy) -> bool {
         self.seek_under_every_id(tp, State::Resetting(to))
     }
@@ -257,7 +255,7 @@ impl SubscriptionState {
         }
     }
 
-    /// The user seeks by name, so the seek also holds when an earlier id of the topic returns.
+    /// The application seeks by topic name, so the seek also applies if an earlier topic id returns.
     fn seek_under_every_id(&mut self, tp: &PartitionName, state: State) -> bool {
         if let Some(tracked) = self.partitions.get_mut(tp) {
             tracked.former.values_mut().for_each(|former| *former = (state, LeaderEpoch::UNKNOWN));
@@ -293,7 +291,7 @@ impl SubscriptionState {
         self.partitions.insert(tp.clone(), tracked);
     }
 
-    /// The next offset that will be read; nothing while it is not known.
+    /// Returns the position of the next record, or `None` while it is unknown.
     pub fn position(&self, tp: &PartitionName) -> Option<FetchPosition> {
         match self.partitions.get(tp)?.state {
             State::Fetching(position) | State::Validating { position, .. } => Some(position),
@@ -301,8 +299,8 @@ impl SubscriptionState {
         }
     }
 
-    /// Wants no records of a partition until [`Positions::resume`]; what has arrived of it is fetched again then. False when it
-    /// is not assigned.
+    /// Suspends fetching until [`SubscriptionState::resume`], and discards buffered records. Returns false if not
+    /// assigned.
     pub fn pause(&mut self, tp: &PartitionName) -> bool {
         let Some(tracked) = self.partitions.get_mut(tp) else { return false };
         if !tracked.is_paused {
@@ -317,22 +315,22 @@ impl SubscriptionState {
         true
     }
 
-    /// Wants records of a partition again. False when it is not assigned.
+    /// Resumes fetching from a partition. Returns false if it is not assigned.
     pub fn resume(&mut self, tp: &PartitionName) -> bool {
         self.partitions.get_mut(tp).map(|tracked| tracked.is_paused = false).is_some()
     }
 
-    /// The paused partitions, in order.
+    /// Returns the paused partitions, sorted.
     pub fn paused(&self) -> impl Iterator<Item = &PartitionName> {
         self.partitions.iter().filter(|(_, tracked)| tracked.is_paused).map(|(tp, _)| tp)
     }
 
-    /// How many times a partition has begun again from the group's committed offset.
+    /// Returns how many times a partition has been initialized from the group's committed offset.
     pub fn reloads(&self) -> u64 {
         self.reloads
     }
 
-    /// What to commit: where each partition is that is known to be somewhere.
+    /// Returns the offsets to commit: the position of every partition that has one.
     pub fn consumed(&self) -> impl Iterator<Item = (&PartitionName, FetchPosition)> {
         let ahead = i64::from(runtime::mutant!("S24"));
         self.partitions.keys().filter_map(move |tp| {
@@ -344,7 +342,7 @@ impl SubscriptionState {
         })
     }
 
-    /// The partitions to ask the group's coordinator about at `now`, and when to look again if there are others.
+    /// Returns the partitions whose committed offsets to fetch at `now`, and when the next retry is due.
     pub fn plan_committed(
         &mut self,
         now: MonotonicMillis,
@@ -362,8 +360,7 @@ impl SubscriptionState {
         (requested, wake_at)
     }
 
-    /// The coordinator said where the group is in a partition, nothing when it has committed nothing: then it begins as the
-    /// policy says.
+    /// Initializes a position from the committed offset, or by the reset strategy if there is none.
     pub fn on_committed_offset(&mut self, tp: &PartitionName, token: FetchToken, committed: Option<FetchPosition>) {
         if !self.is_current(tp, token) {
             return;
@@ -374,12 +371,12 @@ impl SubscriptionState {
         }
     }
 
-    /// What to ask at `now`, where `leader` says who leads a partition.
+    /// Returns the requests to send at `now`. `leader` looks up the leader of a partition.
     pub fn plan(&mut self, now: MonotonicMillis, mut leader: impl FnMut(&PartitionName) -> Option<Leader>) -> PollPlan {
         let mut plan = PollPlan { requests: Vec::new(), wake_at: None, needs_metadata: false };
         let mut fetching_from = BTreeSet::new();
-        // While records of one partition wait to be taken, its leader is not asked about the others: that fetch could find
-        // nothing, wait, and hold back the next one about the first (as `AbstractFetch` since KAFKA-17182).
+        // Do not fetch from a broker while records from it are buffered: a fetch for its other partitions could wait
+        // for data and delay the next fetch of the buffered one (as `AbstractFetch` since KAFKA-17182).
         let busy = self.partitions.values().filter(|tracked| tracked.is_busy);
         let buffered: BTreeSet<BrokerId> = busy.filter_map(|tracked| tracked.fetched_from).collect();
         for (tp, tracked) in &mut self.partitions {
@@ -413,12 +410,12 @@ impl SubscriptionState {
         plan
     }
 
-    /// A fetch request to `broker` has been answered, or has failed.
+    /// Records that the fetch request to `broker` has completed or failed.
     pub fn on_fetch_done(&mut self, broker: BrokerId) {
         self.fetching.remove(&broker);
     }
 
-    /// Whether an answer to this ticket still counts.
+    /// Returns whether a response with this token is still valid.
     pub fn is_current(&self, tp: &PartitionName, token: FetchToken) -> bool {
         self.partitions.get(tp).is_some_and(|tracked| tracked.token == token)
     }
@@ -427,23 +424,23 @@ impl SubscriptionState {
         self.partitions.get_mut(tp).filter(|tracked| tracked.token == token)
     }
 
-    /// The leader said where the log begins or ends.
+    /// Completes an offset reset with the offset that ListOffsets returned.
     pub fn on_listed_offset(&mut self, tp: &PartitionName, token: FetchToken, offset: Offset) {
         let Some(tracked) = self.current(tp, token) else { return };
         tracked.is_busy = false;
-        // The epoch that ListOffsets names is of the record at the offset, not of the one before: it validates nothing.
+        // ListOffsets returns the epoch of the record at the offset, not of the previous one, so it cannot validate.
         tracked.state = State::Fetching(FetchPosition { offset, leader_epoch: None });
         tracked.validated_in = tracked.requested_in;
     }
 
-    /// The leader has no record as late as was asked: the next one comes behind the last.
+    /// Falls back to the latest offset after a lookup by timestamp found no record.
     pub fn on_timestamp_not_found(&mut self, tp: &PartitionName, token: FetchToken) {
         if self.is_current(tp, token) {
             self.set(tp, State::Resetting(OffsetResetStrategy::Latest));
         }
     }
 
-    /// The leader said where the position's leader epoch ends in its log; `end` is nothing when it does not know the epoch.
+    /// Validates the position against its epoch's end offset. `end` is `None` if the leader does not know the epoch.
     pub fn on_epoch_end(&mut self, tp: &PartitionName, token: FetchToken, end: Option<(LeaderEpoch, Offset)>) {
         let reset = self.reset;
         let Some(tracked) = self.current(tp, token) else { return };
@@ -464,7 +461,7 @@ impl SubscriptionState {
         }
     }
 
-    /// The leader says that its log parted from the position's at this point (`diverging_epoch` of a fetch).
+    /// Reports a log truncation when a fetch response has a `diverging_epoch`.
     pub fn on_divergence(&mut self, tp: &PartitionName, token: FetchToken, at: (LeaderEpoch, Offset)) {
         if !self.is_current(tp, token) {
             return;
@@ -473,8 +470,8 @@ impl SubscriptionState {
         self.fail(tp, PositionError::Truncated { position, diverges_at: Some(at) });
     }
 
-    /// The leader answered with an error, or not at all (`None`). Ask again after `wait_ms`, unless there is a newer leader.
-    /// True when newer metadata may help.
+    /// Handles an error code, or a missing response (`None`). The request is retried after `backoff_ms`, or as soon as
+    /// there is a newer leader. Returns true if a metadata refresh may help.
     pub fn on_error(
         &mut self,
         tp: &PartitionName,
@@ -490,7 +487,7 @@ impl SubscriptionState {
         match (code, tracked.state) {
             (Some(ErrorCode::OffsetOutOfRange), State::Fetching(position)) => {
                 if position.leader_epoch.is_some() {
-                    // Gone by retention, or by truncation? Only the first is what the policy is for.
+                    // Validate first: the reset strategy applies after retention, but not after a truncation.
                     tracked.state = State::Validating { position, out_of_range: true };
                 } else if let Some(reset) = reset {
                     tracked.state = State::Resetting(reset);
@@ -510,21 +507,21 @@ impl SubscriptionState {
         }
     }
 
-    /// Nothing came of the question, and nothing is wrong: a fetch without records.
+    /// Handles a successful fetch that returned no records.
     pub fn on_empty_fetch(&mut self, tp: &PartitionName, token: FetchToken) {
         if let Some(tracked) = self.current(tp, token) {
             tracked.is_busy = false;
         }
     }
 
-    /// Records up to `position` have been taken; `is_drained` when there are no more of this fetch. False when the ticket is
-    /// no longer current: then they must not be handed out.
+    /// Advances the position after records were consumed. `drained` means that the fetch is exhausted. Returns false if
+    /// the token is stale, in which case the records must be discarded.
     pub fn advance(&mut self, tp: &PartitionName, token: FetchToken, position: FetchPosition, drained: bool) -> bool {
         let Some(tracked) = self.current(tp, token) else { return false };
         let State::Fetching(before) = tracked.state else { return false };
         assert!(position.offset >= before.offset, "{} is before {}", position.offset, before.offset);
         tracked.state = State::Fetching(position);
-        // They came from the leader of the epoch that was asked.
+        // The records came from the leader of the requested epoch.
         tracked.validated_in = tracked.requested_in;
         tracked.is_busy = !drained;
         true
@@ -535,13 +532,13 @@ impl SubscriptionState {
         self.failures.push((tp.clone(), error));
     }
 
-    /// The oldest failure that has not been handed out yet. Its partition rests until a seek.
+    /// Removes and returns the oldest unreported error. Its partition is not fetched until a seek.
     pub fn next_failure(&mut self) -> Option<(PartitionName, PositionError)> {
         (!self.failures.is_empty()).then(|| self.failures.remove(0))
     }
 }
 
-/// A state that follows from an answer is acted on at once: the wait is for the same question again.
+/// Clears the backoff after a state change, because it applies only to a retry of the same request.
 fn clear_backoff(tracked: Option<&mut PartitionState>) {
     if let Some(tracked) = tracked {
         tracked.retry_at = MonotonicMillis(0);
@@ -549,8 +546,8 @@ fn clear_backoff(tracked: Option<&mut PartitionState>) {
 }
 
 impl PartitionState {
-    /// Whether a leader may say if a position from elsewhere is good: one of an older leader epoch than the position's has not
-    /// heard of it, and would call it truncated (`Metadata.updateLastSeenEpochIfNewer`).
+    /// Returns whether `leader` can validate a committed or sought position. A leader with an older epoch than the
+    /// position's would wrongly report a truncation (`Metadata.updateLastSeenEpochIfNewer`).
     fn can_validate_with(&self, leader: Leader) -> bool {
         match self.state {
             State::Validating { position, out_of_range: false } if self.validated_in == LeaderEpoch::UNKNOWN => {
@@ -565,7 +562,7 @@ impl PartitionState {
         }
     }
 
-    /// What to ask `leader`. A position that was good under an older leader epoch is validated first.
+    /// Returns the next request for `leader`. A position last validated in an older epoch is validated first.
     fn next_request(&mut self, leader: Leader) -> RequestKind {
         if let State::Fetching(position) = self.state
             && leader.leader_epoch > self.validated_in
@@ -585,7 +582,6 @@ impl PartitionState {
     }
 }
 
-/// Whether the cluster would say the same again.
 fn is_fatal(code: ErrorCode) -> bool {
     matches!(
         code,

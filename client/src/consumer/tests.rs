@@ -1,4 +1,4 @@
-//! Consuming from brokers that fail, move and lose their log's end, over real and simulated sockets.
+//! Tests of the consumer under broker failures, leader changes and log truncation, over real and simulated sockets.
 
 use super::*;
 use crate::fake::{FakeCluster, RequestFault, TOPIC, epoch, run_real_and_simulated, wait_until};
@@ -16,7 +16,7 @@ fn orders(partition: i32) -> PartitionName {
     PartitionName::new(TOPIC, PartitionIndex(partition))
 }
 
-/// Appends one batch of numbers.
+/// Appends one batch whose record values and timestamps are `numbers`.
 fn append(cluster: &FakeCluster, partition: i32, numbers: std::ops::Range<u32>) {
     let mut builder = BatchBuilder::new(Compression::Snappy);
     for number in numbers {
@@ -36,7 +36,7 @@ fn number(record: &ConsumerRecord) -> u32 {
     u32::from_be_bytes(*record.value.as_ref().expect("a value").first_chunk().expect("a number"))
 }
 
-/// Polls until so many records have come, and checks that offsets rise.
+/// Polls until `count` records have arrived, and asserts that their offsets increase.
 async fn read(consumer: &Consumer, count: usize) -> Vec<u32> {
     let mut records: Vec<ConsumerRecord> = Vec::new();
     while records.len() < count {

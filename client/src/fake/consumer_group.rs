@@ -1,5 +1,5 @@
-//! The members by KIP-848 of a test's group: who has which partitions of the one topic, who is to have them, and who has yet to
-//! give some back.
+//! The fake coordinator's consumer protocol (KIP-848) group: ownership, target assignment and pending revocations for
+//! the single test topic.
 
 use super::{FakeCluster, TOPIC};
 use protocol::error_code::ErrorCode;
@@ -14,23 +14,23 @@ const HEARTBEAT_INTERVAL_MS: i32 = 100;
 struct Member {
     instance_id: Option<String>,
     member_epoch: i32,
-    /// The one before: the answer with the present one may have been lost.
+    /// The previous member epoch. It is still accepted, because the response with the current one may have been lost.
     previous_member_epoch: i32,
-    /// It left, and will be back.
+    /// Whether the static member has left temporarily.
     has_left: bool,
     is_subscribed: bool,
-    /// What it says that it has.
+    /// The partitions that the member reports as owned.
     owned: BTreeSet<i32>,
-    /// What it was told to have.
+    /// The partitions that the coordinator has assigned to the member.
     assigned: BTreeSet<i32>,
 }
 
-/// All of them.
+/// The consumer protocol members of the fake group.
 #[derive(Debug, Default)]
 pub(super) struct FakeConsumerGroup {
     group_epoch: i32,
     members: BTreeMap<String, Member>,
-    /// What the last member that gave one wanted for an assignor.
+    /// The server-side assignor that a member requested last.
     assignor: Option<String>,
 }
 
@@ -45,7 +45,7 @@ impl FakeConsumerGroup {
         }
     }
 
-    /// What a commit of this member under this epoch is told; nothing of one that is none.
+    /// Validates the member epoch of a commit. Returns `None` for an unknown member.
     pub(super) fn check(&self, id: &str, member_epoch: i32) -> Option<ErrorCode> {
         let member = self.members.get(id)?;
         Some(if member.member_epoch == member_epoch { ErrorCode::None } else { ErrorCode::StaleMemberEpoch })
@@ -77,16 +77,16 @@ impl FakeConsumerGroup {
         Ok(())
     }
 
-    /// Partition by partition to the next member that wants them.
+    /// Computes a member's target assignment, round-robin over the subscribed members.
     fn target(&self, id: &str, partitions: i32) -> BTreeSet<i32> {
         let subscribed = self.members.iter().filter(|(_, member)| member.is_subscribed);
-        // Whoever takes over an instance id takes over its place.
+        // Sort by instance id first, so that a static member's replacement inherits its partitions.
         let subscribed: BTreeSet<_> = subscribed.map(|(id, member)| (&member.instance_id, id.as_str())).collect();
         let next = subscribed.iter().cycle().take(partitions as usize);
         (0..partitions).zip(next).filter(|(_, (_, next))| *next == id).map(|(index, _)| index).collect()
     }
 
-    /// The member's next step: it keeps what is still its own, and gets the rest once it has given back what is not.
+    /// Reconciles a member: revokes the partitions outside its target, and assigns new ones once it has released those.
     fn reconcile(&mut self, id: &str, partitions: i32) {
         let target = self.target(id, partitions);
         let others = self.members.iter().filter(|(other, _)| *other != id);
@@ -103,17 +103,17 @@ impl FakeConsumerGroup {
 }
 
 impl super::group::FakeGroup {
-    /// How a member by KIP-848 wanted the partitions shared.
+    /// Returns the server-side assignor that a KIP-848 member requested.
     pub(crate) fn assignor(&self) -> Option<&str> {
         self.consumer_members.assignor.as_deref()
     }
 
-    /// The member epoch of a member by KIP-848.
+    /// Returns the member epoch of a KIP-848 member.
     pub(crate) fn member_epoch(&self, id: &str) -> i32 {
         self.consumer_members.members[id].member_epoch
     }
 
-    /// Something changes that concerns all members by KIP-848.
+    /// Bumps the group epoch (KIP-848), as a group metadata change would.
     pub(crate) fn bump_group_epoch(&mut self) {
         self.consumer_members.group_epoch += 1;
     }

@@ -1,4 +1,5 @@
-//! One group of a test's cluster: a coordinator that knows the rules a member relies on, and no timeouts but the shortest.
+//! A fake group coordinator for one group. It implements the rules that members rely on, and no timeout except a short
+//! rebalance timeout.
 
 use super::consumer_group::{self, FakeConsumerGroup};
 use super::{FakeCluster, RequestFault};
@@ -22,7 +23,7 @@ use runtime::time;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long a rebalance waits for a member before it goes on without.
+/// The rebalance timeout in milliseconds, after which members that have not rejoined are removed.
 const REBALANCE_MS: u64 = 3000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -41,21 +42,21 @@ struct FakeMember {
     assignment: Bytes,
 }
 
-/// The group, whatever it is called.
+/// The state of the single fake group. The group id in requests is ignored.
 #[derive(Debug)]
 pub(crate) struct FakeGroup {
-    /// Who coordinates it.
+    /// The broker that is the group coordinator.
     pub(crate) coordinator: BrokerId,
     phase: Phase,
     generation: i32,
     protocol: StrBytes,
-    /// Ids that were given out (KIP-394).
+    /// The member ids that the coordinator has issued (KIP-394).
     issued_ids: BTreeSet<String>,
     members: BTreeMap<String, FakeMember>,
-    /// Its members by KIP-848.
+    /// The members that use the consumer protocol (KIP-848).
     pub(super) consumer_members: FakeConsumerGroup,
     joining_since: u64,
-    /// Offset, leader epoch and metadata of each partition.
+    /// The committed offset, leader epoch and metadata of each partition.
     pub(crate) committed: BTreeMap<(String, i32), (i64, i32, String)>,
 }
 
@@ -74,22 +75,22 @@ impl FakeGroup {
         }
     }
 
-    /// The members, by id.
+    /// Returns the ids of the members of both protocols.
     pub(crate) fn members(&self) -> Vec<String> {
         self.members.keys().cloned().chain(self.consumer_members.ids()).collect()
     }
 
-    /// What each member has, by id.
+    /// Returns the encoded assignment of each classic member, by member id.
     pub(crate) fn assignments(&self) -> BTreeMap<String, Bytes> {
         self.members.iter().map(|(id, member)| (id.clone(), member.assignment.clone())).collect()
     }
 
-    /// The generation, once all its members are in it.
+    /// Returns the generation if the group is stable.
     pub(crate) fn stable_generation(&self) -> Option<i32> {
         (self.phase == Phase::Stable).then_some(self.generation)
     }
 
-    /// Ends a member's session.
+    /// Removes a member, as if its session had expired.
     pub(crate) fn evict(&mut self, member_id: &str) {
         self.issued_ids.remove(member_id);
         self.consumer_members.remove(member_id);
@@ -118,7 +119,7 @@ impl FakeGroup {
         }
     }
 
-    /// Begins the next generation, when everybody is there or has been waited for.
+    /// Starts the next generation once all members have joined or the rebalance timeout has passed.
     fn try_complete_join(&mut self) {
         let is_timed_out = time::now().as_millis() >= self.joining_since + REBALANCE_MS;
         if self.phase != Phase::Joining || !(is_timed_out || self.members.values().all(|member| member.has_joined)) {
@@ -131,13 +132,13 @@ impl FakeGroup {
 }
 
 impl FakeCluster {
-    /// Looks at the group, or changes it.
+    /// Runs a closure that reads or modifies the group.
     pub(crate) fn group<T>(&self, access: impl FnOnce(&mut FakeGroup) -> T) -> T {
         access(&mut self.shared.state.lock().group)
     }
 }
 
-/// The answer to a request about groups; nothing for any other.
+/// Handles a group membership or offset request. Returns `None` for any other API.
 pub(super) async fn handle(
     cluster: &FakeCluster,
     broker: BrokerId,
@@ -233,7 +234,8 @@ async fn join(cluster: &FakeCluster, request: &JoinGroupRequest) -> JoinGroupRes
             group.try_complete_join();
             match group.members.get(&id) {
                 None => Some(rejected(ErrorCode::UnknownMemberId, &id)),
-                // Whoever joined is told of the generation that came of it, though the next one is in the making.
+                // A member gets the response for the generation that it joined, even if the next rebalance has already
+                // started.
                 Some(_) => (group.generation > joined_in).then(|| generation(group, &id)),
             }
         });
@@ -298,7 +300,7 @@ fn commit(cluster: &FakeCluster, request: &OffsetCommitRequest, rejection: Optio
         let is_member = !request.member_id.is_empty();
         let outcome = match is_member {
             true => group.check(&request.member_id, request.generation_id_or_member_epoch),
-            // Nobody in particular may commit while nobody is there.
+            // A commit without a member id is allowed only while the group is empty.
             false if !group.members.is_empty() => ErrorCode::UnknownMemberId,
             false => ErrorCode::None,
         };

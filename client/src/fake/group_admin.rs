@@ -1,4 +1,5 @@
-//! What an administrator asks of the one group of a test's cluster. The group is there once somebody is in it, or has committed.
+//! Handles admin requests for the single group of the fake cluster. The group exists once it has a member or a
+//! committed offset.
 
 use super::{FakeCluster, RequestFault};
 use bytes::BytesMut;
@@ -16,10 +17,10 @@ use protocol::messages::{
     OffsetDeleteResponse, StrBytes, consumer_group_describe_response,
 };
 
-/// The name that the group is listed by.
+/// The group id that ListGroups returns.
 pub(crate) const GROUP: &str = "billing";
 
-/// The answer to an administrator's request about groups; nothing for any other.
+/// Handles a group admin request. Returns `None` for any other API.
 pub(super) fn handle(
     cluster: &FakeCluster,
     broker: BrokerId,
@@ -48,7 +49,7 @@ pub(super) fn handle(
     })
 }
 
-/// What the group is doing; nothing where it is not there.
+/// Returns the name of the group's state, or `None` if the group does not exist.
 fn state(cluster: &FakeCluster) -> Option<&'static str> {
     cluster.group(|group| match (group.members().is_empty(), group.committed.is_empty()) {
         (true, true) => None,
@@ -100,7 +101,7 @@ fn describe(
     DescribeGroupsResponse::default().with_groups(groups.collect())
 }
 
-/// The group is a classic one.
+/// Returns `GROUP_ID_NOT_FOUND` by default, because the fake describes its group as a classic group.
 fn describe_consumer(
     request: ConsumerGroupDescribeRequest,
     rejection: Option<ErrorCode>,

@@ -1,4 +1,4 @@
-//! What the brokers of a test's cluster answer.
+//! The request handlers of the fake brokers.
 
 use super::{FakeCluster, RequestFault, TOPIC, group, group_admin};
 use bytes::BytesMut;
@@ -34,10 +34,11 @@ use runtime::time;
 use std::pin::pin;
 use std::time::Duration;
 
-/// Partitions on one page of a description: few, so that there is more than one page.
+/// The page size of DescribeTopicPartitions. It is small so that tests exercise pagination.
 const PAGE_SIZE: usize = 2;
 
-/// The answer, or nothing where none is due. A refusal goes into every place that has an error code for a partition or topic.
+/// Handles a request. Returns `None` if no response is due (acks=0). An injected error is set on every partition or
+/// topic in the response.
 pub(super) async fn response(
     cluster: &FakeCluster,
     broker: BrokerId,
@@ -90,7 +91,7 @@ pub(super) async fn response(
     }
 }
 
-/// Takes any change of a topic, and of the broker that is asked.
+/// Accepts any config change, except one for another broker.
 fn alter_configs(broker: BrokerId, request: &IncrementalAlterConfigsRequest) -> IncrementalAlterConfigsResponse {
     let outcome = |resource: &AlterConfigsResource| {
         let own = resource.resource_type != 4 || resource.resource_name.as_str() == broker.to_string();
@@ -198,7 +199,7 @@ fn produce(
                 None if should_apply => partition.append(records),
                 None => Ok(Offset::UNKNOWN),
             };
-            // An error after the append cannot hide one before it.
+            // An injected error does not mask an error from the append.
             let result = appended.and_then(|offset| injected_error.map_or(Ok(offset), Err));
             partitions.push(
                 PartitionProduceResponse::default()
@@ -293,7 +294,7 @@ fn list_offsets(
                 (Some(code), _) => response.with_error_code(code.code()),
                 (None, -2) => response.with_offset(partition.start().0),
                 (None, -1) => response.with_offset(partition.end().0),
-                // Every record of a test has the timestamp of its offset.
+                // In these tests, each record's timestamp equals its offset.
                 (None, timestamp) if timestamp < partition.end().0 => {
                     response.with_offset(timestamp.max(0)).with_timestamp(timestamp.max(0))
                 }

@@ -1,4 +1,4 @@
-//! Pure. One partition of the cluster in a test: its leader, its log, and what it remembers of producers (correctness rule A15).
+//! Pure. One partition of the fake cluster: its leader, its log, and its producer state for duplicate detection.
 
 use bytes::{Bytes, BytesMut};
 use protocol::error_code::ErrorCode;
@@ -6,13 +6,13 @@ use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId};
 use protocol::record_batch::{BatchHeader, batches, patch, records};
 use std::collections::BTreeMap;
 
-/// How many batches of a producer are remembered.
+/// The number of batches that are retained per producer for duplicate detection.
 const BATCHES_TO_RETAIN: usize = 5;
 
-/// A batch that is remembered: first and last sequence, base offset.
+/// The first sequence, last sequence and base offset of a retained batch.
 type BatchMetadata = (i32, i32, Offset);
 
-/// A partition.
+/// An in-memory partition with a single log and no replication.
 #[derive(Clone, Debug)]
 pub(crate) struct FakePartition {
     pub(crate) leader: Option<BrokerId>,
@@ -20,7 +20,7 @@ pub(crate) struct FakePartition {
     log: Vec<u8>,
     start: Offset,
     end: Offset,
-    /// Where each leader epoch begins.
+    /// The start offset of each leader epoch.
     epochs: BTreeMap<LeaderEpoch, Offset>,
     producers: BTreeMap<ProducerId, (i16, Vec<BatchMetadata>)>,
 }
@@ -45,7 +45,8 @@ impl FakePartition {
         self.epochs.insert(self.leader_epoch, self.end);
     }
 
-    /// Appends a batch, unless it is a duplicate, whose first offset it tells instead.
+    /// Appends a batch and returns its base offset. For a duplicate, returns the offset of the original without
+    /// appending.
     pub(crate) fn append(&mut self, batch: &Bytes) -> Result<Offset, ErrorCode> {
         let header = BatchHeader::parse(batch).expect("a producer encodes batches");
         let base = self.end;
@@ -94,7 +95,7 @@ impl FakePartition {
         }
     }
 
-    /// Cuts the log at `end`, and elects a leader who knows nothing of what was cut.
+    /// Truncates the log to `end` and elects `leader`, as an unclean leader election does.
     pub(crate) fn truncate(&mut self, end: Offset, leader: BrokerId) {
         let kept = batches(&self.log).map_while(Result::ok).take_while(|(header, _)| header.next_offset() <= end);
         let bytes: usize = kept.map(|(header, _)| header.size()).sum();
@@ -104,7 +105,7 @@ impl FakePartition {
         self.elect(Some(leader));
     }
 
-    /// Raises the log start, as retention does. Only whole batches go.
+    /// Advances the log start offset, as retention does. Deletes only whole batches.
     pub(crate) fn delete_to(&mut self, start: Offset) {
         let deleted = batches(&self.log).map_while(Result::ok).take_while(|(header, _)| header.next_offset() <= start);
         let bytes: usize = deleted.map(|(header, _)| header.size()).sum();
@@ -112,7 +113,7 @@ impl FakePartition {
         self.start = start;
     }
 
-    /// Damages the last byte of the log.
+    /// Flips a bit in the last byte of the log.
     pub(crate) fn corrupt(&mut self) {
         *self.log.last_mut().expect("there is a batch") ^= 1;
     }
@@ -125,7 +126,7 @@ impl FakePartition {
         self.end
     }
 
-    /// The batches from `offset` on, the first one whole.
+    /// Reads batches from `offset`, up to `bytes_max`. The first batch is returned even if it is larger.
     pub(crate) fn read(&self, offset: Offset, bytes_max: usize) -> Result<Bytes, ErrorCode> {
         if offset < self.start || offset > self.end {
             return Err(ErrorCode::OffsetOutOfRange);
@@ -139,21 +140,22 @@ impl FakePartition {
         Ok(read.freeze())
     }
 
-    /// The largest leader epoch up to this one, and where it ends.
+    /// Returns the largest leader epoch that is not above `leader_epoch`, and its end offset.
     pub(crate) fn epoch_end(&self, leader_epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         let (found, _) = self.epochs.range(..=leader_epoch).next_back()?;
         let next = self.epochs.range(leader_epoch.next()..).next();
         Some((*found, next.map_or(self.end, |(_, start)| *start)))
     }
 
-    /// Every record's value, in the order of offsets.
+    /// Returns the values of all records, in offset order.
     pub(crate) fn values(&self) -> Vec<Bytes> {
         let all = batches(&self.log).map_while(Result::ok);
         let all = all.flat_map(|(_, batch)| records(batch, 1 << 20).expect("a producer encodes records"));
         all.map(|record| record.value.unwrap_or_default()).collect()
     }
 
-    /// What is answered for a request in `asked` at `broker`, if it is refused.
+    /// Returns the error for a request to `broker` with the leader epoch `request_epoch`, or `None` if the request is
+    /// accepted.
     pub(crate) fn leader_error(&self, broker: BrokerId, request_epoch: LeaderEpoch) -> Option<ErrorCode> {
         if self.leader != Some(broker) {
             Some(ErrorCode::NotLeaderOrFollower)

@@ -1,9 +1,9 @@
-//! Pure. The batches of a producer: filled, sent in order, sent again, given up.
+//! Pure. The record accumulator: batching, ordered sending, retries and delivery timeouts.
 //!
-//! It decides what is sent now and to whom, and what each answer means for the batch and for those behind it. It neither
-//! encodes nor sends: a request is given away with its batches, and comes back as an [`Attempt`] for each. Driven by `producer`.
+//! It decides which batches to send to which broker, and how each response affects a batch and its successors. The
+//! caller encodes and sends the batches, and returns each with an [`AttemptResult`]. Used by `producer`.
 //!
-//! Source of the rules: Kafka's `RecordAccumulator`, `Sender` and `TransactionManager` of an idempotent producer.
+//! Source: Kafka's `RecordAccumulator`, `Sender` and `TransactionManager` for an idempotent producer.
 
 use super::batch::{ProducerBatch, RecordParts};
 use super::outcome::{AttemptFailure, AttemptResult, ProduceError, ProduceErrorKind, RetryAction};
@@ -15,74 +15,74 @@ use protocol::compression::Compression;
 use protocol::ids::{BrokerId, MonotonicMillis, Offset, TopicId, WallMillis};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a producer was told to do.
+/// The part of the producer configuration that the accumulator uses.
 #[derive(Clone, Debug)]
 pub struct AccumulatorConfig {
-    /// A batch this large is sent at once, and takes no more records (`batch.size`). Before compression.
+    /// The uncompressed size in bytes at which a batch is full and is sent immediately (`batch.size`).
     pub batch_bytes: usize,
-    /// The most bytes of batches in one request (`max.request.size`); one batch may be larger.
+    /// The maximum bytes of batches in one request (`max.request.size`); a single batch may be larger.
     pub request_bytes: usize,
     /// How long a batch waits for more records (`linger.ms`).
     pub linger_ms: u64,
-    /// How long a record may take from its call to its answer (`delivery.timeout.ms`).
+    /// The maximum time from enqueuing a record to reporting its result (`delivery.timeout.ms`).
     pub delivery_timeout_ms: u64,
-    /// How often a batch may be sent again (`retries`).
+    /// The maximum number of retries of a batch (`retries`).
     pub retries_max: u32,
-    /// Requests to one broker, and batches of one partition, that may be under way (`max.in.flight.requests.per.connection`).
+    /// The limit on in-flight requests per broker and batches per partition (`max.in.flight.requests.per.connection`).
     pub in_flight_max: usize,
-    /// Whether batches carry sequences (`enable.idempotence`).
+    /// Whether batches carry sequence numbers (`enable.idempotence`).
     pub idempotent: bool,
-    /// What batches are compressed with.
+    /// The compression codec for batches (`compression.type`).
     pub compression: Compression,
 }
 
 /// Whether a partition's batches can be sent now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaderRoute {
-    /// To this leader, on a connection that is open, and to the topic with this id; zero where Produce has only names.
+    /// The leader is connected. The topic id is zero if Produce identifies topics by name.
     Open(Leader, TopicId),
-    /// Nobody is known to lead it, or the connection is not open yet. A change of the cluster will tell.
+    /// The leader is unknown or not connected yet. A cluster change triggers the next plan.
     Closed,
 }
 
-/// Batches for one broker, at most one for each partition.
+/// The batches of one Produce request, at most one per partition.
 #[derive(Debug)]
 pub struct ReadyRequest<T> {
-    /// Whom to send it to.
+    /// The destination broker.
     pub broker: BrokerId,
-    /// What to send.
+    /// The batches to send.
     pub batches: Vec<ProducerBatch<T>>,
 }
 
-/// A batch whose way is over. The senders are in the order of their records.
+/// A batch that was acknowledged or has failed permanently.
 #[derive(Debug)]
 pub struct CompletedBatch<T> {
-    /// Where it went.
+    /// The destination partition.
     pub partition: PartitionName,
-    /// The id of that topic when it was sent last.
+    /// The topic id at the last attempt.
     pub topic_id: TopicId,
-    /// Who waits for its records.
+    /// The completion handles of the records, in record order.
     pub records: Vec<T>,
-    /// What became of them: the offset of the first and the time of the append, or why not.
+    /// The base offset and log append time, or the error.
     pub result: Result<(Option<Offset>, Option<WallMillis>), ProduceError>,
 }
 
-/// What to do now.
+/// The actions that the sender must take now.
 #[derive(Debug)]
 pub struct SendPlan<T> {
-    /// Requests to send, in this order.
+    /// The requests to send, in this order.
     pub requests: Vec<ReadyRequest<T>>,
-    /// Batches that were given up.
+    /// The batches that failed permanently.
     pub finished: Vec<CompletedBatch<T>>,
-    /// Look again then, if nothing happens before.
+    /// The time at which to plan again if no event occurs earlier.
     pub wake_at: Option<MonotonicMillis>,
-    /// A broker has to be asked for a producer id before anything more can be sent.
+    /// Whether a batch is blocked until InitProducerId returns a producer id.
     pub needs_producer_id: bool,
-    /// Some batch waits for a leader or a connection.
+    /// Whether a batch is waiting for a leader or a connection.
     pub needs_route: bool,
 }
 
-/// Every batch that is not finished.
+/// All incomplete batches of a producer, queued by partition.
 #[derive(Debug)]
 pub struct RecordAccumulator<T> {
     config: AccumulatorConfig,
@@ -98,7 +98,7 @@ pub struct RecordAccumulator<T> {
 
 #[derive(Debug)]
 struct Queue<T> {
-    /// In the order of their records. What is under way leaves its place.
+    /// The batches in record order. An in-flight batch keeps its slot.
     slots: BTreeMap<u64, Slot<T>>,
     in_flight: usize,
     sequences: Option<PartitionSequences>,
@@ -115,22 +115,22 @@ enum Slot<T> {
     InFlight(Option<SequenceStamp>),
 }
 
-/// What stands in the way of a partition's next batch.
+/// The condition that blocks a partition's next batch.
 enum BlockedBy {
-    /// Nothing does.
+    /// The batch can be sent.
     None,
-    /// An answer, a route, or another record: an event will come.
+    /// The batch waits for a response to an in-flight request.
     Response,
-    /// A route in particular.
+    /// The batch waits for a leader or a connection.
     LeaderRoute,
-    /// A producer id.
+    /// The batch waits for a producer id.
     ProducerId,
-    /// Time.
+    /// The batch waits for its linger time or retry backoff.
     Until(MonotonicMillis),
 }
 
 impl<T> RecordAccumulator<T> {
-    /// No batches yet.
+    /// Creates an empty accumulator.
     pub fn new(config: AccumulatorConfig) -> Self {
         assert!(config.in_flight_max > 0, "nothing could ever be sent");
         Self {
@@ -145,8 +145,7 @@ impl<T> RecordAccumulator<T> {
         }
     }
 
-    /// Puts a record at the end of a partition's last batch, or begins another. True when there is now something to send:
-    /// a batch began, or is full.
+    /// Appends a record to the partition's last batch or to a new one. Returns true if a batch is new or full.
     pub fn append(
         &mut self,
         partition: &PartitionName,
@@ -172,7 +171,7 @@ impl<T> RecordAccumulator<T> {
         true
     }
 
-    /// What to send and what to give up at `now`, where `route` says who can be reached.
+    /// Decides which batches to send and which to fail at `now`. `route` returns the route to a partition's leader.
     pub fn plan(&mut self, now: MonotonicMillis, mut route: impl FnMut(&PartitionName) -> LeaderRoute) -> SendPlan<T> {
         let mut plan = SendPlan {
             requests: Vec::new(),
@@ -185,7 +184,7 @@ impl<T> RecordAccumulator<T> {
             self.expire(&partition, now, &mut plan.finished);
             self.reset(&partition, &mut plan.finished);
         }
-        // One batch of each partition a round, so that a partition with many does not keep the others waiting.
+        // Each round takes one batch per partition, so that a partition with a backlog does not starve the others.
         loop {
             let mut round: BTreeMap<BrokerId, ReadyRequest<T>> = BTreeMap::new();
             plan.wake_at = None;
@@ -248,9 +247,8 @@ impl<T> RecordAccumulator<T> {
         }
     }
 
-    /// Takes a request's batches back, with how each one's attempt ended; `backoff_ms` is the wait before another.
-    ///
-    /// The broker's place in flight is free again. Returns what is finished by it.
+    /// Applies the result of each batch of a request, and frees the broker's in-flight slot. Returns the completed
+    /// batches. `backoff_ms` maps the number of attempts to the retry backoff.
     pub fn handle_response(
         &mut self,
         broker: BrokerId,
@@ -313,7 +311,7 @@ impl<T> RecordAccumulator<T> {
         }
     }
 
-    /// Gives up what waits in `partition` past its delivery timeout.
+    /// Fails the waiting batches of `partition` whose delivery timeout has expired.
     fn expire(&mut self, partition: &PartitionName, now: MonotonicMillis, finished: &mut Vec<CompletedBatch<T>>) {
         let timeout_ms = self.config.delivery_timeout_ms;
         let is_expired = |batch: &ProducerBatch<T>| now >= batch.expires_at(timeout_ms);
@@ -328,14 +326,14 @@ impl<T> RecordAccumulator<T> {
         }
     }
 
-    /// Starts the partition's sequences again, if they have to and nothing is under way under the old ones.
+    /// Resets the partition's sequence numbers if a reset is pending and no batch is in flight.
     fn reset(&mut self, partition: &PartitionName, finished: &mut Vec<CompletedBatch<T>>) {
         let Some(queue) = self.queues.get_mut(partition) else { return };
         let Some((sequences, reset)) = queue.pending_reset() else { return };
         let current = sequences.identity();
         let Some(identity) = self.id_state.after_reset(current, reset) else { return };
         queue.sequences.as_mut().expect("they want a restart").complete_reset(identity);
-        // What may be in the log under the old sequences cannot be sent under others: it might then be there twice.
+        // A batch that may have been appended cannot be retried with new sequences: that could duplicate it.
         let topic_id = queue.topic_id;
         let in_doubt = queue.take_waiting(|batch| batch.may_be_in(topic_id));
         for slot in queue.slots.values_mut() {
@@ -350,7 +348,7 @@ impl<T> RecordAccumulator<T> {
         }
     }
 
-    /// Ends a batch without success, and decides what that means for the sequences behind it.
+    /// Fails a batch. Reuses its sequence numbers if possible, and otherwise requests an epoch bump.
     fn fail_batch(&mut self, batch: ProducerBatch<T>, cause: ClientError, finished: &mut Vec<CompletedBatch<T>>) {
         let queue = self.queues.get_mut(&batch.partition).expect("a batch keeps its queue");
         if let (Some(stamp), Some(sequences)) = (batch.stamp, &mut queue.sequences) {
@@ -389,12 +387,12 @@ impl<T> RecordAccumulator<T> {
         self.queues.get_mut(partition).expect("a partition that had a batch keeps its queue")
     }
 
-    /// Takes the producer id that a broker gave.
+    /// Sets the producer id and epoch that InitProducerId returned.
     pub fn set_producer_id(&mut self, identity: ProducerIdAndEpoch) {
         self.id_state.set(identity);
     }
 
-    /// Gives up everything that is not under way: the producer cannot go on.
+    /// Fails all batches that are not in flight, after a fatal error or a close.
     pub fn fail_waiting(&mut self, cause: &ClientError) -> Vec<CompletedBatch<T>> {
         let mut finished = Vec::new();
         for partition in self.active.clone() {
@@ -405,30 +403,30 @@ impl<T> RecordAccumulator<T> {
         finished
     }
 
-    /// Sends every batch without lingering, from now until [`Batches::flush_ended`]. Returns the newest batch there is.
+    /// Disables lingering until [`RecordAccumulator::end_flush`]. Returns the id of the newest incomplete batch.
     pub fn begin_flush(&mut self) -> Option<u64> {
         self.flushing += 1;
         self.unfinished.last().copied()
     }
 
-    /// Ends one [`Batches::flush_begun`].
+    /// Ends one flush that [`RecordAccumulator::begin_flush`] started.
     pub fn end_flush(&mut self) {
         assert!(self.flushing > 0, "every end has a beginning");
         self.flushing -= 1;
     }
 
-    /// Whether every batch up to `batch` is finished.
+    /// Returns whether all batches with an id up to `batch` are complete.
     pub fn is_finished(&self, batch: u64) -> bool {
         self.unfinished.first().is_none_or(|oldest| *oldest > batch)
     }
 
-    /// Whether there is no batch at all.
+    /// Returns whether there are no incomplete batches.
     pub fn is_empty(&self) -> bool {
         self.unfinished.is_empty()
     }
 }
 
-/// What becomes of a batch after a failed attempt.
+/// The decision for a batch after a failed attempt.
 enum Verdict {
     Retry,
     RetryAfterPredecessors,
@@ -446,10 +444,10 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Addresses batches to `topic_id` from now on. True when the topic was recreated and the sequences have to start again.
+    /// Addresses future batches to `topic_id`. Returns true if the topic was recreated and sequences must be reset.
     ///
-    /// An empty partition accepts only sequence zero (KAFKA-15591). The producer id changes too: a cluster that lost all its
-    /// data gives the old one to another producer, and the leader would drop the batches of one as duplicates of the other's.
+    /// An empty partition accepts only sequence zero (KAFKA-15591). The producer id changes too: a cluster that lost
+    /// all data reissues it, and the leader would drop one producer's batches as duplicates of the other's.
     fn set_topic_id(&mut self, topic_id: TopicId) -> bool {
         self.topic_id = topic_id;
         if topic_id == TopicId::ZERO {
@@ -469,7 +467,7 @@ impl<T> Queue<T> {
         })
     }
 
-    /// The stamp of the oldest batch, if it has one: its fate is not known yet.
+    /// Returns the stamp of the oldest incomplete batch, if it has one.
     fn oldest_stamp(&self) -> Option<SequenceStamp> {
         self.slots.values().next().and_then(|slot| match slot {
             Slot::Waiting(batch) => batch.stamp,
@@ -477,7 +475,7 @@ impl<T> Queue<T> {
         })
     }
 
-    /// What keeps the first waiting batch from being sent to `leader`.
+    /// Returns the condition that blocks the first waiting batch from being sent to `leader`.
     fn blocked_by(
         &self,
         config: &AccumulatorConfig,
@@ -488,7 +486,7 @@ impl<T> Queue<T> {
     ) -> BlockedBy {
         let batch = self.first_waiting().expect("only asked of a queue with a waiting batch");
         if self.sequences.as_ref().is_some_and(|sequences| sequences.reset().is_some()) {
-            // Under way: their answers come first. None under way: only a producer id can be missing.
+            // A reset waits for the in-flight batches. If there are none, it is waiting for a producer id.
             return if self.in_flight > 0 { BlockedBy::Response } else { BlockedBy::ProducerId };
         }
         if batch.attempts > 0 {
@@ -516,7 +514,7 @@ impl<T> Queue<T> {
         if has_room { BlockedBy::None } else { BlockedBy::Response }
     }
 
-    /// Takes the first waiting batch out to be sent to `leader`; its place stays.
+    /// Takes the first waiting batch for sending to `leader`, and marks its slot as in flight.
     fn take(&mut self, config: &AccumulatorConfig, id_state: &ProducerIdState, leader: Leader) -> ProducerBatch<T> {
         let id = self.first_waiting().expect("only asked of a queue with a waiting batch").id;
         let Some(Slot::Waiting(mut batch)) = self.slots.remove(&id) else {
@@ -541,7 +539,7 @@ impl<T> Queue<T> {
         batch
     }
 
-    /// What a failed attempt means for the batch. A gap that is really there makes the sequences start again.
+    /// Decides whether to retry a batch after a failed attempt. A real sequence gap requests a sequence reset.
     fn verdict(&mut self, batch: &ProducerBatch<T>, failure: &AttemptFailure) -> Verdict {
         let reset = match failure.action {
             RetryAction::Retry => return Verdict::Retry,
@@ -554,7 +552,7 @@ impl<T> Queue<T> {
         if let Some(sequences) = &mut self.sequences {
             sequences.request_reset(reset);
         }
-        // The restart decides: sent again under other sequences, or given up when it may be in the log.
+        // The reset either retries the batch with new sequences, or fails it if it may have been appended.
         Verdict::Retry
     }
 
@@ -584,7 +582,7 @@ fn earliest(known: Option<MonotonicMillis>, at: MonotonicMillis) -> Option<Monot
     Some(known.map_or(at, |known| known.min(at)))
 }
 
-/// Whether a finished batch's records are certainly in no log.
+/// Returns whether a completed batch failed and was definitely not appended.
 pub fn is_rejected<T>(finished: &CompletedBatch<T>) -> bool {
     matches!(&finished.result, Err(error) if error.kind == ProduceErrorKind::Rejected)
 }

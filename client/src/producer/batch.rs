@@ -1,7 +1,8 @@
-//! Pure. One batch of records on its way to one partition, from its first record to the answer.
+//! Pure. A producer batch: the records for one partition and their delivery state, from the first record to the
+//! response.
 //!
-//! Whoever holds it may encode it: the machine gives it away to be sent and gets it back with what became of it. `T` is what
-//! stands for a record's sender. Driven by `batches` and `producer`.
+//! The accumulator hands the batch to the sender, which encodes it, and gets it back with the result of the attempt.
+//! `T` is the completion handle of a record. Used by `batches` and `producer`.
 
 use super::outcome::ProduceErrorKind;
 use super::sequence::SequenceStamp;
@@ -12,24 +13,24 @@ use protocol::ids::{LeaderEpoch, MonotonicMillis, TopicId, WallMillis};
 use protocol::record_batch::{BatchBuilder, BatchHeader, RecordHeader, crc32c};
 use std::collections::BTreeSet;
 
-/// Where the bytes that the checksum covers begin.
+/// The byte position in a batch at which the CRC coverage starts.
 const CHECKSUMMED_FROM: usize = 21;
 
-/// A record as it is put into a batch.
+/// The borrowed fields of a record to append to a batch.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordParts<'a> {
-    /// When it happened, by its sender.
+    /// The create time of the record.
     pub timestamp: WallMillis,
-    /// Its key.
+    /// The record key.
     pub key: Option<&'a [u8]>,
-    /// Its value; nothing deletes the key on a compacted topic.
+    /// The value; `None` is a tombstone, which deletes the key in a compacted topic.
     pub value: Option<&'a [u8]>,
-    /// Its headers.
+    /// The record headers.
     pub headers: &'a [RecordHeader],
 }
 
 impl RecordParts<'_> {
-    /// The most bytes that it takes in a batch.
+    /// Returns an upper bound on the record's encoded size in bytes.
     pub fn bytes_max(&self) -> usize {
         BatchBuilder::record_bytes_max(self.key, self.value, self.headers)
     }
@@ -42,40 +43,40 @@ enum Content {
         bytes: Bytes,
         stamp: SequenceStamp,
     },
-    /// Between the two, within one call.
+    /// A placeholder while `encode` replaces the content.
     Taken,
 }
 
-/// A batch, and all that is known of its way so far.
+/// A batch of records for one partition, and its delivery state.
 #[derive(Debug)]
 pub struct ProducerBatch<T> {
-    /// Rises in the order of creation, over all partitions of a producer.
+    /// Increases in creation order across all partitions of the producer.
     pub(super) id: u64,
     pub(super) partition: PartitionName,
     content: Content,
-    /// Who waits for its records, in their order; nobody any more once they have been told.
+    /// The completion handles of the records, in record order; empty once their results have been reported.
     pub(super) records: Vec<T>,
     record_count: i32,
-    /// Encoded bytes of its records and header, before compression.
+    /// The encoded size of the header and records in bytes, before compression.
     pub(super) bytes: usize,
     pub(super) created: MonotonicMillis,
-    /// Takes no further record.
+    /// Whether the batch is closed for appends.
     pub(super) sealed: bool,
-    /// The sequences that it was sent under, and must be sent under again.
+    /// The producer id, epoch and base sequence with which the batch was sent. A retry must use the same ones.
     pub(super) stamp: Option<SequenceStamp>,
-    /// How often it has been sent.
+    /// The number of send attempts.
     pub(super) attempts: u32,
     /// The topic id that the last attempt addressed; zero when it addressed the topic by name.
     pub(super) addressed: TopicId,
-    /// What the attempts addressed that may have appended it.
+    /// The topic ids addressed by the attempts that may have appended the batch.
     pub(super) unresolved: BTreeSet<TopicId>,
-    /// An earlier batch of the partition was under way when this one was sent last.
+    /// Whether an earlier batch of the partition was in flight when this batch was last sent.
     pub(super) sent_behind: bool,
-    /// Not to be sent again before, unless to a newer leader.
+    /// The earliest time for a retry, unless a newer leader is known.
     pub(super) retry_at: MonotonicMillis,
-    /// The leader epoch that it was sent to last.
+    /// The leader epoch of the last attempt.
     pub(super) leader_epoch: LeaderEpoch,
-    /// The id that its topic had when it was sent last; zero before, and where the cluster has no ids.
+    /// The id of the topic at the last attempt; zero before the first attempt, and if the cluster has no topic ids.
     pub(super) topic_id: TopicId,
 }
 
@@ -111,47 +112,49 @@ impl<T> ProducerBatch<T> {
         self.record_count += 1;
     }
 
-    /// The partition it goes to.
+    /// Returns the destination partition.
     pub fn partition(&self) -> &PartitionName {
         &self.partition
     }
 
-    /// Notes the id of the topic that it is sent to.
+    /// Records the id of the topic to which the batch is sent.
     pub fn set_topic_id(&mut self, topic_id: TopicId) {
         self.topic_id = topic_id;
     }
 
-    /// How many records it has, as sequences count them.
+    /// Returns the number of records, which is the number of sequence numbers that the batch uses.
     pub(super) fn record_count(&self) -> i32 {
         self.record_count
     }
 
-    /// Whether an attempt was sent that may have appended it.
+    /// Returns whether any attempt may have appended the batch.
     pub(super) fn may_be_appended(&self) -> bool {
         !self.unresolved.is_empty()
     }
 
-    /// Whether an attempt may have appended it to the topic with this id. Zero stands for any topic of that name.
+    /// Returns whether an attempt may have appended the batch to the topic with `topic_id`. Zero matches any topic of
+    /// that name.
     pub(super) fn may_be_in(&self, topic_id: TopicId) -> bool {
         self.unresolved.iter().any(|id| *id == topic_id || *id == TopicId::ZERO || topic_id == TopicId::ZERO)
     }
 
-    /// What is known of its records if it is given up now.
+    /// Returns the kind of error to report if the batch fails now.
     pub(super) fn error_kind(&self) -> ProduceErrorKind {
         if self.may_be_appended() { ProduceErrorKind::Unknown } else { ProduceErrorKind::Rejected }
     }
 
-    /// Those who wait for its records, to be told early; the batch goes on without them.
+    /// Takes the completion handles, so that their results can be reported early. The batch itself stays in flight.
     pub fn take_records(&mut self) -> Vec<T> {
         std::mem::take(&mut self.records)
     }
 
-    /// When it is given up.
+    /// Returns the time at which the delivery timeout expires.
     pub fn expires_at(&self, delivery_timeout_ms: u64) -> MonotonicMillis {
         self.created.plus(delivery_timeout_ms)
     }
 
-    /// Its bytes as they are sent: compressed, stamped, summed. The same bytes each time, while the stamp stays.
+    /// Returns the compressed batch with its producer state and CRC. The bytes are identical on each call until the
+    /// stamp changes.
     pub fn encode(&mut self) -> Bytes {
         let stamp = self.stamp.unwrap_or(SequenceStamp::NONE);
         let bytes = match std::mem::replace(&mut self.content, Content::Taken) {
@@ -167,7 +170,7 @@ impl<T> ProducerBatch<T> {
     }
 }
 
-/// The same batch under another stamp.
+/// Rewrites the producer id, epoch and base sequence of an encoded batch, and recomputes its CRC.
 fn restamp(bytes: &Bytes, stamp: SequenceStamp) -> Bytes {
     let mut bytes = BytesMut::from(&bytes[..]);
     let mut header = BatchHeader::parse(&bytes).expect("this side encoded it");

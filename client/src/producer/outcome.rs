@@ -1,96 +1,97 @@
-//! Pure. What became of a record or of one attempt to send it: appended, certainly not, or nobody knows.
+//! Pure. The outcome of a record or of one send attempt: appended, definitely not appended, or unknown.
 //!
-//! The three are kept apart because a checker, and a careful application, must: a record that was *refused* will never be
-//! read by anybody, one whose fate is *unknown* may be. Driven by `producer` and its machines.
+//! A history checker, like a careful application, must distinguish the three: a *rejected* record will never be
+//! consumed, but a record with an *unknown* outcome may be. Used by `producer` and its state machines.
 
 use crate::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{Offset, PartitionIndex, TopicId, WallMillis};
 
-/// Where an acknowledged record lies.
+/// The position of an acknowledged record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordMetadata {
-    /// The id of the topic that has it, which tells it from another topic that had or gets its name; zero where the cluster has
-    /// no ids.
+    /// The topic id, which distinguishes the topic from an earlier or later one with the same name; zero if the cluster
+    /// has no topic ids.
     pub topic_id: TopicId,
-    /// The partition that it was sent to.
+    /// The partition to which the record was sent.
     pub partition: PartitionIndex,
-    /// Its offset. Nothing with `acks=0`, and when the broker only remembers that it has appended it (error 46).
+    /// The record's offset. `None` with `acks=0`, and after `DUPLICATE_SEQUENCE_NUMBER` (error 46), which carries no
+    /// offset.
     pub offset: Option<Offset>,
-    /// The leader's time of the append, for topics with `message.timestamp.type=LogAppendTime`.
+    /// The leader's append time, for topics with `message.timestamp.type=LogAppendTime`.
     pub log_append_time: Option<WallMillis>,
 }
 
-/// What is known of a record that was not acknowledged.
+/// Whether a record that was not acknowledged may be in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProduceErrorKind {
-    /// It is in no log and will never be: it was not sent, or the leader refused it before appending.
+    /// The record is not in the log and never will be: it was not sent, or the leader rejected it before the append.
     Rejected,
-    /// It may be in the log, now or later: an attempt was sent, and no answer told of its fate.
+    /// The record may be in the log, now or later: it was sent, and no response confirmed or ruled out the append.
     Unknown,
 }
 
-/// Why a record was not acknowledged.
+/// The error for a record that was not acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {cause}", match kind { ProduceErrorKind::Rejected => "refused", ProduceErrorKind::Unknown => "fate unknown" })]
 pub struct ProduceError {
-    /// What is known of the record.
+    /// Whether the record may have been appended.
     pub kind: ProduceErrorKind,
-    /// The error that ended the last attempt, or that came before the first.
+    /// The error of the last attempt, or the error that prevented the first attempt.
     pub cause: ClientError,
 }
 
 impl ProduceError {
-    /// A record that was never sent.
+    /// Creates the error for a record that was never sent.
     pub fn rejected(cause: ClientError) -> Self {
         Self { kind: ProduceErrorKind::Rejected, cause }
     }
 
-    /// Whether the record is certainly in no log.
+    /// Returns whether the record was definitely not appended.
     pub fn is_rejected(&self) -> bool {
         self.kind == ProduceErrorKind::Rejected
     }
 }
 
-/// How one attempt to send a batch ended.
+/// The result of one attempt to send a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AttemptResult {
-    /// The leader has it.
+    /// The leader appended the batch.
     Appended {
-        /// The offset of its first record, if the leader said.
+        /// The offset of the first record, if the leader returned it.
         base_offset: Option<Offset>,
-        /// The leader's time of the append, if that is the topic's timestamp.
+        /// The leader's append time, if the topic uses `LogAppendTime`.
         log_append_time: Option<WallMillis>,
     },
-    /// It is not known to be appended.
+    /// The append was not confirmed.
     Failed(AttemptFailure),
 }
 
-/// Why an attempt failed, and what follows from it.
+/// The cause of a failed attempt, and the action that it requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AttemptFailure {
-    /// Whether this attempt may have appended the batch all the same.
+    /// Whether this attempt may have appended the batch despite the error.
     pub may_be_appended: bool,
-    /// What to do with the batch.
+    /// The action to take for the batch.
     pub action: RetryAction,
-    /// The error itself.
+    /// The underlying error.
     pub cause: ClientError,
 }
 
-/// What to do with a batch after a failed attempt.
+/// The action for a batch after a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RetryAction {
-    /// Send the same bytes again, until the delivery timeout.
+    /// Resend the same bytes, until the delivery timeout.
     Retry,
-    /// Tell the caller.
+    /// Report the error to the caller.
     Fail,
-    /// The leader misses batches that come before this one: it cannot accept it under this producer epoch.
+    /// The leader is missing earlier sequence numbers, so it cannot accept the batch in this producer epoch.
     SequenceGap,
-    /// The leader holds a later producer epoch: nothing more can be sent under this producer id.
+    /// The leader has a later producer epoch, so this producer id can no longer be used.
     Fenced,
 }
 
-/// Judges an error that the connection gave.
+/// Classifies an error that the connection returned.
 pub fn classify_error(cause: ClientError) -> AttemptResult {
     if let Some(code) = cause.code() {
         return classify_code(code, cause);
@@ -99,11 +100,11 @@ pub fn classify_error(cause: ClientError) -> AttemptResult {
     AttemptResult::Failed(AttemptFailure { may_be_appended: !cause.is_unsent(), action, cause })
 }
 
-/// Judges an error that the leader answered with for one partition.
+/// Classifies the error code that the leader returned for one partition.
 ///
-/// Certain not to be appended is what Kafka's broker says before it touches the log (`ReplicaManager.appendRecords`,
-/// `Partition.appendRecordsToLeader`, `ProducerAppendInfo`). `NOT_LEADER_OR_FOLLOWER` is not among it: a leader that steps down
-/// while a batch waits for its replicas answers the same.
+/// Only errors that Kafka's broker raises before it writes to the log rule out an append
+/// (`ReplicaManager.appendRecords`, `Partition.appendRecordsToLeader`, `ProducerAppendInfo`). `NOT_LEADER_OR_FOLLOWER`
+/// does not: a leader also returns it if it steps down while an appended batch waits for replication.
 pub fn classify_code(code: ErrorCode, cause: ClientError) -> AttemptResult {
     let rejected =
         |action| AttemptResult::Failed(AttemptFailure { may_be_appended: false, action, cause: cause.clone() });
@@ -131,7 +132,7 @@ pub fn classify_code(code: ErrorCode, cause: ClientError) -> AttemptResult {
         | ErrorCode::UnsupportedForMessageFormat
         | ErrorCode::UnsupportedCompressionType
         | ErrorCode::UnsupportedVersion => rejected(RetryAction::Fail),
-        // From the wire: whatever else there is may have come after the append.
+        // Any other error code from the wire may have been raised after the append.
         _ => {
             let action = if code.is_retriable() { RetryAction::Retry } else { RetryAction::Fail };
             AttemptResult::Failed(AttemptFailure { may_be_appended: true, action, cause })

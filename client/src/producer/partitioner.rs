@@ -1,12 +1,13 @@
-//! Pure. Which partition a record goes to when its sender names none.
+//! Pure. The default partitioner: selects a partition when the caller does not specify one.
 //!
-//! A key decides by its hash, as in Java's client. Without a key, records stick to one partition until a batch's worth of
-//! bytes has gone there, then move to another (KIP-480, KIP-794 without its weights). Driven by `producer`.
+//! A record with a key is partitioned by the key's hash, as in the Java client. Records without a key stick to one
+//! partition for a batch's worth of bytes, then switch (KIP-480, and KIP-794 without adaptive partitioning). Used by
+//! `producer`.
 
 use protocol::ids::PartitionIndex;
 use protocol::record_batch::partition_for_key;
 
-/// The partition that keyless records of one topic stick to.
+/// The sticky partition of one topic for records without a key, and the bytes sent to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StickyPartitioner {
     current: Option<PartitionIndex>,
@@ -14,12 +15,13 @@ pub struct StickyPartitioner {
 }
 
 impl StickyPartitioner {
-    /// The partition for a record of `bytes` without a key.
+    /// Returns the partition for a record of `bytes` without a key.
     ///
-    /// A new one is drawn from what `led` tells, the partitions that have a leader, by `random`; from all `partitions` if none has.
+    /// On a switch, `random` selects among the partitions that have a leader, which `available` returns, or among all
+    /// `partitions` if none has a leader.
     ///
     /// # Panics
-    /// When `partitions` is not positive: a topic has at least one.
+    /// If `partitions` is not positive.
     pub fn choose(
         &mut self,
         partitions: i32,
@@ -46,7 +48,8 @@ impl StickyPartitioner {
     }
 }
 
-/// The partition of a record with a key: the positive murmur2 hash of the key, modulo all partitions, led or not.
+/// Returns the partition for a key: its positive murmur2 hash modulo the partition count, whether or not the partition
+/// has a leader.
 pub fn for_key(key: &[u8], partitions: i32) -> PartitionIndex {
     partition_for_key(key, partitions)
 }

@@ -1,6 +1,7 @@
-//! Carries out what the machine of a producer plans: sends requests, waits for answers, asks for a producer id.
+//! The producer's sender: sends the Produce requests that the accumulator plans, handles their responses, and requests
+//! producer ids.
 //!
-//! Driven by `producer`, as one task that plans and one for each request under way.
+//! Runs as one planning task, spawned by `producer`, and one task per in-flight request.
 
 use super::accumulator::{LeaderRoute, ReadyRequest};
 use super::batch::ProducerBatch;
@@ -22,12 +23,12 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The first version of Produce that names topics by id alone.
+/// The first version of Produce that identifies topics only by id.
 const TOPIC_IDS_FROM: i16 = 13;
-/// How long one broker may take over InitProducerId, and over opening the connection for it.
+/// The timeout of an InitProducerId request, and of opening the connection for it.
 const INIT_PRODUCER_ID_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Plans and sends until the producer is closed.
+/// Plans and sends requests until the producer is closed.
 pub(super) async fn run(shared: Arc<Shared>) {
     let closed = shared.clone();
     let mut closing = pin!(closed.closing.notified());
@@ -52,7 +53,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// Sends what can be sent now. Returns when to look again.
+/// Sends all batches that are ready. Returns the time at which to plan again.
 fn plan_and_send(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
     // Each connection, and whether its Produce requests address topics by id.
     let mut connections: BTreeMap<BrokerId, Option<(Connection, bool)>> = BTreeMap::new();
@@ -103,7 +104,7 @@ fn plan_and_send(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
     plan.wake_at
 }
 
-/// Submits one request, in the order of the plan, and leaves its answer to a task.
+/// Submits one request synchronously, which preserves the planned order, and spawns a task to handle its response.
 fn send(shared: &Arc<Shared>, connection: Connection, mut request: ReadyRequest<Waiter>) {
     let submitted = submit(shared, &connection, &mut request);
     let shared = shared.clone();
@@ -129,7 +130,7 @@ fn send(shared: &Arc<Shared>, connection: Connection, mut request: ReadyRequest<
     }
 }
 
-/// Queues the request on the connection. Nothing to wait for with `acks=0`.
+/// Encodes the request and queues it on the connection. Returns `None` with `acks=0`, which has no response.
 fn submit(
     shared: &Shared,
     connection: &Connection,
@@ -144,7 +145,7 @@ fn submit(
         }
         let (partition, addressed) = (batch.partition().clone(), batch.addressed);
         let topic = topics.entry((partition.topic.clone(), addressed)).or_insert_with(|| {
-            // The batch's sequence belongs to the id of the plan, even if the metadata has changed since.
+            // The batch's sequence numbers belong to the topic id in the plan, even if the metadata has changed since.
             let known = || shared.cluster.cached_topic(&partition.topic).map_or(TopicId::ZERO, |topic| topic.topic_id);
             let topic_id = if has_ids { addressed } else { known() };
             TopicProduceData::default().with_name(topic_name(&partition.topic)).with_topic_id(topic_id.0)
@@ -155,7 +156,7 @@ fn submit(
     }
     let version = if has_ids { highest } else { highest.min(TOPIC_IDS_FROM - 1) };
     let timeout = shared.options.request_timeout;
-    // The broker gives up a little earlier than we do, so that its answer still comes.
+    // The broker's timeout is 10% shorter than the client's, so that its response still arrives in time.
     let broker_timeout_ms = i32::try_from(millis(timeout - timeout / 10)).unwrap_or(i32::MAX);
     let message = ProduceRequest::default()
         .with_acks(shared.options.acks.code())
@@ -168,7 +169,7 @@ fn submit(
     connection.submit(version, &message, timeout).map(Some)
 }
 
-/// Waits for the answer, and tells those whose delivery timeout passes meanwhile that their records' fate is unknown.
+/// Waits for the response. Records whose delivery timeout expires in the meantime fail with an unknown outcome.
 async fn wait(
     shared: &Shared,
     pending: PendingResponse<ProduceRequest>,
@@ -195,7 +196,8 @@ async fn wait(
     }
 }
 
-/// Reads what the answer says of each batch.
+/// Classifies the result of each batch in the response, applies leader hints, and passes the results to the
+/// accumulator.
 fn handle_response(shared: &Shared, request: ReadyRequest<Waiter>, result: Result<ProduceResponse, ClientError>) {
     let broker = request.broker;
     let response = match result {
@@ -288,7 +290,7 @@ fn complete_attempts(shared: &Shared, broker: BrokerId, attempts: Vec<(ProducerB
     shared.wake.notify_one();
 }
 
-/// Asks brokers for a producer id until one gives it, or says that there will never be one.
+/// Retries InitProducerId until it succeeds or fails with a fatal error.
 async fn acquire_producer_id(shared: Arc<Shared>) {
     let mut failures = 0u32;
     while !shared.buffer.is_closed() {
@@ -337,7 +339,7 @@ async fn init_producer_id(shared: &Shared) -> Result<ProducerIdAndEpoch, ClientE
     }
 }
 
-/// Whether asking for a producer id again is of no use. What a broker cannot do just now is not among it.
+/// Returns whether an InitProducerId error is permanent, so that a retry cannot succeed.
 fn is_fatal(error: &ClientError) -> bool {
     matches!(
         error,

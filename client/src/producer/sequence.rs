@@ -1,70 +1,72 @@
-//! Pure. Under which producer id, producer epoch and sequence a batch is sent, so that the leader appends it once and in order.
+//! Pure. Idempotent producer state: the producer id, epoch and sequence numbers that let the leader append each batch
+//! once and in order.
 //!
-//! Source: KIP-98, KIP-360, and Kafka's `TransactionManager` and `TxnPartitionEntry`. Stricter in one place: a batch that may
-//! have been appended is never given another sequence for the same topic id, where Java's client would risk a duplicate.
-//! Driven by `batches`.
+//! Source: KIP-98, KIP-360, and Kafka's `TransactionManager` and `TxnPartitionEntry`. This implementation is stricter
+//! in one case: a batch that may have been appended never gets a new sequence number for the same topic id, where the
+//! Java client would risk a duplicate. Used by `batches`.
 
 use protocol::ids::{ProducerEpoch, ProducerId, Sequence};
 
-/// Whom the broker takes a batch to be from.
+/// The producer id and epoch by which a broker identifies the sender of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerIdAndEpoch {
-    /// As a broker gave it (InitProducerId).
+    /// The producer id that InitProducerId returned.
     pub producer_id: ProducerId,
-    /// Zero at first; raised by this side to leave a gap behind.
+    /// The producer epoch. It starts at zero, and the client bumps it to recover from a sequence gap.
     pub producer_epoch: ProducerEpoch,
 }
 
 impl ProducerIdAndEpoch {
-    /// What batches carry without idempotence.
+    /// The value in the batches of a non-idempotent producer.
     pub const NONE: Self = Self { producer_id: ProducerId::NONE, producer_epoch: ProducerEpoch::NONE };
 }
 
-/// What a batch carries in its header: who sent it, and the sequence of its first record.
+/// The producer state in a batch header: the producer id, epoch and base sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SequenceStamp {
-    /// Who sent it.
+    /// The producer id and epoch.
     pub identity: ProducerIdAndEpoch,
-    /// The sequence of its first record.
+    /// The sequence number of the first record.
     pub base_sequence: Sequence,
-    /// How many batches of the partition were stamped before it under this identity. Not sent.
+    /// The number of earlier batches of the partition that were stamped with this id and epoch. Not sent to the broker.
     pub ordinal: u64,
 }
 
 impl SequenceStamp {
-    /// What batches carry without idempotence.
+    /// The value in the batches of a non-idempotent producer.
     pub const NONE: Self = Self { identity: ProducerIdAndEpoch::NONE, base_sequence: Sequence::NONE, ordinal: 0 };
 }
 
-/// A fresh start that a partition waits for.
+/// The way in which a partition restarts its sequence numbers at zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SequenceReset {
-    /// The same producer id in its next epoch: brokers forget the old sequences, and refuse what is still under way.
+    /// Bump the producer epoch. Brokers then discard the old sequence state and reject batches of the old epoch.
     BumpEpoch,
-    /// Another producer id.
+    /// Request a new producer id.
     NewProducerId,
 }
 
-/// The identity that new stamps are made under, one for the whole producer.
+/// The latest producer id and epoch, shared by all partitions of the producer.
 #[derive(Clone, Debug, Default)]
 pub struct ProducerIdState {
     newest: Option<ProducerIdAndEpoch>,
 }
 
 impl ProducerIdState {
-    /// The identity for a partition that begins; nothing until a broker has given one.
+    /// Returns the id and epoch for a partition's first batch, or `None` until InitProducerId has returned one.
     pub fn newest(&self) -> Option<ProducerIdAndEpoch> {
         self.newest
     }
 
-    /// Takes the identity that a broker gave.
+    /// Sets the producer id and epoch that InitProducerId returned.
     pub fn set(&mut self, identity: ProducerIdAndEpoch) {
         self.newest = Some(identity);
     }
 
-    /// The identity with which a partition leaves `current` behind; nothing when a broker has to give one first.
+    /// Returns the id and epoch that replace `current` in a sequence reset, or `None` if a new producer id must be
+    /// requested first.
     ///
-    /// An idempotent producer raises its epoch by itself (KIP-360), as long as there is a next one.
+    /// An idempotent producer bumps its epoch locally (KIP-360) until the epoch is exhausted.
     pub fn after_reset(&mut self, current: ProducerIdAndEpoch, reset: SequenceReset) -> Option<ProducerIdAndEpoch> {
         let newest = self.newest?;
         if newest != current {
@@ -80,7 +82,7 @@ impl ProducerIdState {
     }
 }
 
-/// The sequences of one partition.
+/// The sequence number state of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionSequences {
     identity: ProducerIdAndEpoch,
@@ -96,31 +98,31 @@ impl PartitionSequences {
         Self { identity, next: Sequence(0), stamped: 0, reset: None, has_acknowledged: false }
     }
 
-    /// Under whom the partition's batches are sent.
+    /// Returns the producer id and epoch with which the partition's batches are sent.
     pub fn identity(&self) -> ProducerIdAndEpoch {
         self.identity
     }
 
-    /// The fresh start that the partition waits for. Nothing is sent before it.
+    /// Returns the pending sequence reset. No batch is sent until it completes.
     pub fn reset(&self) -> Option<SequenceReset> {
         self.reset
     }
 
-    /// Whether another batch may be stamped, while `oldest` is the oldest one whose fate is not known.
+    /// Returns whether another batch may be stamped while `oldest` is the oldest unresolved batch.
     ///
-    /// The leader knows again only the last `remembered` batches of a producer: the oldest one must stay among them, or it
-    /// could not be sent again. And there is one at a time until the leader is known to remember this producer at all: one that
-    /// has never heard of a producer id takes any sequence from it, so were the first batch refused and a second one behind it
-    /// accepted, their order would be lost.
+    /// The leader detects duplicates only among the last `retained` batches of a producer, so the oldest batch must
+    /// stay in that window to be retried safely. Until the first acknowledgement, only one batch may be in flight: a
+    /// leader without state for the producer id accepts any sequence number, so it could reject the first batch, accept
+    /// the second and break their order.
     pub fn has_capacity(&self, oldest: Option<SequenceStamp>, retained: u64) -> bool {
         let window = if self.has_acknowledged { retained } else { 1 };
         oldest.is_none_or(|oldest| self.stamped - oldest.ordinal < window)
     }
 
-    /// The next `records` sequences.
+    /// Assigns the next `records` sequence numbers.
     ///
     /// # Panics
-    /// While the partition waits for a fresh start.
+    /// If a sequence reset is pending.
     pub fn stamp(&mut self, records: i32) -> SequenceStamp {
         assert!(self.reset.is_none(), "no sequence is given while {:?} is awaited", self.reset);
         assert!(records > 0, "a batch has at least one record, not {records}");
@@ -130,12 +132,13 @@ impl PartitionSequences {
         stamp
     }
 
-    /// The leader has a batch of these.
+    /// Records that the leader acknowledged the batch with `stamp`.
     pub fn acknowledged(&mut self, stamp: SequenceStamp) {
         self.has_acknowledged |= stamp.identity == self.identity;
     }
 
-    /// Gives back the newest stamp, of a batch that was certainly not appended. False when it is not the newest.
+    /// Releases the sequence numbers of a batch that was definitely not appended. Returns false if it is not the newest
+    /// batch.
     pub fn roll_back(&mut self, stamp: SequenceStamp, records: i32) -> bool {
         let is_newest = stamp.identity == self.identity && stamp.base_sequence.plus(records) == self.next;
         if is_newest {
@@ -145,12 +148,12 @@ impl PartitionSequences {
         is_newest
     }
 
-    /// Sequences have been lost: nothing more can be sent under them.
+    /// Requests a sequence reset, because the current sequence numbers can no longer be used.
     pub fn request_reset(&mut self, reset: SequenceReset) {
         self.reset = self.reset.max(Some(reset));
     }
 
-    /// Starts again at zero.
+    /// Completes the reset: restarts at sequence zero with `identity`.
     pub fn complete_reset(&mut self, identity: ProducerIdAndEpoch) {
         assert_ne!(identity, self.identity, "a fresh start needs another identity");
         *self = Self::new(identity);

@@ -1,4 +1,5 @@
-//! Producing to brokers that fail, over real and simulated sockets: what is in the log in the end, and what its sender was told.
+//! Tests of the producer against failing brokers, over real and simulated sockets. They compare the log with the
+//! reported results.
 
 use super::*;
 use crate::fake::{FakeCluster, RequestFault, TOPIC, run_real_and_simulated, wait_until};
@@ -16,13 +17,13 @@ fn numbered(number: u32) -> ProducerRecord {
     ProducerRecord::value(number.to_be_bytes().to_vec())
 }
 
-/// The numbers in a partition's log.
+/// Returns the record numbers in a partition's log.
 fn numbers(cluster: &FakeCluster, partition: i32) -> Vec<u32> {
     let values = cluster.with_partition(PartitionIndex(partition), |partition| partition.values());
     values.iter().map(|value| u32::from_be_bytes(*value.first_chunk().expect("a number"))).collect()
 }
 
-/// Produces the numbers up to `count` to partition 0, as fast as it goes.
+/// Enqueues the numbers below `count` to partition 0 without pausing, then waits for all results.
 async fn produce(producer: &Producer, count: u32) -> Vec<Result<RecordMetadata, ProduceError>> {
     let mut deliveries = Vec::new();
     for number in 0..count {
@@ -35,7 +36,7 @@ async fn produce(producer: &Producer, count: u32) -> Vec<Result<RecordMetadata, 
     results
 }
 
-/// Every number is in the log once, in order, where its sender was told.
+/// Asserts that each number is in the log exactly once, in order, at the acknowledged offset.
 fn assert_all_acknowledged(cluster: &FakeCluster, results: &[Result<RecordMetadata, ProduceError>]) {
     let offsets: Vec<Offset> =
         results.iter().map(|result| result.as_ref().expect("acknowledged").offset.expect("an offset")).collect();
@@ -85,7 +86,7 @@ fn producer_delivers_exactly_once_in_order_when_brokers_fail() {
             RequestFault::Reject(ErrorCode::CorruptMessage),
             RequestFault::ApplyAndDisconnect,
         ];
-        // The first is answered well, so that those behind it are sent five at a time.
+        // The first requests succeed, so that later batches are pipelined five at a time.
         for fault in faults {
             cluster.inject(api::PRODUCE, [RequestFault::Delay(Duration::from_millis(1)); 4]);
             cluster.inject(api::PRODUCE, [fault]);
@@ -143,7 +144,7 @@ fn producer_distinguishes_unknown_outcome_from_rejection() {
         loop {
             let rejected = producer.send(TOPIC, Some(P0), numbered(2)).await.expect_err("it was refused");
             assert!(rejected.is_rejected(), "{rejected}");
-            // The connection that was dropped may not be known to be closed yet: then the broker has not even heard of it.
+            // The client may not have detected the dropped connection yet; the request then never reaches the broker.
             if rejected.cause.code() == Some(ErrorCode::MessageTooLarge) {
                 break;
             }

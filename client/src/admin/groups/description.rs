@@ -1,6 +1,6 @@
-//! Pure. What an administrator is told of groups, without the wire's shapes.
+//! Pure. The result types of the admin client for consumer groups, independent of the wire format.
 //!
-//! Driven by `groups`.
+//! Used by `groups`.
 
 use crate::PartitionName;
 use crate::consumer::MemberId;
@@ -13,19 +13,19 @@ use protocol::messages::{StrBytes, consumer_group_describe_response, describe_gr
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// The protocol by which the members of a group agree (`GroupType`).
+/// The rebalance protocol of a group (Kafka's `GroupType`).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupType {
-    /// Its members share by themselves (JoinGroup, SyncGroup).
+    /// The classic protocol: the group leader computes the assignment (JoinGroup, SyncGroup).
     Classic,
-    /// Its coordinator shares (KIP-848).
+    /// The consumer protocol: the coordinator computes the assignment (KIP-848).
     Consumer,
-    /// One that this client does not know, by its name.
+    /// A type that this client does not recognize, by name.
     Other(String),
 }
 
 impl GroupType {
-    /// The type of this name, whatever its case.
+    /// Parses a type name, ignoring case.
     pub fn from_name(name: &str) -> Self {
         match name.to_ascii_lowercase().as_str() {
             "classic" => Self::Classic,
@@ -45,24 +45,24 @@ impl fmt::Display for GroupType {
     }
 }
 
-/// What a group is doing (`GroupState`).
+/// The state of a group (Kafka's `GroupState`).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupState {
-    /// It has no members; what it has committed is kept.
+    /// The group has no members; its committed offsets are retained.
     Empty,
-    /// A classic group waits for its members to join.
+    /// A classic group is waiting for its members to join.
     PreparingRebalance,
-    /// A classic group waits for the shares of its members.
+    /// A classic group is waiting for the assignment from its leader.
     CompletingRebalance,
-    /// The coordinator of a consumer group makes up the shares.
+    /// The coordinator of a consumer group is computing the target assignment.
     Assigning,
-    /// Members of a consumer group go over to their shares.
+    /// The members of a consumer group are converging on the target assignment.
     Reconciling,
-    /// Every member has its share.
+    /// Every member has its assignment.
     Stable,
-    /// It is being forgotten.
+    /// The group is being removed.
     Dead,
-    /// One that this client does not know, by its name.
+    /// A state that this client does not recognize, by name.
     Other(String),
 }
 
@@ -77,18 +77,18 @@ impl GroupState {
         Self::Dead,
     ];
 
-    /// The state of this name, whatever its case.
+    /// Parses a state name, ignoring case.
     pub fn from_name(name: &str) -> Self {
         let known = Self::KNOWN.into_iter().find(|state| state.to_string().eq_ignore_ascii_case(name));
         known.unwrap_or_else(|| Self::Other(name.to_owned()))
     }
 
-    /// Every state that this client knows.
+    /// Returns all states that this client recognizes.
     pub fn known() -> impl Iterator<Item = Self> {
         Self::KNOWN.into_iter()
     }
 
-    /// Whether nobody is in the group, so that its offsets may be changed and it may be deleted.
+    /// Returns whether the group has no members, so that its offsets can be altered and it can be deleted.
     pub fn has_no_members(&self) -> bool {
         matches!(self, Self::Empty | Self::Dead)
     }
@@ -109,16 +109,16 @@ impl fmt::Display for GroupState {
     }
 }
 
-/// A group in a list.
+/// One entry of a ListGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupListing {
-    /// Its name.
+    /// The group id.
     pub group_id: String,
-    /// What its members are to each other: `consumer` for consumers, and empty for a group that only commits.
+    /// The protocol type: `consumer` for consumers, and empty for a group that only commits offsets.
     pub protocol_type: String,
-    /// What it is doing; nothing from brokers that do not say (ListGroups before version 4).
+    /// The group state; `None` before ListGroups version 4.
     pub state: Option<GroupState>,
-    /// Its protocol; nothing from brokers that do not say (ListGroups before version 5).
+    /// The group type; `None` before ListGroups version 5.
     pub group_type: Option<GroupType>,
 }
 
@@ -133,18 +133,20 @@ impl GroupListing {
         }
     }
 
-    /// Whether it is a group of consumers, or has nothing but offsets (as `ListGroupsOptions.forConsumerGroups`).
+    /// Returns whether this is a group of consumers or one that only commits offsets (as
+    /// `ListGroupsOptions.forConsumerGroups`).
     pub fn is_consumer_group(&self) -> bool {
         matches!(self.group_type, None | Some(GroupType::Classic | GroupType::Consumer))
             && (self.protocol_type.is_empty() || self.protocol_type == PROTOCOL_TYPE)
     }
 }
 
-/// Rises with each change of what the members of a consumer group want, or of the topics they read.
+/// The epoch of a consumer group. It increases with each change to the members' subscriptions or to the subscribed
+/// topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GroupEpoch(pub i32);
 
-/// The group epoch of the share that a member of a consumer group has.
+/// The member epoch in a group description: the group epoch of the member's current assignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DescribedMemberEpoch(pub i32);
 
@@ -160,48 +162,49 @@ impl fmt::Display for DescribedMemberEpoch {
     }
 }
 
-/// A group as it is.
+/// The state, assignor and members of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
-    /// Its protocol.
+    /// The rebalance protocol of the group.
     pub group_type: GroupType,
-    /// What it is doing.
+    /// The current state of the group.
     pub state: GroupState,
-    /// How partitions are shared, by the assignor's name; empty while that is not agreed.
+    /// The name of the partition assignor; empty until one is selected.
     pub assignor: String,
-    /// Who coordinates it.
+    /// The group coordinator.
     pub coordinator: BrokerId,
-    /// Of a consumer group: what its members want now.
+    /// The group epoch. Only for the consumer protocol.
     pub group_epoch: Option<GroupEpoch>,
-    /// Of a consumer group: what the shares were made up for.
+    /// The group epoch for which the target assignment was computed. Only for the consumer protocol.
     pub target_assignment_epoch: Option<GroupEpoch>,
-    /// Who is in it, by id.
+    /// The members, sorted by member id.
     pub members: Vec<MemberDescription>,
 }
 
-/// A member of a group.
+/// The identity and assignment of a group member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberDescription {
-    /// Its id, which the coordinator or itself gave it.
+    /// The member id, generated by the coordinator or by the member.
     pub member_id: MemberId,
-    /// Its `group.instance.id`, if it is a static member.
+    /// The `group.instance.id` of a static member.
     pub instance_id: Option<String>,
-    /// What it calls itself.
+    /// The member's `client.id`.
     pub client_id: String,
-    /// From where it came.
+    /// The host from which the member connected.
     pub client_host: String,
-    /// What it has. Nothing during a rebalance of a classic group, and of members that are no consumers.
+    /// The current assignment. Empty while a classic group rebalances, and for members that are not consumers.
     pub assignment: BTreeSet<PartitionName>,
-    /// Of a consumer group: what it is to have.
+    /// The target assignment. Only for the consumer protocol.
     pub target_assignment: Option<BTreeSet<PartitionName>>,
-    /// Of a consumer group: which share it has.
+    /// The member epoch. Only for the consumer protocol.
     pub member_epoch: Option<DescribedMemberEpoch>,
-    /// Of a consumer group: whether it speaks the group's protocol, or still the classic one; nothing where that is not told.
+    /// Whether a member of a consumer group uses the consumer protocol rather than the classic one; `None` if that is
+    /// not reported.
     pub is_upgraded: Option<bool>,
 }
 
 impl GroupDescription {
-    /// What DescribeGroups tells. Before version 6 a group that is not there is told as dead.
+    /// Converts a group from a DescribeGroups response. Before version 6, a nonexistent group is reported as `Dead`.
     pub(super) fn from_classic(
         coordinator: BrokerId,
         group: &describe_groups_response::DescribedGroup,
@@ -220,7 +223,7 @@ impl GroupDescription {
             instance_id: member.group_instance_id.as_ref().map(ToString::to_string),
             client_id: member.client_id.to_string(),
             client_host: member.client_host.to_string(),
-            // What a leader gave its followers is nobody's to check but theirs.
+            // The assignment is opaque to the coordinator, so it may be malformed: report it as empty.
             assignment: match is_consumer_group {
                 true => decode_assignment(&member.member_assignment).unwrap_or_default(),
                 false => BTreeSet::new(),
@@ -242,7 +245,7 @@ impl GroupDescription {
         })
     }
 
-    /// What ConsumerGroupDescribe tells.
+    /// Converts a group from a ConsumerGroupDescribe response.
     pub(super) fn from_consumer(
         coordinator: BrokerId,
         group: &consumer_group_describe_response::DescribedGroup,

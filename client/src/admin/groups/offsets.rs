@@ -1,4 +1,4 @@
-//! How far groups have come: what they have committed, and how an administrator changes and forgets that.
+//! Lists, alters and deletes the committed offsets of consumer groups.
 
 use super::{AdminApiHandler, AdminResults, is_coordinator_error, text};
 use crate::PartitionName;
@@ -17,42 +17,43 @@ use protocol::messages::{
 use runtime::time;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The last versions of OffsetCommit and OffsetFetch that name topics by name.
+/// The last version of OffsetCommit and OffsetFetch that identifies topics by name.
 const TOPIC_NAMES_UNTIL: i16 = 9;
-/// The first version of OffsetFetch that asks for several groups at once (KIP-709).
+/// The first version of OffsetFetch that covers several groups in one request (KIP-709).
 const BATCHED_FROM: i16 = 8;
-/// Who commits for a group without being in it: a generation that is none, and a member without a name.
+/// The generation of an offset commit from outside the group. Such a commit also has an empty member id.
 const NO_GENERATION: i32 = -1;
 
-/// What became of each of several partitions.
+/// The result for each partition of an offset commit or deletion.
 pub type PartitionResults = BTreeMap<PartitionName, Result<(), ClientError>>;
 
 impl Admin {
-    /// What groups have committed, of all their partitions (OffsetFetch, KIP-709). A group that is not there has committed
-    /// nothing.
+    /// Returns the committed offsets of each group for all partitions (OffsetFetch, KIP-709). A nonexistent group has
+    /// no offsets.
     ///
     /// # Errors
-    /// Each group has an outcome of its own.
+    /// Errors are returned per group.
     pub async fn list_group_offsets(&self, groups: &BTreeSet<String>) -> AdminResults<OffsetMap> {
         self.call_coordinators(&ListGroupOffsetsHandler, groups, time::now() + self.timeout).await
     }
 
-    /// Puts a group where it is to go on (OffsetCommit by nobody, as `Admin.alterConsumerGroupOffsets`); a group that is not
-    /// there is made. Only while it has no members.
+    /// Sets the committed offsets of a group with an OffsetCommit without a member id, as
+    /// `Admin.alterConsumerGroupOffsets` does. Creates the group if it does not exist. The group must have no members.
     ///
     /// # Errors
-    /// When the coordinator refuses as a whole, or nobody answers. What it says against one partition is that partition's
-    /// outcome: `UNKNOWN_MEMBER_ID` for each, while there are members.
+    /// When the coordinator rejects the whole request, or no broker responds. An error for a single partition is
+    /// returned in that partition's result: `UNKNOWN_MEMBER_ID` for each partition if the group has members.
     pub async fn alter_group_offsets(&self, group: &str, offsets: &OffsetMap) -> Result<PartitionResults, ClientError> {
         self.call_for_group(&AlterGroupOffsetsHandler { offsets }, group).await
     }
 
-    /// Forgets what a group has committed of partitions (OffsetDelete, KIP-496). Of a group with members, only of topics that
-    /// none of them reads.
+    /// Deletes a group's committed offsets for `partitions` (OffsetDelete, KIP-496). If the group has members, none of
+    /// them may be subscribed to the topic.
     ///
     /// # Errors
-    /// When the coordinator refuses as a whole (`GROUP_ID_NOT_FOUND`, `NON_EMPTY_GROUP`), or nobody answers. What it says against one
-    /// partition is that partition's outcome: `GROUP_SUBSCRIBED_TO_TOPIC`, `UNKNOWN_TOPIC_OR_PARTITION`.
+    /// When the coordinator rejects the whole request (`GROUP_ID_NOT_FOUND`, `NON_EMPTY_GROUP`), or no broker responds.
+    /// An error for a single partition is returned in that partition's result: `GROUP_SUBSCRIBED_TO_TOPIC`,
+    /// `UNKNOWN_TOPIC_OR_PARTITION`.
     pub async fn delete_group_offsets(
         &self,
         group: &str,
@@ -116,7 +117,7 @@ impl AdminApiHandler for ListGroupOffsetsHandler {
     }
 }
 
-/// What is committed; nothing where nothing is.
+/// Converts a committed offset from the wire format. Returns `None` if the partition has no committed offset.
 fn committed(offset: i64, leader_epoch: i32, metadata: &Option<StrBytes>) -> Option<OffsetAndMetadata> {
     (offset >= 0).then(|| OffsetAndMetadata {
         offset: Offset(offset),
@@ -144,7 +145,7 @@ fn offsets<'a>(
     Ok(offsets)
 }
 
-/// Each topic with what `make` makes of its partitions.
+/// Groups the partitions by topic, and converts each one with `make`.
 fn by_topic<'a, T, P>(
     partitions: impl Iterator<Item = (&'a PartitionName, T)>,
     make: impl Fn(i32, T) -> P,
@@ -156,7 +157,7 @@ fn by_topic<'a, T, P>(
     topics
 }
 
-/// The outcomes of partitions; an error that says the broker does not coordinate the group is the group's.
+/// Returns the result of each partition. A coordinator error on any partition becomes the error of the whole group.
 fn partition_results(codes: impl Iterator<Item = (PartitionName, i16)>) -> Result<PartitionResults, ClientError> {
     let mut results = PartitionResults::new();
     for (name, code) in codes {
@@ -273,7 +274,7 @@ mod tests {
         let offsets = OffsetMap::from([(PartitionName::new("t", PartitionIndex(1)), committed)]);
         assert_encodes_in_every_version(&AlterGroupOffsetsHandler { offsets: &offsets });
         assert_encodes_in_every_version(&DeleteGroupOffsetsHandler { partitions: &partitions });
-        // "All partitions" is said from version 2 on.
+        // A null topic list, which requests all partitions, requires version 2 or later.
         let request = ListGroupOffsetsHandler.build_request(&["g"], 2);
         encode_request(0, None, 2, &request).expect("version 2");
         let request = ListGroupOffsetsHandler.build_request(&["g", "h"], TOPIC_NAMES_UNTIL);

@@ -1,4 +1,4 @@
-//! Looking after a group whose coordinator keeps the rules of the wire, over real and simulated sockets.
+//! Tests of group administration against a fake coordinator, over real and simulated sockets.
 
 use super::*;
 use crate::PartitionName;
@@ -33,7 +33,7 @@ fn code_of<T>(outcome: &Result<T, ClientError>) -> Option<ErrorCode> {
     outcome.as_ref().err().and_then(ClientError::code)
 }
 
-/// A member that reads the whole topic.
+/// Starts a group member and waits until it is assigned the topic's partitions.
 async fn member(cluster: &FakeCluster) -> Consumer {
     let options = ConsumerOptions { group: Some(GroupOptions::new(GROUP)), ..ConsumerOptions::default() };
     let consumer = Consumer::new(cluster.client(), options);
@@ -157,7 +157,7 @@ fn admin_returns_timestamp_of_first_unread_record_per_partition() {
         let cluster = FakeCluster::start(1, 3).await;
         for partition in 0..3 {
             let mut builder = BatchBuilder::new(Compression::None);
-            // More than one answer holds of one partition.
+            // The batch is larger than the per-partition fetch limit.
             (0..5).for_each(|number| builder.push(WallMillis(1000 + number), None, Some(&[0; 10_000]), &[]));
             let batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
             cluster.append(PartitionIndex(partition), &batch);

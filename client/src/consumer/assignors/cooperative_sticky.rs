@@ -1,14 +1,15 @@
-//! Pure. The `cooperative-sticky` assignor: as even as can be, with few moves, and never two owners at a time (KIP-54, KIP-429).
+//! Pure. The `cooperative-sticky` assignor: a balanced assignment that moves few partitions and never gives a partition
+//! two owners at once (KIP-54, KIP-429).
 //!
-//! Its outcome has the properties of `CooperativeStickyAssignor`'s, which is all that members rely on: who gets which partition
-//! may differ. Driven by `assignors`.
+//! The result has the same properties as that of `CooperativeStickyAssignor`, which is all that members rely on. The
+//! exact placement may differ. Called by `assignors`.
 
 use super::{GroupAssignment, MemberInfo, PartitionCounts, empty_assignment, subscribed_partitions};
 use crate::PartitionName;
 use crate::consumer::membership::Generation;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Shares the partitions, then holds back those that somebody else has to give up first.
+/// Computes the assignment, then withholds the partitions that another member must revoke first.
 pub(super) fn assign(members: &[&MemberInfo], counts: &PartitionCounts) -> GroupAssignment {
     let partitions = subscribed_partitions(members, counts);
     let before = owners(members, &partitions);
@@ -36,8 +37,8 @@ pub(super) fn assign(members: &[&MemberInfo], counts: &PartitionCounts) -> Group
     assignments
 }
 
-/// Who has each partition now. Of several that claim it the one of the latest generation does; of two in the same, neither
-/// (`AbstractStickyAssignor`).
+/// Returns the current owner of each partition. If several members claim one, the highest generation wins; after a tie
+/// the partition has no owner (`AbstractStickyAssignor`).
 fn owners(members: &[&MemberInfo], partitions: &[PartitionName]) -> BTreeMap<PartitionName, usize> {
     let mut claims: BTreeMap<&PartitionName, Vec<(Generation, usize)>> = BTreeMap::new();
     for (index, member) in members.iter().enumerate() {
@@ -58,7 +59,7 @@ fn owners(members: &[&MemberInfo], partitions: &[PartitionName]) -> BTreeMap<Par
     owners
 }
 
-/// The generation of what a member owns: from its subscription, or from the user data of an older one.
+/// Returns the generation of a member's owned partitions. Older subscriptions carry it in the user data.
 fn generation_of(member: &MemberInfo) -> Generation {
     let from_user_data = || {
         let bytes = member.subscription.user_data.as_ref()?.first_chunk()?;
@@ -67,7 +68,7 @@ fn generation_of(member: &MemberInfo) -> Generation {
     member.subscription.generation.or_else(from_user_data).unwrap_or(Generation::NONE)
 }
 
-/// A sharing in the making. Members are known by their place in the order.
+/// An assignment under construction. Members are identified by their index in the sorted list.
 struct AssignmentBuilder<'a> {
     members: &'a [&'a MemberInfo],
     loads: Vec<usize>,
@@ -82,15 +83,16 @@ impl AssignmentBuilder<'_> {
         self.loads[assignee] += 1;
     }
 
-    /// Of those that want it the one with the fewest, the first in the order if there are several.
+    /// Returns the subscribed member with the fewest partitions. The lowest index wins a tie.
     fn least_loaded(&self, partition: &PartitionName) -> Option<usize> {
         let candidates = (0..self.members.len()).filter(|index| self.members[*index].subscribes_to(partition));
         candidates.min_by_key(|index| (self.loads[*index], *index))
     }
 
-    /// Moves partitions from who has more to who has at least two fewer. Each move makes the loads more even, so it ends.
+    /// Moves partitions to members that have at least two fewer than the owner. Every move improves the balance, so the
+    /// loop terminates.
     ///
-    /// Partitions move from the most loaded member first, so that none moves twice on its way.
+    /// Partitions are taken from the most loaded member first, so that none moves twice.
     fn balance(&mut self, partitions: &[PartitionName]) {
         loop {
             let mut moved = false;
@@ -115,9 +117,9 @@ impl AssignmentBuilder<'_> {
     }
 }
 
-/// Takes out of the assignments what moves from one member to another: its owner learns that it has lost the partition, and
-/// the next rebalance gives it away (`CooperativeStickyAssignor.adjustAssignment`). What several claim without a rightful owner
-/// is given up by all of them first.
+/// Removes the partitions that change owner from the assignment. The current owner revokes them, and the next rebalance
+/// assigns them (`CooperativeStickyAssignor.adjustAssignment`). A partition with conflicting claims and no valid owner
+/// is first revoked by all claimants.
 fn withhold_moved(members: &[&MemberInfo], owners: &BTreeMap<PartitionName, usize>, assignments: &mut GroupAssignment) {
     let mut claims: BTreeMap<&PartitionName, BTreeSet<usize>> = BTreeMap::new();
     for (index, member) in members.iter().enumerate() {

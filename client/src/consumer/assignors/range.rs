@@ -1,10 +1,11 @@
-//! Pure. The `range` assignor: of each topic a run of partitions to each member, the first ones one longer (`RangeAssignor`).
+//! Pure. The `range` assignor: each member gets a contiguous range of each topic's partitions. If they do not divide
+//! evenly, the first members get one more (`RangeAssignor`).
 //!
-//! Racks are not looked at. Driven by `assignors`.
+//! The assignment is not rack-aware. Called by `assignors`.
 
 use super::{GroupAssignment, MemberInfo, PartitionCounts, empty_assignment, subscribed_topics, topic_partition};
 
-/// Shares each topic among those that want it. `members` are in order.
+/// Divides each topic among its subscribers. `members` must be sorted.
 pub(super) fn assign(members: &[&MemberInfo], counts: &PartitionCounts) -> GroupAssignment {
     let mut assignments = empty_assignment(members);
     for (topic, count) in subscribed_topics(members, counts) {

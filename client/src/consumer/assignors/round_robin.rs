@@ -1,10 +1,11 @@
-//! Pure. The `roundrobin` assignor: all partitions in order, each to the next member that wants it (`RoundRobinAssignor`).
+//! Pure. The `roundrobin` assignor: each partition, in sorted order, goes to the next member that subscribes to its
+//! topic (`RoundRobinAssignor`).
 //!
-//! Driven by `assignors`.
+//! Called by `assignors`.
 
 use super::{GroupAssignment, MemberInfo, PartitionCounts, empty_assignment, subscribed_partitions};
 
-/// Goes round the members, which are in order, once for all topics together.
+/// Cycles through the sorted members. The cycle does not restart for each topic.
 pub(super) fn assign(members: &[&MemberInfo], counts: &PartitionCounts) -> GroupAssignment {
     let mut assignments = empty_assignment(members);
     let mut cursor = 0;

@@ -1,4 +1,4 @@
-//! What the assignors give to whom.
+//! Unit and property tests of the partition assignors.
 
 use super::*;
 use proptest::prelude::*;
@@ -36,7 +36,7 @@ fn render(assignments: &GroupAssignment) -> String {
     assignments.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// The same members, owning what they were assigned.
+/// Returns the members as they rejoin, owning the partitions that they were assigned.
 fn rejoined(members: &[MemberInfo], assignments: &GroupAssignment, generation: i32) -> Vec<MemberInfo> {
     let mut members = members.to_vec();
     for member in &mut members {
@@ -127,7 +127,7 @@ fn rebalance_protocol_is_eager_when_any_assignor_is_eager() {
     assert_eq!(rebalance_protocol(&[Assignor::CooperativeSticky, Assignor::Range]), RebalanceProtocol::Eager);
 }
 
-/// Members that want some of three topics, and what those have.
+/// Generates members that subscribe to subsets of three topics, and partition counts for those topics.
 fn groups() -> impl Strategy<Value = (Vec<MemberInfo>, PartitionCounts)> {
     let topics = ["s", "t", "u"];
     let wants = prop::collection::vec(prop::collection::vec(any::<bool>(), 3), 1..6);
@@ -142,7 +142,7 @@ fn groups() -> impl Strategy<Value = (Vec<MemberInfo>, PartitionCounts)> {
     })
 }
 
-/// Each partition that somebody wants is read by one member, who wants it.
+/// Asserts that each subscribed partition is assigned to exactly one member, which subscribes to its topic.
 fn check_assignment(members: &[MemberInfo], counts: &PartitionCounts, assignments: &GroupAssignment) {
     let all: Vec<PartitionName> = assignments.values().flatten().cloned().collect();
     let distinct: BTreeSet<PartitionName> = all.iter().cloned().collect();
@@ -207,7 +207,7 @@ proptest! {
         if !members.is_empty() {
             members = converge(members);
             check(&members);
-            // Nobody who stays gives anything up when somebody leaves, if all want the same.
+            // With identical subscriptions, the remaining members keep their partitions when a member leaves.
             let is_uniform = kept.iter().all(|member| member.subscription.topics == kept[0].subscription.topics);
             for member in members.iter().filter(|_| is_uniform) {
                 let before = kept.iter().find(|kept| kept.member_id == member.member_id).expect("it was there");

@@ -1,6 +1,8 @@
-//! Finds the broker that coordinates a group, and says goodbye to it.
+//! Coordinator discovery (FindCoordinator), and sending requests to the group coordinator, including the request to
+//! leave.
 //!
-//! It never retries, but for what the cluster's connections do. Driven by `driving`, `committing` and `committed`.
+//! Requests are not retried here, apart from the cluster's reconnects. Called by `driving`, `committing` and
+//! `committed`.
 
 use crate::cluster::{Cluster, ConnectionPurpose};
 use crate::consumer::membership::LeaveRequest;
@@ -10,12 +12,12 @@ use protocol::ids::BrokerId;
 use protocol::messages::{FindCoordinatorRequest, LeaveGroupRequest, Request, StrBytes};
 use std::time::Duration;
 
-/// The first version of FindCoordinator that asks for several at once (KIP-699).
+/// The first FindCoordinator version that batches several keys (KIP-699).
 const BATCHES_FROM: i16 = 4;
-/// The first version of LeaveGroup that names several members (KIP-345).
+/// The first LeaveGroup version that has a list of members (KIP-345).
 const MEMBERS_FROM: i16 = 3;
 
-/// Who coordinates the consumer's group: who is known to, or who a broker says does.
+/// Returns the group coordinator, and discovers it first if it is unknown.
 pub(super) async fn ensure_known(shared: &Shared) -> Result<BrokerId, ClientError> {
     let (known, group_id) = {
         let mut state = shared.state.lock();
@@ -30,7 +32,7 @@ pub(super) async fn ensure_known(shared: &Shared) -> Result<BrokerId, ClientErro
     Ok(found)
 }
 
-/// Asks any broker who coordinates a group.
+/// Sends FindCoordinator to any broker.
 pub(super) async fn find(cluster: &Cluster, group_id: &str, timeout: Duration) -> Result<BrokerId, ClientError> {
     let connection = cluster.any_connection(timeout).await?;
     let version = connection.version_of::<FindCoordinatorRequest>()?;
@@ -56,7 +58,8 @@ pub(super) async fn find(cluster: &Cluster, group_id: &str, timeout: Duration) -
     Ok(broker)
 }
 
-/// Sends a request to the coordinator on the connection that waits for nobody else's.
+/// Sends a request to the coordinator on the connection for short requests, so that it does not queue behind a fetch or
+/// a join.
 pub(super) async fn send<R: Request>(
     cluster: &Cluster,
     broker: BrokerId,
@@ -69,13 +72,13 @@ pub(super) async fn send<R: Request>(
     connection.submit(version, request, timeout)?.wait().await.inspect_err(|error| error.close_on_timeout(&connection))
 }
 
-/// The member where the version has it: alone, or in a list.
+/// Adapts a LeaveGroup request to a version, which has either a single member id or a list of members.
 fn leave_request(request: &LeaveGroupRequest, version: i16) -> LeaveGroupRequest {
     let request = request.clone();
     if version < MEMBERS_FROM { request.with_members(Vec::new()) } else { request.with_member_id(StrBytes::default()) }
 }
 
-/// Tells the coordinator that the member leaves. What it answers changes nothing: a session that is not ended ends by itself.
+/// Notifies the coordinator that the member is leaving. Errors are only logged, because the session expires anyway.
 pub(super) async fn leave(cluster: &Cluster, broker: BrokerId, leave_group: &LeaveRequest, timeout: Duration) {
     let sent = async {
         match leave_group {
@@ -85,7 +88,7 @@ pub(super) async fn leave(cluster: &Cluster, broker: BrokerId, leave_group: &Lea
                 let result = connection.submit(version, &leave_request(request, version), timeout)?.wait().await;
                 result.map(|response| response.error_code)
             }
-            // Behind the heartbeat that may be under way: one that joins is not to arrive after it.
+            // Use the heartbeat connection, so that an in-flight join heartbeat cannot arrive after the leave.
             LeaveRequest::Consumer(request) => {
                 let connection = cluster.connection(broker, ConnectionPurpose::Group, timeout).await?;
                 let result = connection.call_with_timeout(&**request, timeout).await;

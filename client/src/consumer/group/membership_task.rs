@@ -1,6 +1,8 @@
-//! Carries out what a membership wants of its coordinator: one task a consumer, beside its polls, with the heartbeats in it.
+//! The membership task: one background task per consumer that joins the group and sends heartbeats, independently of
+//! polls.
 //!
-//! It has no opinion on an answer, but hands it to the machine. It ends with the consumer. Driven by `group`.
+//! It performs the actions of the membership state machine and passes the responses back to it. It stops when the
+//! consumer closes. Spawned by `group`.
 
 use super::coordinator;
 use crate::cluster::ConnectionPurpose;
@@ -16,13 +18,14 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What the coordinator may take beyond the time that it waits for members (`AbstractCoordinator.JOIN_GROUP_TIMEOUT_LAPSE`).
+/// The margin added to the rebalance timeout for JoinGroup and SyncGroup
+/// (`AbstractCoordinator.JOIN_GROUP_TIMEOUT_LAPSE`).
 const JOIN_GROUP_TIMEOUT_LAPSE: Duration = Duration::from_secs(5);
 
-/// How often to look whether a topic is known by now that is subscribed to, or is to be read.
+/// The metadata refresh interval while a subscribed or assigned topic is unknown.
 const UNKNOWN_TOPIC_REFRESH: Duration = Duration::from_secs(1);
 
-/// Does what the membership says, step by step, until the consumer ends.
+/// Performs the state machine's actions, one at a time, until the consumer closes.
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut changes = shared.cluster.changes();
     let mut unresolved = BTreeSet::new();
@@ -69,8 +72,8 @@ fn instant(at: MonotonicMillis) -> time::Instant {
     time::now() + Duration::from_millis(at.since(now()))
 }
 
-/// Tells the machine what the cluster's topics are like now, and asks for those that it has just been told to read and does not
-/// know: `unnamed` are those that it did not know before. True when a topic that it wants is not known.
+/// Passes the current topic metadata to the state machine, and requests a refresh for newly assigned topic ids that it
+/// cannot resolve. `unresolved` keeps the unresolved ids between calls. Returns true if any topic is still unknown.
 fn update_metadata(shared: &Shared, unresolved: &mut BTreeSet<TopicId>) -> bool {
     let (subscription, watched, previous) = {
         let mut state = shared.state.lock();
@@ -153,7 +156,7 @@ async fn find_coordinator(shared: &Shared, incarnation: Incarnation) {
     }
 }
 
-/// Sends a request in the group's own lane, for its answer may take as long as a rebalance.
+/// Sends a request on the dedicated group connection, because the response may take as long as a rebalance.
 async fn call<R: Request>(
     shared: &Shared,
     incarnation: Incarnation,
@@ -172,7 +175,7 @@ async fn call<R: Request>(
             let mut state = shared.state.lock();
             let membership = &mut state.group().membership;
             match error {
-                // What cannot be encoded takes a version that the coordinator does not serve.
+                // An encoding error means that the request needs a version that the coordinator does not support.
                 ClientError::UnsupportedVersion { .. } | ClientError::Encode { .. } => {
                     membership.on_fatal_error(incarnation, ErrorCode::UnsupportedVersion, Some(error.to_string()));
                 }
@@ -203,7 +206,8 @@ fn heartbeat_timeout(shared: &Shared) -> Duration {
     shared.options.request_timeout.min(shared.state.lock().group().membership.heartbeat_timeout())
 }
 
-/// Finds out about topics that only other members want. What is not known after one more look does not exist.
+/// Returns the partition counts of the group's topics, including those that only other members subscribe to. A topic
+/// that is still unknown after one metadata refresh is treated as nonexistent.
 async fn count_partitions(shared: &Shared, topics: &BTreeSet<Arc<str>>) -> BTreeMap<Arc<str>, i32> {
     for topic in topics {
         shared.cluster.track(topic);
@@ -212,7 +216,7 @@ async fn count_partitions(shared: &Shared, topics: &BTreeSet<Arc<str>>) -> BTree
     if counts.len() == topics.len() {
         return counts;
     }
-    // Without an answer, what is known has to do: the next change of metadata is looked at again.
+    // If the refresh fails, use the cached metadata. The counts are checked again after the next metadata update.
     let _ = time::timeout(shared.options.request_timeout, shared.cluster.refresh()).await;
     shared.cluster.partition_counts(topics)
 }

@@ -1,7 +1,8 @@
-//! Commits where a consumer is: by hand, and automatically with polls, before partitions are given up, and at the end.
+//! Offset commits: manual commits, and auto-commit during polls, before revocation and on close.
 //!
-//! An earlier commit never overwrites a later one of the same consumer: they are numbered as they are made, and sent one at a
-//! time. What an error says of the membership is told to its machine. Driven by `group` and the user of a `Consumer`.
+//! An earlier commit never overwrites a later one from the same consumer: commits are numbered when they are created,
+//! and sent one at a time. Errors are also reported to the membership state machine. Called by `group`, and by the
+//! application through `Consumer`.
 
 use super::coordinator;
 use crate::PartitionName;
@@ -17,17 +18,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The last version of OffsetCommit that names topics by name.
+/// The last OffsetCommit version that identifies topics by name.
 const NAMES_UNTIL: i16 = 9;
 
-/// What a group remembers of a partition.
+/// A committed offset, with its leader epoch and application metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetAndMetadata {
-    /// The next offset to read.
+    /// The offset of the next record to consume.
     pub offset: Offset,
-    /// The leader epoch of the record before it, if it is known: a reader who begins here is told of a truncation (KIP-320).
+    /// The leader epoch of the previous record, if known. A consumer that resumes here uses it to detect log truncation
+    /// (KIP-320).
     pub leader_epoch: Option<LeaderEpoch>,
-    /// What the user likes to remember beside.
+    /// An application-defined string that is stored with the offset.
     pub metadata: String,
 }
 
@@ -37,44 +39,47 @@ impl From<FetchPosition> for OffsetAndMetadata {
     }
 }
 
-/// What one commit says.
+/// Offsets to commit, or committed offsets, by partition.
 pub type OffsetMap = BTreeMap<PartitionName, OffsetAndMetadata>;
 
-/// Why offsets are not committed, or perhaps not.
+/// An error from an offset commit. After some errors the offsets may still have been committed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommitError {
-    /// It takes a group to commit.
+    /// The operation requires a group.
     #[error("the consumer has no group")]
     NoGroup,
-    /// The group is being rebalanced: poll, and commit again what is still assigned (`RebalanceInProgressException`).
+    /// The group is rebalancing. Poll, then commit the partitions that are still assigned
+    /// (`RebalanceInProgressException`).
     #[error("the group is being rebalanced")]
     RebalanceInProgress,
-    /// The member's epoch has risen since it sent this, and nothing is committed. Commit again: it is told the new one with its
-    /// next heartbeat.
+    /// The member epoch was bumped while the commit was in flight, and nothing was committed. Retry the commit: the
+    /// next heartbeat returns the new epoch.
     #[error("the member epoch has risen meanwhile")]
     StaleMemberEpoch,
-    /// The consumer is no member of the group any more: others may have read on from the last commit (`CommitFailedException`).
+    /// The consumer is no longer a group member. Other members may have resumed from the last committed offsets
+    /// (`CommitFailedException`).
     #[error("the consumer is no member of its group any more")]
     NotMember,
-    /// A later commit of this consumer for one of the partitions was sent first, and is not known to have succeeded. That
-    /// partition's offset may or may not be committed; the others are. Commit the current positions, not the same offsets.
+    /// A later commit of this consumer for one of the partitions was sent first, and is not known to have succeeded.
+    /// That partition's offset may or may not be committed; the others are. Commit the current positions, not the same
+    /// offsets.
     #[error("a later commit was sent first and has not succeeded")]
     Superseded,
-    /// The coordinator refuses, and would again.
+    /// The coordinator rejected the request with an error code.
     #[error("{}: {code}", partition.as_ref().map_or_else(|| "the group".to_owned(), ToString::to_string))]
     Rejected {
-        /// About which partition, or all.
+        /// The affected partition, or `None` for a group-level error.
         partition: Option<PartitionName>,
-        /// Why.
+        /// The error code in the response.
         code: ErrorCode,
     },
-    /// No coordinator has answered in time.
+    /// The coordinator could not be reached, or did not respond before the timeout.
     #[error(transparent)]
     Client(#[from] ClientError),
 }
 
 impl CommitError {
-    /// Whether the same commit may succeed a little later.
+    /// Returns whether a retry of the same commit may succeed.
     fn is_retriable(&self) -> bool {
         match self {
             Self::StaleMemberEpoch => true,
@@ -85,22 +90,22 @@ impl CommitError {
     }
 }
 
-/// The commits that a consumer has made.
+/// Orders the commits of one consumer, and schedules auto-commits.
 #[derive(Debug, Default)]
 pub(super) struct CommitTracker {
     last_number: u64,
-    /// The newest commit of each partition that was sent.
+    /// The number of the newest commit sent for each partition.
     sent: BTreeMap<PartitionName, u64>,
-    /// The newest commit of each partition that the coordinator acknowledged.
+    /// The number of the newest acknowledged commit for each partition.
     acknowledged: BTreeMap<PartitionName, u64>,
-    /// When polls commit next; nothing before the first one.
+    /// When the next auto-commit is due. `None` before the first poll.
     due_at: Option<MonotonicMillis>,
     auto_commit_in_flight: bool,
 }
 
 impl CommitTracker {
-    /// Returns the offsets of `commit` that no later commit has replaced, and records them as sent. Also returns the outcome
-    /// for the offsets that it leaves out.
+    /// Returns the offsets of `commit` that no later commit has replaced, and records them as sent. Also returns the
+    /// outcome for the offsets that it leaves out.
     fn start(&mut self, commit: &Commit) -> (OffsetMap, Result<(), CommitError>) {
         let has_later = |newest: &BTreeMap<PartitionName, u64>, partition: &PartitionName| {
             newest.get(partition).is_some_and(|number| *number > commit.number)
@@ -119,38 +124,39 @@ impl CommitTracker {
     }
 }
 
-/// One commit, and its place among the others of the consumer.
+/// A commit and its sequence number within this consumer.
 #[derive(Clone, Debug)]
 struct Commit {
     number: u64,
     offsets: OffsetMap,
-    /// The consumer was subscribed when it was asked for: it is a member's, and after the subscription it is nobody's.
+    /// Whether the consumer was subscribed when the commit was created. Such a commit is not sent after it
+    /// unsubscribes.
     from_member: bool,
 }
 
 impl Consumer {
-    /// Commits the positions of all assigned partitions: every record that polls have returned counts as done.
+    /// Commits the positions of all assigned partitions, which covers every record that polls have returned.
     ///
     /// # Errors
-    /// [`CommitError`]. After a timeout the offsets may be committed, or may yet be.
+    /// [`CommitError`]. After a timeout the outcome is unknown: the commit may have succeeded, or may succeed later.
     pub async fn commit(&self, timeout: Duration) -> Result<(), CommitError> {
         let offsets = self.shared.consumed(None);
         self.commit_offsets(offsets, timeout).await
     }
 
-    /// Commits these offsets, of any partitions.
+    /// Commits the given offsets. The partitions need not be assigned.
     ///
     /// # Errors
-    /// As [`Consumer::commit`].
+    /// See [`Consumer::commit`].
     pub async fn commit_offsets(&self, offsets: OffsetMap, timeout: Duration) -> Result<(), CommitError> {
         let commit = self.shared.new_commit(offsets)?;
         Box::pin(self.shared.commit_with_retries(commit, time::now() + timeout)).await
     }
 
-    /// Commits these offsets without waiting, and tells `done` how it went. It is tried once.
+    /// Commits the given offsets in the background, without retries, and passes the result to `callback`.
     ///
     /// # Errors
-    /// [`CommitError::NoGroup`] alone.
+    /// Only [`CommitError::NoGroup`].
     pub fn commit_async(
         &self,
         offsets: OffsetMap,
@@ -162,19 +168,19 @@ impl Consumer {
         Ok(())
     }
 
-    /// What a commit of all assigned partitions would say.
+    /// Returns the offsets that [`Consumer::commit`] would commit now.
     pub fn consumed(&self) -> OffsetMap {
         self.shared.consumed(None)
     }
 
-    /// A counter that rises when a partition is newly assigned or its topic is recreated. After that, the group may no longer
-    /// have what this consumer committed earlier.
+    /// Returns a counter that increases when a partition is newly assigned or its topic is recreated. After an
+    /// increase, the group may no longer have the offsets that this consumer committed earlier.
     pub fn position_reloads(&self) -> u64 {
         self.shared.state.lock().positions.reloads()
     }
 }
 
-/// Starts a commit if polls are to make one now. Returns when the next one is due.
+/// Starts an auto-commit if one is due. Returns when the next one is due.
 pub(super) fn maybe_auto_commit(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
     let interval = shared.options.group.as_ref()?.auto_commit_interval?;
     let interval_ms = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX);
@@ -217,7 +223,7 @@ pub(super) fn maybe_auto_commit(shared: &Arc<Shared>) -> Option<MonotonicMillis>
 }
 
 impl Shared {
-    /// Where the consumer is in its partitions, or in some of them.
+    /// Returns the positions of all assigned partitions, or of those in `among`.
     fn consumed(&self, among: Option<&BTreeSet<PartitionName>>) -> OffsetMap {
         self.reset_recreated();
         let state = self.state.lock();
@@ -233,8 +239,8 @@ impl Shared {
         Ok(Commit { number: group.commits.last_number, offsets, from_member: group.membership.is_subscribed() })
     }
 
-    /// Commits what was consumed of these partitions, or of all, if commits are automatic. A failure is no reason to stay: who
-    /// reads on reads those records again.
+    /// Commits the positions of these partitions, or of all, if auto-commit is enabled. A failure does not block the
+    /// revocation: the next owner consumes those records again.
     pub(super) async fn commit_before_revocation(&self, among: Option<&BTreeSet<PartitionName>>, timeout: Duration) {
         let is_auto_commit = self.options.group.as_ref().is_some_and(|group| group.auto_commit_interval.is_some());
         let offsets = if is_auto_commit { self.consumed(among) } else { OffsetMap::new() };
@@ -270,7 +276,7 @@ impl Shared {
         }
     }
 
-    /// What a commit says of the member's own partitions, and in which of its lives.
+    /// Returns the member's incarnation, and the partitions of the commit that the member owns.
     fn ownership(&self, commit: &Commit) -> (Incarnation, BTreeSet<PartitionName>) {
         let mut state = self.state.lock();
         let membership = &state.group().membership;
@@ -278,15 +284,16 @@ impl Shared {
         (membership.session().incarnation(), owned.cloned().collect())
     }
 
-    /// Whether nobody else can have read on in these partitions. Then a commit that came under a member epoch of before is sent
-    /// under the new one (`isStaleEpochErrorAndValidEpochAvailable`); else it might undo another's.
+    /// Returns whether the member has kept these partitions in the same incarnation. Only then is a commit with a stale
+    /// member epoch retried with the new one (`isStaleEpochErrorAndValidEpochAvailable`). Otherwise the retry could
+    /// overwrite another member's commit.
     fn still_owns(&self, incarnation: Incarnation, owned: &BTreeSet<PartitionName>) -> bool {
         let mut state = self.state.lock();
         let membership = &state.group().membership;
         membership.session().incarnation() == incarnation && owned.is_subset(membership.owned())
     }
 
-    /// Sends one commit, but for what a later one has said already.
+    /// Sends a commit once, without the partitions that a later commit has superseded.
     async fn commit_once(&self, commit: &Commit) -> Result<(), CommitError> {
         let _guard = self.commit_lock.lock().await;
         let broker = coordinator::ensure_known(self).await?;
@@ -308,7 +315,7 @@ impl Shared {
         left_out
     }
 
-    /// The first thing that is wrong with a commit, after the machine has heard of all.
+    /// Reports every error in a commit response to the membership state machine, and returns the first one.
     fn handle_commit_response(
         &self,
         broker: protocol::ids::BrokerId,
@@ -352,9 +359,10 @@ impl Shared {
     }
 }
 
-/// Under which identity a commit goes: a member's, or nobody's for partitions that were assigned by hand.
-/// As whom a commit is sent. What a member was to commit is not sent by a consumer that has left: an empty group takes that from
-/// anybody, over what its next members have committed meanwhile.
+/// Returns the identity to commit with: the member's, or an anonymous one for manually assigned partitions.
+///
+/// A member's commit is not sent after the consumer has left the group. An empty group accepts anonymous commits, so it
+/// could overwrite offsets that later members have committed.
 fn sender(group: &super::GroupContext, commit: &Commit) -> Result<ConsumerGroupMetadata, CommitError> {
     let membership = &group.membership;
     if commit.from_member && !membership.is_subscribed() {

@@ -1,7 +1,8 @@
-//! Asks a group's coordinator where the group is: for partitions that were just assigned, and for whoever wants to know.
+//! Fetches committed offsets from the group coordinator (OffsetFetch), for newly assigned partitions and for the
+//! application.
 //!
-//! Only what is settled counts: offsets of a transaction that is open are waited for (`require_stable`, KIP-447). Driven by
-//! `fetching` and the user of a `Consumer`.
+//! Only stable offsets are returned: the request is retried while a transactional commit is pending (`require_stable`,
+//! KIP-447). Called by `fetching`, and by the application through `Consumer`.
 
 use super::coordinator;
 use super::offset_commit::{CommitError, OffsetAndMetadata, OffsetMap};
@@ -23,20 +24,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The first version of OffsetFetch that asks for several groups at once (KIP-709).
+/// The first OffsetFetch version that batches several groups (KIP-709).
 const BATCHES_FROM: i16 = 8;
-/// The last version that names topics by name.
+/// The last version that identifies topics by name.
 const NAMES_UNTIL: i16 = 9;
-/// The first version that waits for open transactions.
+/// The first version that supports `require_stable`.
 const STABLE_FROM: i16 = 7;
-/// The first version that says which member asks (KIP-848).
+/// The first version that carries the member id and member epoch (KIP-848).
 const MEMBERS_FROM: i16 = 9;
 
 impl Consumer {
-    /// What the group has committed for these partitions; one for which it has not is left out.
+    /// Returns the group's committed offsets for these partitions. Partitions without one are omitted.
     ///
     /// # Errors
-    /// [`CommitError::NoGroup`], [`CommitError::Refused`], and the last error when no coordinator has answered by the timeout.
+    /// [`CommitError::NoGroup`], [`CommitError::Rejected`], or the last error if the timeout expires.
     pub async fn committed(
         &self,
         partitions: &BTreeSet<PartitionName>,
@@ -71,8 +72,8 @@ impl Consumer {
     }
 }
 
-/// Whether the coordinator would say the same again. A member that is behind, or that was thrown out, is told so by its heartbeat,
-/// and asks as who it is then.
+/// Returns whether an error is fatal. STALE_MEMBER_EPOCH and UNKNOWN_MEMBER_ID are not: the next heartbeat updates the
+/// member's identity, and the retry uses the new one.
 fn is_fatal(code: ErrorCode) -> bool {
     !code.is_retriable() && !matches!(code, ErrorCode::StaleMemberEpoch | ErrorCode::UnknownMemberId)
 }
@@ -91,7 +92,7 @@ fn collect_offsets(
     Ok(offsets)
 }
 
-/// Asks where assigned partitions begin, and hands that in.
+/// Fetches the committed offsets of newly assigned partitions, and initializes their positions.
 pub(in crate::consumer) async fn init_positions(shared: Arc<Shared>, awaiting: Vec<(PartitionName, FetchToken)>) {
     let partitions = awaiting.iter().map(|(partition, _)| partition.clone()).collect();
     let results = fetch(&shared, &partitions).await;
@@ -125,7 +126,7 @@ pub(in crate::consumer) async fn init_positions(shared: Arc<Shared>, awaiting: V
     shared.poll_wakeup.notify_one();
 }
 
-/// Asks once. An answer of the whole group's error is an error.
+/// Sends one OffsetFetch request. A group-level error code is returned as an error.
 async fn fetch(
     shared: &Shared,
     partitions: &BTreeSet<PartitionName>,

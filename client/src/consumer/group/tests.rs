@@ -1,4 +1,4 @@
-//! A group whose coordinator keeps the rules of the wire, over real and simulated sockets.
+//! Tests of classic group members against a fake coordinator, over real and simulated sockets.
 
 mod consumer_group;
 
@@ -39,7 +39,7 @@ fn options(assignor: Assignor) -> GroupOptions {
     GroupOptions { protocol: GroupProtocol::Classic(protocol), auto_commit_interval: None, ..GroupOptions::new("g") }
 }
 
-/// What a user is told, in words.
+/// A rebalance listener that records each callback as a line of text.
 #[derive(Clone)]
 struct RecordingListener(Arc<Lock<Vec<String>>>);
 
@@ -81,7 +81,7 @@ impl RebalanceListener for RecordingListener {
     }
 }
 
-/// A consumer that subscribes to the one topic there is.
+/// Creates a consumer that subscribes to the fake cluster's only topic.
 fn member(cluster: &FakeCluster, options: GroupOptions) -> (Consumer, RecordingListener) {
     let options = ConsumerOptions { group: Some(options), ..ConsumerOptions::default() };
     let consumer = Consumer::new(cluster.client(), options);
@@ -91,7 +91,7 @@ fn member(cluster: &FakeCluster, options: GroupOptions) -> (Consumer, RecordingL
     (consumer, listener)
 }
 
-/// Polls the consumers in turn until something holds; gives what they read.
+/// Polls the consumers in turn until the condition holds. Returns the records that they consumed.
 async fn poll_until(
     consumers: &[&Consumer],
     mut condition: impl FnMut(&[ConsumerRecord]) -> bool,
@@ -187,7 +187,7 @@ fn member_commit_is_not_sent_after_leaving_group() {
         let (one, _) = member(&cluster, options(Assignor::Range));
         poll_until(&[&one], |read| read.len() == 5).await;
         let (offsets, one) = (one.consumed(), Arc::new(one));
-        // More than there is time for.
+        // Enough errors to outlast the commit timeout.
         cluster.inject(api::OFFSET_COMMIT, [RequestFault::Reject(ErrorCode::CoordinatorLoadInProgress); 200]);
         let committing = task::spawn({
             let one = one.clone();

@@ -1,14 +1,14 @@
-//! Pure. A member of a classic group: it joins, is synced, sends heartbeats, and joins again (KIP-394, KIP-345, KIP-429).
+//! Pure. Membership in a classic group: JoinGroup, SyncGroup, heartbeats and rebalances (KIP-394, KIP-345, KIP-429).
 //!
-//! The rules are those of `AbstractCoordinator` and `ConsumerCoordinator`. It never calls its user and moves no position: the
-//! poller does when it has a [`Duty`]. Driven by `group`.
+//! Source: Kafka's `AbstractCoordinator` and `ConsumerCoordinator`. The state machine never calls the application or
+//! changes a position: the poll loop does that when it runs a [`RebalanceCallback`]. Called by `group`.
 //!
 //! ```text
-//!             poll           answer            leader alone        answer
-//!   Unjoined ------> Joining ------> (Leading) ------------> Syncing ----> Stable
+//!             poll          response           leader only       response
+//!   Unjoined ------> Joining ------> (Assigning) ----------> Syncing ----> Stable
 //!       ^               ^                                       |            |
-//!       |               +---- rebalance, once given up ---------+------------+
-//!       +-------------------- the coordinator knows the member no more ------+
+//!       |               +---- rebalance, after revocation ------+------------+
+//!       +-------------------- unknown member id or illegal generation -------+
 //! ```
 
 mod responses;
@@ -35,34 +35,34 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Where a member is on its way.
+/// The state of a classic member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum MemberState {
-    /// It has no subscription.
+    /// The member has no subscription.
     Unsubscribed,
-    /// It waits for the poller, which may hold partitions that are lost.
+    /// The member waits for a poll, which must first release any lost partitions.
     Unjoined,
-    /// It is to send JoinGroup, or has.
+    /// JoinGroup is due or in flight.
     Joining,
-    /// It leads, and is to share partitions among these.
-    /// Without sharing, it only has to know their topics.
+    /// The member is the group leader and must compute the assignment for `members`. If `assigns` is false, it only
+    /// tracks their topics.
     Assigning { members: Vec<MemberInfo>, assigns: bool },
-    /// It is to send SyncGroup, or has, with what it shared if it leads.
+    /// SyncGroup is due or in flight. Holds the group's assignment if this member is the leader.
     Syncing(GroupAssignment),
-    /// It is a member. What it was assigned waits for the poller.
+    /// The member has joined. `pending` holds an assignment that the poll loop has not applied yet.
     Stable { pending: Option<BTreeSet<PartitionName>> },
-    /// It cannot be a member. Until it is polled, or for good.
+    /// The membership has failed: until the next poll or, if the member was fenced, until it subscribes again.
     Failed(GroupError),
 }
 
-/// What the leader of a generation based its sharing on.
+/// The metadata from which the group leader computed the assignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct AssignmentSnapshot {
     topics: BTreeSet<Arc<str>>,
     counts: PartitionCounts,
 }
 
-/// The machine.
+/// The membership state machine of the classic protocol.
 #[derive(Debug)]
 pub struct ClassicMembership {
     session: MemberSession,
@@ -73,17 +73,17 @@ pub struct ClassicMembership {
     assignor: Option<Assignor>,
     owned: BTreeSet<PartitionName>,
     state: MemberState,
-    /// Why the member wants to join again, once the poller has given up what it must.
+    /// The reason for a pending rejoin, which starts once the poll loop has revoked the necessary partitions.
     rejoin: Option<&'static str>,
     snapshot: Option<AssignmentSnapshot>,
     heartbeat_at: MonotonicMillis,
 }
 
 impl ClassicMembership {
-    /// No member of any group yet.
+    /// Creates an unsubscribed member.
     ///
     /// # Panics
-    /// When there is no assignor.
+    /// If no assignor is configured.
     pub fn new(session: MemberSession, protocol: ClassicProtocol) -> Self {
         assert!(!protocol.assignors.is_empty(), "a member offers at least one assignor");
         Self {
@@ -101,7 +101,7 @@ impl ClassicMembership {
         }
     }
 
-    /// What the poller has to do now.
+    /// Returns the pending rebalance callback, if any.
     fn pending_callback(&self) -> Option<RebalanceCallback> {
         match &self.state {
             MemberState::Stable { pending: Some(assigned) } => {
@@ -135,7 +135,7 @@ impl ClassicMembership {
         }
     }
 
-    /// What the coordinator is told if it knows a dynamic member.
+    /// Returns the LeaveGroup request, if this is a dynamic member that has a member id.
     fn leave_request(&self, reason: &'static str) -> Option<LeaveRequest> {
         let options = self.session.options();
         (options.instance_id.is_none() && self.member_id.is_known()).then(|| {
@@ -201,7 +201,7 @@ impl ClassicMembership {
         self.session.options().instance_id.as_deref().map(text)
     }
 
-    /// Begins another life: what was asked in this one counts no more. What it owns is lost; the poller will be told.
+    /// Starts a new incarnation, which invalidates in-flight requests. The next poll reports owned partitions as lost.
     fn reset(&mut self, reset_member_id: bool) {
         self.session.next_incarnation();
         self.generation = None;
@@ -245,7 +245,7 @@ impl Membership for ClassicMembership {
         self.state != MemberState::Unsubscribed
     }
 
-    /// One that is in no rebalance of its own (`generationIfStable`).
+    /// A member is stable unless it is joining or syncing (`generationIfStable`).
     fn is_stable(&self) -> bool {
         matches!(self.state, MemberState::Stable { .. })
     }
@@ -258,10 +258,10 @@ impl Membership for ClassicMembership {
         self.protocol.session_timeout
     }
 
-    /// A member joins again to say so.
+    /// A changed subscription triggers a rejoin.
     ///
     /// # Panics
-    /// With a pattern: a coordinator of this protocol knows of no topics.
+    /// If given a pattern, which a classic coordinator cannot evaluate.
     fn subscribe(&mut self, subscription: TopicSubscription, now: MonotonicMillis) {
         let TopicSubscription::Topics(topics) = subscription else { panic!("a classic member wants {subscription:?}") };
         match &self.state {
@@ -280,7 +280,8 @@ impl Membership for ClassicMembership {
         self.rejoin = Some(reason);
     }
 
-    /// A leader joins again when the topics that it shared have changed (`ConsumerCoordinator.rejoinNeededOrPending`).
+    /// The group leader rejoins when the metadata behind its assignment changes
+    /// (`ConsumerCoordinator.rejoinNeededOrPending`).
     fn on_metadata_update(&mut self, metadata: &SubscriptionMetadata) {
         if metadata.topics != self.topics && self.is_subscribed() {
             self.topics = metadata.topics.clone();
@@ -294,7 +295,7 @@ impl Membership for ClassicMembership {
         }
     }
 
-    /// Its own, and as leader those of all.
+    /// Returns the subscribed topics and, on the group leader, those of all other members.
     fn watched_topics(&self) -> BTreeSet<Arc<str>> {
         let snapshot = self.snapshot.iter().flat_map(|snapshot| &snapshot.topics);
         self.topics.iter().chain(snapshot).cloned().collect()
@@ -326,12 +327,12 @@ impl Membership for ClassicMembership {
         match &self.state {
             MemberState::Unjoined if self.owned.is_empty() => self.state = MemberState::Joining,
             MemberState::Stable { pending: None } if self.rejoin.is_some() => self.state = MemberState::Joining,
-            // Something has happened meanwhile, which is a duty of its own.
+            // The state changed during the callback. The next callback handles that.
             _ => {}
         }
     }
 
-    /// A member that gave something up joins again, so that others may have it (KIP-429).
+    /// A member that revoked partitions rejoins, so that they can be assigned to other members (KIP-429).
     fn on_assigned(&mut self, incarnation: Incarnation, assigned: &BTreeSet<PartitionName>) {
         let has_revoked = !self.owned.is_subset(assigned);
         match &mut self.state {
@@ -346,7 +347,7 @@ impl Membership for ClassicMembership {
             }
             MemberState::Unsubscribed => {}
             MemberState::Failed(_) => self.owned = assigned.clone(),
-            // The coordinator has thrown the member out while the poller was at it: what was adopted is lost already.
+            // The member was removed from the group during the callback, so the new assignment is already lost.
             MemberState::Unjoined
             | MemberState::Joining
             | MemberState::Assigning { .. }
@@ -359,7 +360,8 @@ impl Membership for ClassicMembership {
         }
     }
 
-    /// A static member says nothing: it stays until its session ends, so that it finds its partitions when it is back (KIP-345).
+    /// A static member sends no LeaveGroup. It stays in the group until its session expires, so that it keeps its
+    /// assignment across a restart (KIP-345).
     fn leave(&mut self, reason: &'static str) -> Option<LeaveRequest> {
         let request = self.leave_request(reason);
         self.reset(true);
@@ -416,7 +418,8 @@ impl Membership for ClassicMembership {
         }
     }
 
-    /// Whoever was joining joins anew. A member stays one: its session may outlive the coordinator.
+    /// A joining member restarts the join. A stable member stays stable, because its session may survive a coordinator
+    /// failover.
     fn on_request_failed(&mut self, incarnation: Incarnation, now: MonotonicMillis, random: u64) {
         if self.session.incarnation() == incarnation {
             self.rediscover_coordinator(now, random);
@@ -444,7 +447,7 @@ impl Membership for ClassicMembership {
             MembershipResponse::PartitionCounts(counts) => self.on_partition_counts(counts),
             MembershipResponse::SyncGroup(response) => self.on_sync_response(response, now, random),
             MembershipResponse::Heartbeat(response) => self.on_heartbeat_response(response, now, random),
-            // A classic member does not ask for it.
+            // A classic member never sends this request.
             MembershipResponse::ConsumerGroupHeartbeat(_) => {}
         }
     }
@@ -458,13 +461,13 @@ impl Membership for ClassicMembership {
             ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration | ErrorCode::FencedInstanceId => {
                 self.handle_error(code, now, random);
             }
-            // These say something of the commit, not of the member.
+            // Other errors concern the commit, not the membership.
             _ => {}
         }
     }
 }
 
-/// The topics that exist, with their counts.
+/// Returns the partition counts of those `topics` that exist.
 fn counts_of(topics: &BTreeSet<Arc<str>>, counts: &PartitionCounts) -> PartitionCounts {
     topics.iter().filter_map(|topic| Some((topic.clone(), *counts.get(topic)?))).collect()
 }

@@ -1,41 +1,41 @@
-//! Pure. How a consumer belongs to its group, as its user wants it, once and for all.
+//! Pure. The group configuration of a consumer. It is fixed when the consumer is created.
 
 use crate::consumer::assignors::Assignor;
 use protocol::topic_name::{self, TopicNameError};
 use std::{ops::Deref, sync::Arc, time::Duration};
 
-/// How a consumer belongs to its group. The defaults are those of Kafka's client.
+/// The group configuration of a consumer. The defaults match the Java client's.
 #[derive(Clone, Debug)]
 pub struct GroupOptions {
-    /// Its name (`group.id`).
+    /// The name of the group (`group.id`).
     pub group_id: Arc<str>,
-    /// By which protocol it is a member (`group.protocol`).
+    /// The group protocol and its configuration (`group.protocol`).
     pub protocol: GroupProtocol,
-    /// Makes the consumer a static member, which keeps its partitions over a restart (`group.instance.id`, KIP-345).
+    /// Makes the consumer a static member, which keeps its partitions across a restart (`group.instance.id`, KIP-345).
     pub instance_id: Option<InstanceId>,
-    /// How long it may take from poll to poll before it leaves (`max.poll.interval.ms`); the coordinator waits as long for a
-    /// member in a rebalance.
+    /// The maximum time between polls before the member leaves the group (`max.poll.interval.ms`). It is also the
+    /// member's rebalance timeout.
     pub max_poll_interval: Duration,
-    /// Where it stands (`client.rack`).
+    /// The rack of the consumer (`client.rack`).
     pub rack: Option<Arc<str>>,
-    /// How often polls commit (`auto.commit.interval.ms`); nothing for a user who commits (`enable.auto.commit=false`).
+    /// The auto-commit interval (`auto.commit.interval.ms`). `None` disables auto-commit (`enable.auto.commit=false`).
     pub auto_commit_interval: Option<Duration>,
-    /// A pattern does not match what the cluster keeps for itself (`exclude.internal.topics`).
+    /// Whether pattern subscriptions exclude internal topics (`exclude.internal.topics`).
     pub exclude_internal_topics: bool,
 }
 
-/// The name of a static member (`group.instance.id`). What topics may be called members may be called too, as Kafka's consumer
-/// has it (`JoinGroupRequest.validateGroupInstanceId`); brokers take any.
+/// The id of a static member (`group.instance.id`). It must be a valid topic name, as in the Java consumer
+/// (`JoinGroupRequest.validateGroupInstanceId`). Brokers accept any string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstanceId(Arc<str>);
 
-/// Why a name is none for a static member.
+/// The error for an invalid `group.instance.id`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("'{name}' cannot be a group.instance.id: {cause}")]
 pub struct InstanceIdError {
-    /// What was given.
+    /// The rejected id.
     pub name: String,
-    /// The rule that it breaks.
+    /// The naming rule that it violates.
     pub cause: TopicNameError,
 }
 
@@ -56,35 +56,36 @@ impl Deref for InstanceId {
     }
 }
 
-/// Who shares a group's partitions. All members of a group are of one protocol.
+/// The group protocol, which determines where the assignment is computed.
 #[derive(Clone, Debug)]
 pub enum GroupProtocol {
-    /// The members (`group.protocol=classic`).
+    /// The group leader computes the assignment (`group.protocol=classic`).
     Classic(ClassicProtocol),
-    /// The coordinator (`group.protocol=consumer`, KIP-848).
+    /// The coordinator computes the assignment (`group.protocol=consumer`, KIP-848).
     Consumer(ConsumerProtocol),
 }
 
-/// What only members of the classic protocol say. The defaults are those of Kafka's client.
+/// The configuration of the classic protocol. The defaults match the Java client's.
 #[derive(Clone, Debug)]
 pub struct ClassicProtocol {
-    /// After how long without a heartbeat the coordinator gives the member up (`session.timeout.ms`).
+    /// The time without a heartbeat after which the coordinator removes the member (`session.timeout.ms`).
     pub session_timeout: Duration,
-    /// How often it sends one (`heartbeat.interval.ms`).
+    /// The time between heartbeats (`heartbeat.interval.ms`).
     pub heartbeat_interval: Duration,
-    /// How the group shares partitions, the best first (`partition.assignment.strategy`).
+    /// The supported assignors, in order of preference (`partition.assignment.strategy`).
     pub assignors: Vec<Assignor>,
 }
 
-/// What only members by KIP-848 say. How often a heartbeat is due, and how long a member may be silent, the coordinator says.
+/// The configuration of the consumer protocol (KIP-848). The coordinator sets the heartbeat interval and the session
+/// timeout.
 #[derive(Clone, Debug, Default)]
 pub struct ConsumerProtocol {
-    /// How the coordinator is to share partitions (`group.remote.assignor`); as it likes, without.
+    /// The server-side assignor (`group.remote.assignor`). `None` lets the coordinator choose.
     pub remote_assignor: Option<Arc<str>>,
 }
 
 impl GroupOptions {
-    /// The usual options, for this group.
+    /// Returns the default configuration for this group.
     pub fn new(group_id: &str) -> Self {
         Self {
             group_id: Arc::from(group_id),

@@ -1,4 +1,4 @@
-//! The machine of positions alone.
+//! Unit and property tests of the fetch position state machine.
 
 use super::*;
 use proptest::prelude::*;
@@ -18,7 +18,7 @@ fn at(offset: i64, leader_epoch: Option<i32>) -> FetchPosition {
     FetchPosition { offset: Offset(offset), leader_epoch: leader_epoch.map(LeaderEpoch) }
 }
 
-/// Positions of one partition, led by broker 1 in some leader epoch.
+/// The position of one partition, with its current leader and a manual clock.
 struct Fixture {
     positions: SubscriptionState,
     leader: Leader,
@@ -32,7 +32,7 @@ impl Fixture {
         Self { positions, leader: leader(1, 4), now: NOW }
     }
 
-    /// What is asked now, if anything.
+    /// Returns the request that is due, if any.
     fn next_request(&mut self) -> Option<(FetchToken, RequestKind)> {
         let leader = self.leader;
         let mut requests = self.positions.plan(self.now, |_| Some(leader)).requests;
@@ -40,7 +40,7 @@ impl Fixture {
         requests.pop().map(|request| (request.token, request.kind))
     }
 
-    /// The ticket of the one question that is expected now.
+    /// Asserts that this request is due, and returns its token.
     fn requested(&mut self, kind: RequestKind) -> FetchToken {
         let (token, requested) = self.next_request().expect("something is asked");
         assert_eq!(requested, kind);
@@ -52,7 +52,7 @@ impl Fixture {
         self.positions.on_error(&partition(0), token, Some(code), self.now, 100)
     }
 
-    /// Takes the records of a fetch, up to `position`.
+    /// Completes a fetch and consumes its records up to `position`.
     fn consume(&mut self, token: FetchToken, position: FetchPosition) -> bool {
         self.positions.on_fetch_done(self.leader.broker);
         self.positions.advance(&partition(0), token, position, true)
@@ -63,7 +63,7 @@ impl Fixture {
     }
 }
 
-/// A bench that has read up to offset 10, in leader epoch 4.
+/// Returns a fixture that has consumed up to offset 10 in leader epoch 4.
 fn consuming() -> Fixture {
     let mut fixture = Fixture::new(Some(OffsetResetStrategy::Earliest));
     let token = fixture.requested(RequestKind::ListOffsets(OffsetResetStrategy::Earliest));
@@ -232,7 +232,7 @@ enum Event {
 }
 
 proptest! {
-    /// Whatever leaders answer, a position that was never sought only goes forward, or to the log's beginning.
+    /// Without a seek, a position never decreases, regardless of the leaders' responses.
     #[test]
     fn position_never_decreases_without_seek(events in prop::collection::vec(prop_oneof![
         4 => (1u8..5).prop_map(Event::Respond),
@@ -243,7 +243,7 @@ proptest! {
         2 => Just(Event::AdvanceClock),
     ], 1..60)) {
         let mut fixture = consuming();
-        // The log's beginning, moved past the position by retention when a fetch is out of range.
+        // The log start offset. Retention moves it past the position when a fetch is out of range.
         let mut log_start = 0i64;
         let mut highest = 10i64;
         for event in events {
@@ -290,12 +290,12 @@ fn broker_is_not_fetched_while_its_records_are_buffered() {
     }
     let fetch = positions.plan(NOW, same_leader).requests;
     assert_eq!(fetch.len(), 2);
-    // One partition's records came, and nothing of the other.
+    // The fetch returned records for one partition and none for the other.
     positions.on_fetch_done(BrokerId(1));
     assert!(positions.advance(&partition(0), fetch[0].token, at(5, Some(4)), false));
     positions.on_empty_fetch(&partition(1), fetch[1].token);
     assert!(positions.plan(NOW, same_leader).requests.is_empty());
-    // Once all are taken, both are asked about together.
+    // Once the buffer is drained, both partitions are fetched together.
     assert!(positions.advance(&partition(0), fetch[0].token, at(10, Some(4)), true));
     assert_eq!(positions.plan(NOW, same_leader).requests.len(), 2);
 }

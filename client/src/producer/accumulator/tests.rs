@@ -1,4 +1,5 @@
-//! The machine alone, then against a model of a leader behind a network that loses, delays and reorders.
+//! Tests of the record accumulator, alone and against a model leader behind a network that loses, delays and reorders
+//! requests.
 
 use super::*;
 use crate::error::CloseCause;
@@ -54,7 +55,7 @@ fn disconnected() -> AttemptResult {
     classify_error(ClientError::Closed { address: "b1".to_owned(), cause: CloseCause::Peer, sent: true })
 }
 
-/// A producer of records that are numbers, at a moment.
+/// An accumulator with a manual clock. Each record is identified by a number.
 struct Fixture {
     batches: RecordAccumulator<u32>,
     now: MonotonicMillis,
@@ -70,7 +71,7 @@ impl Fixture {
         Self { batches, now: MonotonicMillis(1000), leader_epoch: 1, topic_id: topic_id(1), finished: Vec::new() }
     }
 
-    /// A record so large that each has a batch of its own.
+    /// Appends a record to partition 0. The record is large enough to fill a batch.
     fn send(&mut self, record: u32) {
         self.send_to(0, record);
     }
@@ -97,7 +98,7 @@ impl Fixture {
         self.now = self.now.plus(millis);
     }
 
-    /// Each finished record with what became of it: its offset, "refused" or "unknown".
+    /// Drains the completed records, each with its outcome: its offset, "refused" or "unknown".
     fn outcomes(&mut self) -> Vec<(u32, String)> {
         let outcome = |finished: CompletedBatch<u32>| {
             let outcomes = finished.records.iter().zip(0i64..).map(|(record, delta)| {
@@ -114,7 +115,7 @@ impl Fixture {
     }
 }
 
-/// Records and first sequences of batches.
+/// Returns the first record, the producer epoch and the base sequence of each batch.
 fn sequences(batches: &[ProducerBatch<u32>]) -> Vec<(u32, i16, i32)> {
     let stamped = batches.iter().map(|batch| {
         let stamp = batch.stamp.expect("an idempotent producer stamps each batch");
@@ -123,7 +124,7 @@ fn sequences(batches: &[ProducerBatch<u32>]) -> Vec<(u32, i16, i32)> {
     stamped.collect()
 }
 
-/// A bench whose leader already remembers the producer: record 0 is at offset 0.
+/// Returns a fixture in which record 0 is acknowledged at offset 0, so the leader has state for the producer.
 fn acknowledged_fixture() -> Fixture {
     let mut fixture = Fixture::new(config());
     fixture.send(0);
@@ -362,27 +363,28 @@ fn sequence_error_fails_batch_immediately_without_idempotence() {
     assert_eq!(fixture.outcomes(), [(3, "refused".to_owned())], "it means nothing without sequences");
 }
 
-/// What may happen next to a request under way, or to the producer. Of connections that are open, `usize` picks one.
+/// An event in the model: an action of the producer, the leader or the network. The `usize` selects an open connection.
 #[derive(Clone, Copy, Debug)]
 enum ModelEvent {
     Send,
     Plan,
-    /// The oldest request reaches the leader, and its answer stays away.
+    /// The leader processes the oldest request, but does not respond yet.
     Append(usize),
-    /// The oldest request reaches the leader, if it has not yet, and is answered.
+    /// The leader processes the oldest request if it has not yet, and responds.
     Respond(usize),
-    /// The oldest request reaches the leader, if it has not yet, and is answered with an error that may come after the append.
+    /// The leader processes the oldest request if it has not yet, and responds with an error that can follow an append.
     FailAfterAppend(usize),
-    /// The oldest request reaches the leader, which refuses it before the log.
+    /// The leader rejects the oldest request without appending it.
     Reject(usize, ErrorCode),
-    /// A connection breaks: everything on it fails; what was on the wire may still arrive, in order.
+    /// A connection breaks and its requests fail. Requests that were in transit may still arrive, in order.
     Disconnect(usize),
-    /// The oldest bytes of broken connections arrive.
+    /// The oldest in-transit request of a broken connection arrives.
     DeliverLate,
-    /// The oldest bytes of broken connections are lost, and those behind them on their connection.
+    /// All in-transit requests of the oldest broken connection are lost.
     Lose,
     Advance(u64),
-    /// What was not appended by the old leader will be refused by it; what is sent from now on goes to the new one.
+    /// The leader changes: the old leader rejects the requests that it has not appended, and new requests go to the new
+    /// leader.
     NewLeader,
 }
 
@@ -405,18 +407,18 @@ fn events() -> impl Strategy<Value = Vec<ModelEvent>> {
     prop::collection::vec(one, 1..150)
 }
 
-/// A connection: what is under way on it, each with what the leader did with it.
+/// A model connection: its in-flight batches, each with the leader's result once it has been processed.
 #[derive(Default)]
 struct ModelConnection {
     batches: VecDeque<(ProducerBatch<u32>, Option<AttemptResult>)>,
     leads_to_old_leader: bool,
 }
 
-/// A producer, its connections, and the log behind them.
+/// A model of a producer, its connections and the leader's log.
 struct Model {
     fixture: Fixture,
     leader: FakePartition,
-    /// The last one is to the leader.
+    /// The open connections; the last one leads to the current leader.
     connections: Vec<ModelConnection>,
     late: VecDeque<Vec<Bytes>>,
     next: u32,
@@ -435,7 +437,7 @@ impl Model {
         }
     }
 
-    /// The leader takes the oldest request of a connection that it has not taken yet.
+    /// Lets the leader process the oldest unprocessed request of a connection.
     fn append(&mut self, at: usize) {
         let at = at % self.connections.len();
         let connection = &mut self.connections[at];
@@ -449,7 +451,7 @@ impl Model {
         });
     }
 
-    /// The oldest request of a connection is answered, as `change` makes it of what the leader did.
+    /// Responds to the oldest request of a connection with the leader's result, transformed by `change`.
     fn respond(&mut self, at: usize, change: impl FnOnce(AttemptResult) -> AttemptResult) {
         let at = at % self.connections.len();
         if matches!(self.connections[at].batches.front(), Some((_, None))) {
@@ -500,7 +502,7 @@ impl Model {
             }
             ModelEvent::DeliverLate => {
                 if let Some(mut connection) = self.late.pop_front().filter(|connection| !connection.is_empty()) {
-                    // Nobody hears the answer.
+                    // The response is lost.
                     let _ = self.leader.append(&connection.remove(0));
                     self.late.push_back(connection);
                 }
@@ -519,7 +521,7 @@ impl Model {
         }
     }
 
-    /// What a checker of histories would say.
+    /// Checks that the log is ordered, has no duplicates and matches the reported outcomes.
     fn check(&self) {
         let number = |value: Bytes| u32::from_be_bytes(*value.first_chunk().expect("a number"));
         let log: Vec<u32> = self.leader.values().into_iter().map(number).collect();
@@ -545,7 +547,7 @@ proptest! {
             model.apply(event);
             model.check();
         }
-        // The network heals: everything has a fate soon.
+        // Once the network heals, every record must complete.
         for _ in 0..400 {
             model.apply(ModelEvent::Plan);
             (0..model.connections.len()).for_each(|at| model.apply(ModelEvent::Respond(at)));
@@ -560,7 +562,8 @@ proptest! {
     }
 }
 
-/// Appended, but told otherwise, again and again: what comes behind must not push it out of the leader's memory.
+/// A batch is appended but repeatedly gets an error response. Later batches must not evict it from the leader's
+/// producer state.
 #[test]
 fn batch_stays_in_leader_deduplication_window_until_acknowledged() {
     let mut model = Model::new();

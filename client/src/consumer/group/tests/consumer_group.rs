@@ -1,4 +1,4 @@
-//! Members by KIP-848 of a group whose coordinator keeps the rules of the wire, over real and simulated sockets.
+//! Tests of consumer protocol (KIP-848) members against a fake coordinator, over real and simulated sockets.
 
 use super::*;
 use crate::consumer::ConsumerProtocol;
@@ -116,7 +116,7 @@ fn fenced_member_loses_partitions_and_rejoins_with_same_member_id() {
     });
 }
 
-/// The group epoch rises, and the next heartbeats of its members are answered late.
+/// Bumps the group epoch, and delays the next heartbeat responses so that the member's epoch is stale.
 async fn bump_member_epoch(cluster: &FakeCluster, consumer: &Consumer) {
     let metadata = consumer.group_metadata().expect("it has a group");
     cluster.inject(api::CONSUMER_GROUP_HEARTBEAT, [RequestFault::ApplyAndDelay(Duration::from_millis(500)); 2]);
@@ -163,7 +163,7 @@ fn commit_is_not_retried_after_partition_is_revoked() {
         let (one, _) = member(&cluster, options());
         poll_until(&[&one], |read| read.len() == 10).await;
         let (two, _) = member(&cluster, options());
-        // More than there is time for.
+        // Enough errors to outlast the commit timeout.
         cluster.inject(api::OFFSET_COMMIT, [RequestFault::Reject(ErrorCode::StaleMemberEpoch); 200]);
         let (offsets, one) = (one.consumed(), Arc::new(one));
         let committing = task::spawn({

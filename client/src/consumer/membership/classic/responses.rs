@@ -1,6 +1,6 @@
-//! Pure. What a member makes of the coordinator's answers: one rule for each error code of each API.
+//! Pure. Handles JoinGroup, SyncGroup and Heartbeat responses, including their error codes.
 //!
-//! As the response handlers of `AbstractCoordinator` and `ConsumerCoordinator`. Driven by `classic`.
+//! Source: the response handlers of Kafka's `AbstractCoordinator` and `ConsumerCoordinator`. Called by `classic`.
 
 use super::{AssignmentSnapshot, ClassicMembership, MemberState, counts_of, millis};
 use crate::consumer::assignors::{Assignor, GroupAssignment, MemberInfo, PartitionCounts};
@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl ClassicMembership {
-    /// The coordinator answered JoinGroup.
+    /// Handles a JoinGroup response. MEMBER_ID_REQUIRED makes the member rejoin with the returned id.
     pub(super) fn on_join_response(&mut self, response: &JoinGroupResponse, now: MonotonicMillis, random: u64) {
         if self.state != MemberState::Joining {
             return;
@@ -21,7 +21,7 @@ impl ClassicMembership {
         match ErrorCode::from_wire(response.error_code) {
             ErrorCode::None => self.enter_generation(response, now),
             ErrorCode::MemberIdRequired => {
-                // KIP-394: the first answer gives an id, the second JoinGroup with it makes a member.
+                // KIP-394: the first response assigns a member id, and the second JoinGroup joins with it.
                 self.member_id = MemberId::from(response.member_id.as_str());
             }
             code => self.handle_error(code, now, random),
@@ -50,15 +50,17 @@ impl ClassicMembership {
         let member = |member: &protocol::messages::join_group_response::JoinGroupResponseMember| MemberInfo {
             member_id: MemberId::from(member.member_id.as_str()),
             instance_id: member.group_instance_id.as_deref().map(Arc::from),
-            // Whoever does not say what it wants gets nothing.
+            // A member with a malformed subscription is assigned no partitions.
             subscription: consumer_protocol::decode_subscription(&member.metadata).unwrap_or_default(),
         };
         let members: Vec<MemberInfo> = response.members.iter().map(member).collect();
-        // A static leader that is back has nothing to share, for nothing has changed, but goes on watching (KIP-814).
+        // A returning static leader skips the assignment, which is unchanged, but still tracks the group's topics
+        // (KIP-814).
         self.state = MemberState::Assigning { members, assigns: !response.skip_assignment };
     }
 
-    /// Here is how many partitions the topics have that [`super::Step::Count`] asked for.
+    /// Computes the group's assignment from the partition counts that [`super::MembershipAction::CountPartitions`]
+    /// requested.
     pub(super) fn on_partition_counts(&mut self, counts: &PartitionCounts) {
         let (MemberState::Assigning { members, assigns }, Some(assignor)) = (&self.state, self.assignor) else {
             return;
@@ -71,7 +73,7 @@ impl ClassicMembership {
         self.state = MemberState::Syncing(assignments);
     }
 
-    /// The coordinator answered SyncGroup.
+    /// Handles a SyncGroup response. On success the assignment is left for the poll loop to apply.
     pub(super) fn on_sync_response(&mut self, response: &SyncGroupResponse, now: MonotonicMillis, random: u64) {
         if !matches!(self.state, MemberState::Syncing(_)) {
             return;
@@ -89,7 +91,7 @@ impl ClassicMembership {
         }
     }
 
-    /// The coordinator answered Heartbeat.
+    /// Handles a Heartbeat response. REBALANCE_IN_PROGRESS triggers a rejoin.
     pub(super) fn on_heartbeat_response(&mut self, response: &HeartbeatResponse, now: MonotonicMillis, random: u64) {
         if !self.is_stable() {
             return;
@@ -104,11 +106,12 @@ impl ClassicMembership {
         }
     }
 
-    /// What JoinGroup, SyncGroup and Heartbeat have in common.
+    /// Handles the error codes that JoinGroup, SyncGroup and Heartbeat share.
     pub(super) fn handle_error(&mut self, code: ErrorCode, now: MonotonicMillis, random: u64) {
         match code {
             ErrorCode::UnknownMemberId => self.reset(true),
-            // The id is still good: the coordinator has gone on without this member, or lost a generation (KAFKA-12983).
+            // The member id is still valid: the group rebalanced without this member, or the coordinator lost a
+            // generation (KAFKA-12983).
             ErrorCode::IllegalGeneration => self.reset(false),
             ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => self.rediscover_coordinator(now, random),
             ErrorCode::CoordinatorLoadInProgress | ErrorCode::RebalanceInProgress => self.back_off(now, random),
@@ -121,13 +124,13 @@ impl ClassicMembership {
         }
     }
 
-    /// The coordinator is looked for again, after a while.
+    /// Marks the coordinator as unknown, so that it is rediscovered after a backoff.
     pub(super) fn rediscover_coordinator(&mut self, now: MonotonicMillis, random: u64) {
         self.session.clear_coordinator();
         self.back_off(now, random);
     }
 
-    /// Whoever is on its way into a generation begins at its first step again, with what it has, after a while.
+    /// Starts a backoff. A joining member then restarts from JoinGroup and keeps its partitions.
     fn back_off(&mut self, now: MonotonicMillis, random: u64) {
         if self.is_joining() {
             self.state = MemberState::Joining;

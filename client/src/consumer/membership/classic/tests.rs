@@ -1,4 +1,4 @@
-//! The machine of a classic membership alone.
+//! Unit tests of the classic membership state machine.
 
 use super::*;
 use crate::consumer::assignors::Assignor;
@@ -34,7 +34,7 @@ fn topics(names: &[&str]) -> BTreeSet<Arc<str>> {
     names.iter().map(|name| Arc::from(*name)).collect()
 }
 
-/// A member with its clock. It is in a poll unless a test ends that.
+/// A member and a manual clock. A poll is in progress unless the test ends it.
 struct Fixture {
     member: ClassicMembership,
     now: MonotonicMillis,
@@ -69,7 +69,7 @@ impl Fixture {
         self.now = self.now.plus(millis);
     }
 
-    /// The JoinGroup that is due, the coordinator found first.
+    /// Advances through revocation, backoff and coordinator discovery, and returns the JoinGroup request.
     fn expect_join(&mut self) -> JoinGroupRequest {
         if let Some(RebalanceCallback::Revoke { partitions, .. }) = self.member.next_callback() {
             self.member.on_revoked(&partitions);
@@ -86,7 +86,7 @@ impl Fixture {
         }
     }
 
-    /// A follower in this generation.
+    /// Completes JoinGroup as a follower in this generation.
     fn complete_join(&mut self, generation: i32) {
         self.expect_join();
         let assignor = self.member.protocol.assignors[0].name();
@@ -106,7 +106,7 @@ impl Fixture {
         self.member.on_response(self.incarnation(), MembershipResponse::SyncGroup(&response), self.now, RANDOM);
     }
 
-    /// A member in this generation that reads these partitions.
+    /// Brings the member to the stable state in this generation, owning these partitions.
     fn make_stable(&mut self, generation: i32, indexes: &[i32]) {
         self.complete_join(generation);
         self.complete_sync(indexes);

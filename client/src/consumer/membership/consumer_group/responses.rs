@@ -1,7 +1,7 @@
-//! Pure. What a member by KIP-848 makes of the coordinator's answers: one rule for each error code.
+//! Pure. Handles ConsumerGroupHeartbeat responses (KIP-848), including their error codes.
 //!
-//! As `AbstractHeartbeatRequestManager.onErrorResponse` and `ConsumerHeartbeatRequestManager.handleSpecificError`. Driven by
-//! `reconciling`.
+//! Source: Kafka's `AbstractHeartbeatRequestManager.onErrorResponse` and
+//! `ConsumerHeartbeatRequestManager.handleSpecificError`. Called by `reconciling`.
 
 use super::{Assignment, ConsumerProtocolMembership, MemberState};
 use crate::consumer::membership::{GroupError, MemberEpoch, MemberId};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 impl ConsumerProtocolMembership {
-    /// The coordinator answered a heartbeat.
+    /// Handles a heartbeat response. It is ignored unless the member is joining or has joined.
     pub(super) fn on_heartbeat_response(
         &mut self,
         response: &ConsumerGroupHeartbeatResponse,
@@ -27,8 +27,8 @@ impl ConsumerProtocolMembership {
             ErrorCode::None => self.on_heartbeat_success(response, now),
             ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => self.rediscover_coordinator(now, random),
             ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch => self.on_fenced(now, random),
-            // A group of which nobody is left may be forgotten. Whoever was in it joins anew, where Kafka's client gives up;
-            // of one that joins, it says that the group is of the other protocol.
+            // The coordinator may delete an empty group. A former member then rejoins, whereas the Java client fails.
+            // For a joining member, this error means that the group uses the other protocol.
             ErrorCode::GroupIdNotFound if self.state == MemberState::Joined => self.on_fenced(now, random),
             code if code.is_retriable() => self.back_off(now, random),
             code => self.fail(code, response.error_message.as_ref().map(ToString::to_string)),
@@ -40,7 +40,7 @@ impl ConsumerProtocolMembership {
         self.state = MemberState::Joined;
         self.member_epoch = MemberEpoch(response.member_epoch);
         if let Some(member_id) = &response.member_id {
-            // Before KIP-1082, the coordinator had the last word.
+            // Before KIP-1082, the coordinator assigned the member id.
             self.member_id = MemberId::from(member_id.as_str());
         }
         if let Ok(interval_ms @ 1..) = u64::try_from(response.heartbeat_interval_ms) {
@@ -53,8 +53,7 @@ impl ConsumerProtocolMembership {
         }
     }
 
-    /// The coordinator does not know the member any more, or has gone on without it: what it owns is lost, and it joins anew.
-    /// Soon, unless that was what it tried.
+    /// Handles fencing: the member loses its partitions and rejoins. It backs off first only if it was already joining.
     fn on_fenced(&mut self, now: MonotonicMillis, random: u64) {
         let was_joining = self.state == MemberState::Joining;
         self.reset();
@@ -63,19 +62,19 @@ impl ConsumerProtocolMembership {
         }
     }
 
-    /// The coordinator is looked for again, after a while.
+    /// Marks the coordinator as unknown, so that it is rediscovered after a backoff.
     pub(super) fn rediscover_coordinator(&mut self, now: MonotonicMillis, random: u64) {
         self.session.clear_coordinator();
         self.back_off(now, random);
     }
 
-    /// Everything is said again, after a while.
+    /// Schedules a full heartbeat after a backoff.
     fn back_off(&mut self, now: MonotonicMillis, random: u64) {
         self.sent = None;
         self.session.start_backoff(now, random);
     }
 
-    /// The coordinator would say the same again.
+    /// Fails the membership with a non-retriable error.
     pub(super) fn fail(&mut self, code: ErrorCode, message: Option<String>) {
         let error = match code {
             ErrorCode::FencedInstanceId => {
@@ -83,7 +82,7 @@ impl ConsumerProtocolMembership {
                 GroupError::Fenced { instance_id }
             }
             ErrorCode::UnsupportedVersion => {
-                // A pattern that was not understood need not be taken back, and could not be.
+                // An unsupported pattern need not be cleared, and the request version has no field to clear it.
                 self.has_sent_pattern = false;
                 GroupError::Unsupported { message: message.unwrap_or_else(|| code.to_string()) }
             }

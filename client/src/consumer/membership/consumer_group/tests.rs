@@ -1,4 +1,4 @@
-//! The machine of a membership by KIP-848 alone.
+//! Unit tests of the consumer protocol (KIP-848) membership state machine.
 
 use super::*;
 use crate::consumer::membership::options::{GroupOptions, GroupProtocol};
@@ -32,7 +32,7 @@ fn strings(names: &[&str]) -> Vec<String> {
     names.iter().map(|name| (*name).to_owned()).collect()
 }
 
-/// The topics by id, with their partitions.
+/// Builds a wire assignment from topic ids and their partitions.
 fn assignment(topics: &[(TopicId, &[i32])]) -> WireAssignment {
     let topic = |(topic_id, partitions): &(TopicId, &[i32])| {
         wire::TopicPartitions::default().with_topic_id(topic_id.0).with_partitions(partitions.to_vec())
@@ -40,7 +40,7 @@ fn assignment(topics: &[(TopicId, &[i32])]) -> WireAssignment {
     WireAssignment::default().with_topic_partitions(topics.iter().map(topic).collect())
 }
 
-/// A member with its clock. It is in a poll unless a test ends that.
+/// A member and a manual clock. A poll is in progress unless the test ends it.
 struct Fixture {
     member: ConsumerProtocolMembership,
     now: MonotonicMillis,
@@ -65,7 +65,7 @@ impl Fixture {
         fixture
     }
 
-    /// A member in this epoch that reads these partitions, and has said so.
+    /// Creates a member in this epoch that owns these partitions and has acknowledged them.
     fn stable(instance_id: Option<&str>, member_epoch: i32, indexes: &[i32]) -> Self {
         let mut fixture = Self::new(instance_id);
         fixture.expect_join();
@@ -100,7 +100,7 @@ impl Fixture {
         self.now = self.now.plus(millis);
     }
 
-    /// The heartbeat that is due now, the coordinator found first.
+    /// Returns the heartbeat that is due, after coordinator discovery if necessary.
     fn heartbeat(&mut self) -> ConsumerGroupHeartbeatRequest {
         let step = match self.next() {
             MembershipAction::FindCoordinator(_) => {
@@ -118,7 +118,7 @@ impl Fixture {
         }
     }
 
-    /// The heartbeat that joins, what is lost given up first.
+    /// Releases any lost partitions, and returns the join heartbeat.
     fn expect_join(&mut self) -> ConsumerGroupHeartbeatRequest {
         if let Some(RebalanceCallback::Revoke { partitions, .. }) = self.member.next_callback() {
             self.member.on_revoked(&partitions);
@@ -153,7 +153,7 @@ impl Fixture {
         self.deliver(&response);
     }
 
-    /// The next heartbeat is refused.
+    /// Sends the next heartbeat and responds with this error.
     fn reject_heartbeat(&mut self, code: ErrorCode) {
         self.advance(INTERVAL);
         self.heartbeat();
@@ -172,7 +172,7 @@ fn lost(indexes: &[i32]) -> Option<RebalanceCallback> {
     Some(RebalanceCallback::Revoke { partitions: partitions(indexes), is_lost: true })
 }
 
-/// What a heartbeat says of owned partitions.
+/// Returns the owned partitions that a heartbeat reports.
 fn owned(request: &ConsumerGroupHeartbeatRequest) -> Option<Vec<(TopicId, Vec<i32>)>> {
     let topics = request.topic_partitions.as_ref()?;
     Some(topics.iter().map(|topic| (TopicId(topic.topic_id), topic.partitions.clone())).collect())
@@ -467,7 +467,7 @@ fn join_error_is_reported_once_and_next_poll_retries() {
         ErrorCode::InvalidRegularExpression,
         ErrorCode::InvalidRequest,
         ErrorCode::GroupAuthorizationFailed,
-        // A classic group of that name has members.
+        // A non-empty classic group has the same id.
         ErrorCode::GroupIdNotFound,
     ] {
         let mut fixture = Fixture::new(Some("i"));
