@@ -1,54 +1,55 @@
-//! What a controller is told when it starts.
+//! The static configuration of a controller, read at startup.
 
 use crate::raft::QuorumOptions;
 use metadata::config::Properties;
 use protocol::ids::BrokerId;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// What a frame may have beyond `socket.request.max.bytes`: the Envelope around a client's request, and room for the cluster's own
-/// requests where that limit is small.
+/// The bytes that a frame may have beyond `socket.request.max.bytes`. They cover the Envelope around a forwarded
+/// request, and internal requests when that limit is small.
 const FRAME_HEADROOM_BYTES: usize = 2 << 20;
 
-/// The idle timeout where `connections.max.idle.ms` is negative, which means none: a year.
+/// The idle timeout when `connections.max.idle.ms` is negative (disabled): one year.
 const IDLE_UNLIMITED: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// Everything that a controller is told. [`ControllerConfig::new`] takes from the properties what stands there.
+/// The configuration of one controller node. [`ControllerConfig::new`] reads it from the node's properties.
 #[derive(Clone, Debug)]
 pub struct ControllerConfig {
     /// `node.id`.
     pub node_id: BrokerId,
-    /// The cluster's id, as `meta.properties` has it: 22 characters.
+    /// The cluster id from `meta.properties`: 22 characters.
     pub cluster_id: String,
-    /// Where to listen, `host:port`; port 0 lets the system choose.
+    /// The `host:port` to listen on. With port 0 the operating system chooses a port.
     pub bind: String,
-    /// The name of the listener.
+    /// The name of the controller listener.
     pub listener: String,
-    /// `controller.quorum.voters`: every controller's address, `host:port`, this node's among them.
+    /// `controller.quorum.voters`: the `host:port` of every controller, including this node.
     pub voters: BTreeMap<BrokerId, String>,
-    /// This node's static settings.
+    /// This node's static configuration.
     pub properties: Arc<Properties>,
-    /// How long a broker may be silent before it is fenced.
+    /// `broker.session.timeout.ms`: the time without a heartbeat after which a broker is fenced.
     pub broker_session_timeout: Duration,
-    /// The name of the listener by which brokers reach each other: where they are probed.
+    /// The name of the inter-broker listener, on which the controller probes brokers.
     pub inter_broker_listener: String,
-    /// How long this controller goes on leading without hearing from a majority.
+    /// How long this controller remains the quorum leader without contact with a majority.
     pub quorum_timeout: Duration,
-    /// How often partitions are given back to their preferred leaders; `None` is never.
+    /// The interval between automatic preferred leader elections; `None` disables them.
     pub balance_interval: Option<Duration>,
-    /// How long a request may take that names no time of its own.
+    /// The timeout for requests that do not specify one.
     pub request_timeout: Duration,
-    /// The largest request.
+    /// The maximum size of a request, in bytes.
     pub frame_bytes_max: usize,
-    /// How long a connection may be silent before it is closed.
+    /// How long a connection may be idle before it is closed.
     pub idle_max: Duration,
-    /// The quorum's timing, and how much of its log is kept.
+    /// The Raft timeouts and the retention of the metadata log.
     pub quorum: QuorumOptions,
 }
 
 impl ControllerConfig {
-    /// A controller of this cluster, with Kafka's keys read from `properties`: `broker.session.timeout.ms`,
+    /// Creates the configuration and reads these Kafka keys from `properties`: `broker.session.timeout.ms`,
     /// `inter.broker.listener.name`, `controller.listener.names`, `controller.quorum.election.timeout.ms` if it is set,
-    /// `controller.quorum.fetch.timeout.ms`, `socket.request.max.bytes`, `connections.max.idle.ms`, `auto.leader.rebalance.enable`, `leader.imbalance.check.interval.seconds`.
+    /// `controller.quorum.fetch.timeout.ms`, `socket.request.max.bytes`, `connections.max.idle.ms`,
+    /// `auto.leader.rebalance.enable`, `leader.imbalance.check.interval.seconds`.
     pub fn new(
         node_id: BrokerId,
         cluster_id: impl Into<String>,

@@ -1,11 +1,11 @@
-//! Pure. What the active controller decides: a request and the metadata as it is give records, and an answer.
+//! Pure. The active controller's state machine: turns a request and a metadata image into records and a response.
 //!
-//! A decision changes nothing. The shell (`server.rs`) takes requests one at a time and decides each against the image
-//! of what is committed *and what is already proposed*; it proposes the records as one batch, and lets the response go
-//! when they are committed and applied. A batch is applied whole, and after each single record of it the image is one
-//! that may be: a broker leaves every ISR before it is fenced, and is unfenced before it leads.
+//! A decision has no side effects. The I/O layer (`server.rs`) takes one request at a time and decides it against an
+//! image that includes committed *and already proposed* records. It proposes the records as one batch, and sends the
+//! response once they are committed and applied. A batch is applied atomically, and the image is also valid after each
+//! individual record: a broker leaves every ISR before it is fenced, and is unfenced before it becomes a leader.
 //!
-//! Beside what is replicated stands one local machine, [`Sessions`]: who was heard from, and when. Driven like this:
+//! Broker liveness is not replicated: [`BrokerSessions`] tracks heartbeats in memory. The I/O layer makes these calls:
 //!
 //! ```text
 //!   became active    control.activate(&image, now)           -> effects: probe every broker
@@ -51,100 +51,101 @@ use protocol::messages::{
 use recoveries::RecoveryTracker;
 use std::{collections::BTreeMap, sync::Arc};
 
-/// What a controller is told once.
+/// The static configuration of the controller state machine.
 #[derive(Clone, Debug)]
 pub struct ControllerStateConfig {
-    /// The cluster that brokers must mean, as `meta.properties` has it.
+    /// The cluster id from `meta.properties`. A broker must register with the same id.
     pub cluster_id: String,
-    /// This node's static settings: the defaults of topics, and what an administrator may do.
+    /// This node's static configuration, which includes topic defaults and limits on admin operations.
     pub properties: Arc<Properties>,
-    /// How long a broker may be silent before it is fenced, in milliseconds: `broker.session.timeout.ms`.
+    /// `broker.session.timeout.ms`: the time without a heartbeat after which a broker is fenced, in milliseconds.
     pub session_timeout_ms: u64,
 }
 
-/// Something to decide.
+/// An input of the controller state machine: an RPC (API key in parentheses) or an internal event.
 #[derive(Clone, Debug)]
 pub enum ControlRequest {
-    /// The first thing that an active controller proposes: what a new cluster needs, and what follows from other static
-    /// settings than before. Nothing when all is there.
+    /// The first proposal of a newly active controller. It initializes a new cluster and applies the effects of a
+    /// changed static configuration. It writes no records if the metadata is up to date.
     Bootstrap,
-    /// A broker starts, or makes its registration again (62).
+    /// BrokerRegistration (62): a broker registers at startup, or repeats its registration.
     RegisterBroker(BrokerRegistrationRequest),
-    /// A broker lives, and says what it wants (63).
+    /// BrokerHeartbeat (63): a broker renews its session and may request fencing or shutdown.
     Heartbeat(BrokerHeartbeatRequest),
-    /// A leader asks for other in-sync replicas (56).
+    /// AlterPartition (56): a leader proposes an ISR change.
     AlterPartition(AlterPartitionRequest),
-    /// A broker needs producer ids to give away (67).
+    /// AllocateProducerIds (67): a broker requests a block of producer ids.
     AllocateProducerIds(AllocateProducerIdsRequest),
-    /// A broker says in which directories replicas of it are (73).
+    /// AssignReplicasToDirs (73): a broker reports the log directories of its replicas.
     AssignReplicasToDirs(AssignReplicasToDirsRequest),
-    /// A broker reports where its logs end of partitions without a leader (20003).
+    /// ReplicaLogInfo (20003): a broker reports the log ends of its replicas of leaderless partitions.
     ReplicaLogInfo(ReplicaLogInfoRequest),
-    /// A client creates topics (19).
+    /// CreateTopics (19): a client creates topics.
     CreateTopics {
-        /// What it asks for.
+        /// The client's request.
         request: CreateTopicsRequest,
-        /// A fresh identity for each topic of the request, in order: pure code has no randomness.
+        /// A new topic id for each topic of the request, in order. The caller generates them: pure code has no
+        /// randomness.
         topic_ids: Vec<TopicId>,
-        /// Any number: where the placement of replicas starts.
+        /// The random seed for replica placement.
         placement_seed: u64,
     },
-    /// A client deletes topics (20).
+    /// DeleteTopics (20): a client deletes topics.
     DeleteTopics {
-        /// What it asks for.
+        /// The client's request.
         request: DeleteTopicsRequest,
-        /// The request's version: an older client is told other things.
+        /// The request version, on which the response depends.
         version: i16,
     },
-    /// A client wants more partitions (37).
+    /// CreatePartitions (37): a client adds partitions to topics.
     CreatePartitions {
-        /// What it asks for.
+        /// The client's request.
         request: CreatePartitionsRequest,
-        /// Any number: where the placement of replicas starts.
+        /// The random seed for replica placement.
         placement_seed: u64,
     },
-    /// A client wants leaders elected (43).
+    /// ElectLeaders (43): a client triggers preferred or unclean leader elections.
     ElectLeaders {
-        /// What it asks for.
+        /// The client's request.
         request: ElectLeadersRequest,
-        /// The request's version: before 1 an answer has no error of its own.
+        /// The request version. A version 0 response has no top-level error code.
         version: i16,
     },
-    /// A client wants other replicas, or to have them left as they were (45).
+    /// AlterPartitionReassignments (45): a client starts or cancels reassignments.
     AlterPartitionReassignments(AlterPartitionReassignmentsRequest),
-    /// A client asks what is being moved (46).
+    /// ListPartitionReassignments (46): a client lists the ongoing reassignments.
     ListPartitionReassignments(ListPartitionReassignmentsRequest),
-    /// A client wants features finalized (57).
+    /// UpdateFeatures (57): a client finalizes feature levels.
     UpdateFeatures {
-        /// What it asks for.
+        /// The client's request.
         request: UpdateFeaturesRequest,
-        /// The request's version: an older client is told of each feature.
+        /// The request version. Before version 2 the response has a result for each feature.
         version: i16,
         /// The levels of `metadata.version` that the other controllers support; `None` for one that did not respond.
         controllers: BTreeMap<BrokerId, Option<FeatureRange>>,
     },
-    /// A client replaces the settings of topics and brokers (33).
+    /// AlterConfigs (33): a client replaces the dynamic configs of resources.
     AlterConfigs(AlterConfigsRequest),
-    /// A client changes single settings of topics and brokers (44).
+    /// IncrementalAlterConfigs (44): a client changes individual dynamic configs of resources.
     IncrementalAlterConfigs(IncrementalAlterConfigsRequest),
-    /// A broker's session ended ([`SessionEffect::Fence`]).
+    /// Fences a broker whose session has ended ([`SessionEffect::Fence`]).
     FenceBroker {
-        /// Whose.
+        /// The broker to fence.
         broker_id: BrokerId,
-        /// Under which registration.
+        /// The broker epoch of the session that ended.
         broker_epoch: BrokerEpoch,
     },
-    /// An operator removes a broker's registration (64).
+    /// UnregisterBroker (64): an operator removes a broker's registration.
     UnregisterBroker {
-        /// Whose.
+        /// The broker to unregister.
         broker_id: BrokerId,
     },
-    /// Time to give preferred leaders their partitions back (`auto.leader.rebalance.enable`).
+    /// Runs the periodic preferred leader election (`auto.leader.rebalance.enable`).
     BalanceLeaders,
 }
 
 impl ControlRequest {
-    /// Whether a broker sends it for itself, and not on behalf of a client.
+    /// Returns whether the request originates from a broker, as opposed to being forwarded for a client.
     pub fn is_from_broker(&self) -> bool {
         matches!(
             self,
@@ -158,56 +159,57 @@ impl ControlRequest {
     }
 }
 
-/// What is answered once the records are committed and applied.
+/// The response to a [`ControlRequest`], sent once the records are committed and applied.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ControlResponse {
-    /// Nobody waits for an answer.
+    /// The result of an internal event, which has no response.
     Done,
-    /// To [`ControlRequest::RegisterBroker`].
+    /// The response to [`ControlRequest::RegisterBroker`].
     RegisterBroker(BrokerRegistrationResponse),
-    /// To [`ControlRequest::Heartbeat`].
+    /// The response to [`ControlRequest::Heartbeat`].
     Heartbeat(BrokerHeartbeatResponse),
-    /// To [`ControlRequest::AlterPartition`].
+    /// The response to [`ControlRequest::AlterPartition`].
     AlterPartition(AlterPartitionResponse),
-    /// To [`ControlRequest::AssignReplicasToDirs`].
+    /// The response to [`ControlRequest::AssignReplicasToDirs`].
     AssignReplicasToDirs(AssignReplicasToDirsResponse),
-    /// To [`ControlRequest::ReplicaLogInfo`].
+    /// The response to [`ControlRequest::ReplicaLogInfo`].
     ReplicaLogInfo(ReplicaLogInfoResponse),
-    /// To [`ControlRequest::AllocateProducerIds`].
+    /// The response to [`ControlRequest::AllocateProducerIds`].
     AllocateProducerIds(AllocateProducerIdsResponse),
-    /// To [`ControlRequest::CreateTopics`].
+    /// The response to [`ControlRequest::CreateTopics`].
     CreateTopics(CreateTopicsResponse),
-    /// To [`ControlRequest::DeleteTopics`].
+    /// The response to [`ControlRequest::DeleteTopics`].
     DeleteTopics(DeleteTopicsResponse),
-    /// To [`ControlRequest::CreatePartitions`].
+    /// The response to [`ControlRequest::CreatePartitions`].
     CreatePartitions(CreatePartitionsResponse),
-    /// To [`ControlRequest::ElectLeaders`].
+    /// The response to [`ControlRequest::ElectLeaders`].
     ElectLeaders(ElectLeadersResponse),
-    /// To [`ControlRequest::AlterPartitionReassignments`].
+    /// The response to [`ControlRequest::AlterPartitionReassignments`].
     AlterPartitionReassignments(AlterPartitionReassignmentsResponse),
-    /// To [`ControlRequest::ListPartitionReassignments`].
+    /// The response to [`ControlRequest::ListPartitionReassignments`].
     ListPartitionReassignments(ListPartitionReassignmentsResponse),
-    /// To [`ControlRequest::UpdateFeatures`].
+    /// The response to [`ControlRequest::UpdateFeatures`].
     UpdateFeatures(UpdateFeaturesResponse),
-    /// To [`ControlRequest::AlterConfigs`].
+    /// The response to [`ControlRequest::AlterConfigs`].
     AlterConfigs(AlterConfigsResponse),
-    /// To [`ControlRequest::IncrementalAlterConfigs`].
+    /// The response to [`ControlRequest::IncrementalAlterConfigs`].
     IncrementalAlterConfigs(IncrementalAlterConfigsResponse),
-    /// To [`ControlRequest::UnregisterBroker`].
+    /// The response to [`ControlRequest::UnregisterBroker`].
     UnregisterBroker(ErrorCode),
 }
 
-/// What was decided: the records are one batch, all or nothing. Without records, the response may leave once everything
-/// that the image held when it was decided is committed.
+/// The result of a request: one atomic batch of records, and a response. If there are no records, the response may be
+/// sent once the image that the decision was based on is committed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decision {
-    /// What changes, in order.
+    /// The metadata records to commit, in order.
     pub records: Vec<Record>,
-    /// What is answered then.
+    /// The response to send after the commit.
     pub response: ControlResponse,
 }
 
-/// See the module.
+/// The controller state machine. It holds the state that is not replicated: broker sessions, the log reports for
+/// unclean recovery, and the id of the current term.
 #[derive(Debug)]
 pub struct ControllerState {
     config: ControllerStateConfig,
@@ -217,28 +219,29 @@ pub struct ControllerState {
 }
 
 impl ControllerState {
-    /// A controller that is not active and knows of no broker.
+    /// Creates an inactive controller without broker sessions.
     pub fn new(config: ControllerStateConfig) -> Self {
         let sessions = BrokerSessions::new(config.session_timeout_ms);
         Self { config, sessions, recoveries: RecoveryTracker::default(), term_id: None }
     }
 
-    /// This controller leads a new term, which [`ControlRequest::Bootstrap`] records under this random id.
+    /// Sets the random id of the term that this controller now leads. [`ControlRequest::Bootstrap`] records it.
     pub fn begin_term(&mut self, term_id: TermId) {
         self.term_id = Some(term_id);
     }
 
-    /// Who was heard from.
+    /// Returns the broker sessions.
     pub fn sessions(&self) -> &BrokerSessions {
         &self.sessions
     }
 
-    /// Who was heard from, to be told of probes and broken connections.
+    /// Returns the broker sessions, so that the caller can report probe results and broken connections.
     pub fn sessions_mut(&mut self) -> &mut BrokerSessions {
         &mut self.sessions
     }
 
-    /// This controller became active: every session starts anew, and every broker is to be probed at once.
+    /// Called when this controller becomes active. Restarts all broker sessions and returns an immediate probe for each
+    /// broker.
     pub fn activate(&mut self, image: &Image, now: MonotonicMillis) -> Vec<SessionEffect> {
         self.recoveries.clear();
         if partitions::is_recovering_from_restore(image) {
@@ -247,12 +250,12 @@ impl ControllerState {
         self.sessions.activate(image, now)
     }
 
-    /// Records were committed and applied, and this is the image now.
+    /// Updates the broker sessions from the new image after records were committed and applied.
     pub fn applied(&mut self, image: &Image, now: MonotonicMillis) {
         self.sessions.applied(image, now);
     }
 
-    /// Takes note of what a request says about its sender, then decides it.
+    /// Decides a request and updates the in-memory state: the sender's session and the log reports.
     pub fn handle(&mut self, image: &Image, request: ControlRequest, now: MonotonicMillis) -> Decision {
         let mut sender = None;
         if let ControlRequest::Heartbeat(heartbeat) = &request {
@@ -281,7 +284,8 @@ impl ControllerState {
         decision
     }
 
-    /// Decides a request against an image. Changes nothing, and never fails: a refusal is an answer.
+    /// Decides a request against an image, without side effects. Never fails: a rejection is an error code in the
+    /// response.
     pub fn decide(&self, image: &Image, request: ControlRequest, now: MonotonicMillis) -> Decision {
         let mut draft = MetadataDraft::new(image, &self.config.properties);
         let response = match request {
@@ -367,8 +371,9 @@ impl ControllerState {
     }
 }
 
-/// What a new cluster needs: the level of its metadata. Nothing else is finalized, so no client uses what is not served.
-/// And what an older one needs whose static settings changed with this controller's start.
+/// Finalizes `metadata.version` in a new cluster. No other feature is finalized, so clients do not use unsupported
+/// features. Also records the term, and updates an existing cluster whose static configuration changed with this
+/// controller's start.
 fn bootstrap(draft: &mut MetadataDraft<'_>, term_id: Option<TermId>) {
     if draft.image().features.is_empty() {
         let level = supported_metadata_versions(draft.properties()).max;

@@ -1,44 +1,45 @@
-//! What a controller says about itself, for whoever observes: the trace, invariants, metrics.
+//! Events that a controller emits for the simulator's trace and invariant checks.
 
 use metadata::record::Record;
 use protocol::ids::{BrokerId, MetadataOffset};
 use runtime::observe::{Digest, Event};
 use std::sync::Arc;
 
-/// Something that a controller did or learned.
+/// A change in a controller's role, its applied metadata or its view of broker liveness.
 #[derive(Clone, Debug)]
 pub enum ControllerEvent {
-    /// This controller votes: at its start, or once it has caught up.
+    /// This controller became a voter, either at startup or after catching up.
     Voting,
-    /// This controller leads the quorum and has applied everything before its term: it may decide.
+    /// This controller became the active controller: it is the Raft leader and has applied all entries of earlier
+    /// terms.
     Activated {
         /// The Raft term.
         term: u64,
     },
-    /// This controller no longer leads.
+    /// This controller is no longer the active controller.
     Resigned {
-        /// The Raft term that it led.
+        /// The Raft term in which it was active.
         term: u64,
     },
-    /// A committed record was applied on this controller.
+    /// This controller applied a committed record.
     Applied {
-        /// The record's ordinal.
+        /// The record's offset in the metadata log.
         offset: MetadataOffset,
-        /// The record itself.
+        /// The applied record.
         record: Arc<Record>,
     },
-    /// The image was replaced by a snapshot's, received or read at start.
+    /// The image was replaced from a snapshot, either received from the leader or loaded at startup.
     SnapshotInstalled {
-        /// The next offset after the snapshot.
+        /// The offset after the snapshot's last record.
         next: MetadataOffset,
-        /// The digest of its image.
+        /// The digest of the snapshot's image.
         digest: u64,
     },
-    /// The active controller takes a broker for dead.
+    /// The active controller presumes a broker dead and is about to fence it.
     BrokerDead {
-        /// Which one.
+        /// The broker to fence.
         broker_id: BrokerId,
-        /// Silence beyond the session timeout, or refused connections.
+        /// True if probes showed that the broker is down (refused connections), false if its session expired.
         refused: bool,
     },
 }

@@ -1,12 +1,13 @@
-//! A controller of the cluster: decides its metadata, and commits every decision through Raft before it answers.
+//! The cluster controller: manages cluster metadata and commits every change through Raft before it responds.
 //!
-//! What can be wrong about Kafka is in [`control`], which is pure. Around it stand shells: `server` takes requests, decides
-//! and answers, `raft` commits and applies. The crate imports nothing of brokers; they speak to it over the controller plane.
+//! The Kafka logic is in [`control`], a pure state machine. Two I/O layers surround it: `server` receives requests,
+//! runs them through the state machine and responds, and `raft` commits and applies the records. The crate does not
+//! depend on the broker; brokers reach it over the controller plane.
 //!
 //! ```text
-//! server/connection -> server/handlers -> server/decisions -> control          records, nothing changed yet
-//!                                                          -> raft             committed and applied: now it has
-//!                                                          <- the answers
+//! server/connection -> server/handlers -> server/decisions -> control          generates records; no state change yet
+//!                                                          -> raft             commits and applies the records
+//!                                                          <- responses
 //! ```
 
 mod config;
@@ -32,36 +33,36 @@ use server::{ActiveController, Authorizer, BrokerProber, ConnectionLimits, Contr
 use std::{io, net::SocketAddr, sync::Arc};
 use thiserror::Error;
 
-/// Why a controller could not start.
+/// An error that prevents the controller from starting.
 #[derive(Debug, Error)]
 pub enum ControllerError {
-    /// `controller.quorum.voters` does not name this node.
+    /// This node is not listed in `controller.quorum.voters`.
     #[error("node {0} is not among controller.quorum.voters")]
     NotAVoter(BrokerId),
-    /// Its address is taken, or not this machine's.
+    /// The listener address is in use or is not an address of this host.
     #[error("cannot listen on {address}")]
     Bind {
-        /// `host:port`.
+        /// The listener address, as `host:port`.
         address: String,
-        /// What the system says.
+        /// The underlying OS error.
         #[source]
         cause: io::Error,
     },
-    /// Another process has the directory.
+    /// The metadata log directory cannot be locked, usually because another process holds the lock.
     #[error("{directory} is in use by another process, or cannot be locked")]
     Locked {
-        /// The directory.
+        /// The path of the metadata log directory.
         directory: String,
-        /// What the system says.
+        /// The underlying OS error.
         #[source]
         cause: io::Error,
     },
-    /// Raft does not start with what is on the disk.
+    /// Raft cannot start from the state on disk.
     #[error(transparent)]
     Raft(#[from] RaftStartError),
 }
 
-/// A running controller. Dropping it stops it without ceremony; [`Controller::stop`] hands its leadership over first.
+/// A running controller. Dropping it stops it abruptly; [`Controller::stop`] transfers leadership first.
 pub struct Controller {
     node_id: BrokerId,
     address: SocketAddr,
@@ -74,7 +75,7 @@ pub struct Controller {
 }
 
 impl Controller {
-    /// Listens where the configuration says, and takes part in the quorum.
+    /// Binds the configured listener and joins the quorum.
     ///
     /// # Errors
     /// [`ControllerError`].
@@ -85,8 +86,8 @@ impl Controller {
         Self::start_on(listener, config, disk).await
     }
 
-    /// As [`Controller::start`], on a listener that exists already; `bind` is not looked at. Who lets the system choose
-    /// ports binds all listeners first, and then knows the voters' addresses.
+    /// Like [`Controller::start`], but uses an existing listener and ignores `bind`. With ephemeral ports, bind all
+    /// listeners first to learn the voters' addresses.
     ///
     /// # Errors
     /// [`ControllerError`].
@@ -142,38 +143,39 @@ impl Controller {
         Ok(Self { node_id, address, raft, stop_event_loop, stop_serving, event_loop, serving, _lock: lock })
     }
 
-    /// Where it listens.
+    /// Returns the listener's local address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// `node.id`.
+    /// Returns this controller's `node.id`.
     pub fn node_id(&self) -> BrokerId {
         self.node_id
     }
 
-    /// The metadata that is committed and applied on this node.
+    /// Returns the metadata that is committed and applied on this node.
     pub fn image(&self) -> Image {
         self.raft.applied().image()
     }
 
-    /// The leader of the quorum, as far as this node knows.
+    /// Returns the quorum leader known to this node, if any.
     pub fn leader(&self) -> Option<BrokerId> {
         self.leadership().leader
     }
 
-    /// Who leads the quorum, in which term, and whether this node does, as far as it knows.
+    /// Returns this node's view of the current term and leader.
     pub fn leadership(&self) -> Leadership {
         self.raft.leadership().current()
     }
 
-    /// Whether it votes: not while it catches up after a start with an empty disk, or with other voters.
+    /// Returns whether this controller votes. It does not while it catches up after starting with an empty disk or a
+    /// changed voter set.
     pub fn is_voting(&self) -> bool {
         self.raft.is_voting()
     }
 
-    /// Waits until this controller has stopped by itself, because its disk failed for instance, and says why. It serves
-    /// nobody then, and nothing can be done but to stop it and start another.
+    /// Waits until this controller fails, for example on a disk error, and returns the reason. A failed controller
+    /// serves no requests; the caller can only stop it and start a new one.
     pub async fn failed(&self) -> String {
         let mut leadership = self.raft.leadership();
         let mut was_leader = leadership.current().is_leader;
@@ -188,10 +190,11 @@ impl Controller {
         self.raft.failure().unwrap_or_else(|| "it was stopped".to_owned())
     }
 
-    /// Stops in good order: decides nothing more, hands leadership to another controller, writes everything to the device.
+    /// Shuts down gracefully: stops processing requests, transfers leadership to another controller and flushes the
+    /// log.
     pub async fn stop(self) {
         self.stop_event_loop.request();
-        // A task that panicked has said so already; there is nothing left to stop in it.
+        // If the task panicked, the panic was already reported and nothing is left to stop.
         let _ = self.event_loop.await;
         self.raft.transfer_leadership().await;
         self.raft.stop().await;
@@ -203,15 +206,15 @@ impl Controller {
     }
 }
 
-/// Claims the metadata log's directory for this process.
+/// Locks the metadata log directory for this process.
 fn lock(disk: &Disk) -> Result<DirectoryLock, ControllerError> {
     let directory = raft::DIRECTORY;
     let locked = disk.create_directory(directory).and_then(|()| disk.lock(&format!("{directory}/.lock")));
     locked.map_err(|cause| ControllerError::Locked { directory: format!("{}/{directory}", disk.root()), cause })
 }
 
-/// Decides to the end. When that is because Raft stopped by itself, nobody is served any more: what this node knows grows
-/// old, and it would still name the leader that it knew last.
+/// Runs the controller's event loop. If Raft fails, also stops the server, which would otherwise serve stale metadata
+/// and keep reporting the last known leader.
 async fn run_event_loop(active_controller: ActiveController, stop_serving: Arc<ShutdownTrigger>) {
     if let Err(failure) = active_controller.run().await {
         tracing::error!(failure, "Raft has stopped by itself: this controller takes no further part");
@@ -219,7 +222,7 @@ async fn run_event_loop(active_controller: ActiveController, stop_serving: Arc<S
     }
 }
 
-/// What every controller does in the background, active or not.
+/// Runs the background tasks of both active and standby controllers.
 async fn run_background_tasks(raft: Raft, prober: Arc<BrokerProber>, shutdown: Shutdown) {
     runtime::select! {
         () = shutdown.requested() => {}
@@ -228,7 +231,7 @@ async fn run_background_tasks(raft: Raft, prober: Arc<BrokerProber>, shutdown: S
     }
 }
 
-/// Runs a task whose panic stops the controller, which would otherwise go on leading and decide nothing.
+/// Spawns a task whose panic fails the controller, which would otherwise remain leader without processing requests.
 fn spawn_vital(raft: &Raft, work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     let (raft, work) = (raft.clone(), task::spawn(work));
     task::spawn(async move {

@@ -1,6 +1,6 @@
-//! The replicated metadata log: commits records, says who leads, and hears the other controllers.
+//! The replicated metadata log: commits records, tracks the leader and handles Raft RPCs from other controllers.
 //!
-//! openraft goes no further than this file and its folder. It decides nothing about Kafka; `server.rs` drives it.
+//! Only this module and its submodules use openraft. It contains no Kafka logic; `server.rs` drives it.
 
 mod admission;
 pub mod applied;
@@ -46,30 +46,30 @@ use voter::LocalVoter;
 
 pub use log_store::LogOpenError;
 
-/// Where the log is kept: Kafka's name for the metadata log's directory.
+/// The directory of the metadata log, named as in Kafka.
 pub const DIRECTORY: &str = "__cluster_metadata-0";
 
-/// The rank of the lock of incomplete messages. Nothing else is locked under it.
+/// The lock rank of the reassembly buffers. No other lock is taken while this one is held.
 const REASSEMBLY_RANK: u8 = 45;
 
-/// How the quorum behaves. The defaults suit machines that are near each other.
+/// Raft timing, snapshot and log options. The defaults suit a low-latency network.
 #[derive(Clone, Debug)]
 pub struct QuorumOptions {
-    /// How often a leader is heard of.
+    /// The interval between the leader's heartbeats.
     pub heartbeat_interval: Duration,
-    /// The shortest silence after which a follower asks for votes.
+    /// The minimum time without a heartbeat before a follower starts an election.
     pub election_timeout_min: Duration,
-    /// The longest.
+    /// The maximum time without a heartbeat before a follower starts an election.
     pub election_timeout_max: Duration,
-    /// How many entries after the last snapshot the next one is taken.
+    /// The number of entries since the last snapshot that triggers a new snapshot.
     pub snapshot_entries: u64,
-    /// Or how many bytes of records, if that comes first.
+    /// The bytes of records since the last snapshot that trigger a new snapshot, if reached first.
     pub snapshot_bytes: usize,
-    /// How many entries that a snapshot covers are kept for followers that are a little behind.
+    /// The number of entries retained after a snapshot covers them, for slightly lagging followers.
     pub retained_entries: u64,
-    /// How large a file of the log grows.
+    /// The size in bytes at which a log segment rolls.
     pub segment_bytes: u64,
-    /// How many bytes of records that a snapshot covers are kept for brokers that are a little behind.
+    /// The bytes of records retained after a snapshot covers them, for slightly lagging brokers.
     pub recent_bytes: usize,
 }
 
@@ -89,8 +89,8 @@ impl Default for QuorumOptions {
 }
 
 impl QuorumOptions {
-    /// The same with other timing: a follower asks for votes after between half of this silence and all of it, and a
-    /// leader is heard of six times as often.
+    /// Sets the election timeout to the range from half of `timeout` to `timeout`, and the heartbeat interval to a
+    /// sixth of `timeout`.
     #[must_use]
     pub fn with_election_timeout(self, timeout: Duration) -> Self {
         let timeout = timeout.max(Duration::from_millis(12));
@@ -103,16 +103,16 @@ impl QuorumOptions {
     }
 }
 
-/// Who this controller is, and who votes.
+/// This controller's identity and the configured voters.
 #[derive(Clone, Debug)]
 pub struct QuorumConfig {
-    /// `node.id`.
+    /// This controller's `node.id`.
     pub node_id: BrokerId,
-    /// `cluster.id`.
+    /// The configured `cluster.id`.
     pub cluster_id: String,
-    /// `controller.quorum.voters`, `host:port` each; this node among them.
+    /// The `host:port` of each voter in `controller.quorum.voters`, including this node.
     pub voters: BTreeMap<BrokerId, String>,
-    /// The levels of `metadata.version` that this node supports.
+    /// The range of `metadata.version` levels that this node supports.
     pub metadata_versions: FeatureRange,
 }
 
@@ -122,19 +122,19 @@ impl QuorumConfig {
     }
 }
 
-/// Why Raft could not start.
+/// An error that prevents Raft from starting.
 #[derive(Debug, Error)]
 pub enum RaftStartError {
-    /// The log cannot be opened.
+    /// The Raft log cannot be opened.
     #[error("the metadata log cannot be opened")]
     Log(#[from] LogOpenError),
     /// The snapshot cannot be read.
     #[error("the metadata snapshot cannot be read")]
     Snapshot(#[source] io::Error),
-    /// The file that names the voters cannot be read or written.
+    /// The `voters` file cannot be read or written.
     #[error("{DIRECTORY}/voters cannot be used")]
     VotersFile(#[source] io::Error),
-    /// The configuration leaves out a majority of the voters.
+    /// The configuration removes a majority of the voters.
     #[error(
         "controller.quorum.voters has the ids {configured}, and the quorum has {stored}: the removed controllers are a majority, and \
          may hold committed metadata alone. Remove at most {} at a time; if they are lost, start this controller with the old \
@@ -142,97 +142,98 @@ pub enum RaftStartError {
         stored.majority() - 1
     )]
     VotersRemoved {
-        /// The voters on the disk.
+        /// The voter set stored on disk.
         stored: VoterSet,
-        /// Those of the configuration.
+        /// The voter set in the configuration.
         configured: VoterSet,
     },
-    /// The configuration leaves out a voter that may hold what this controller still lacks.
+    /// The configuration removes a voter that may hold entries that this controller is still missing.
     #[error(
         "this controller has not caught up with the voters {stored}: start it with those, and remove one once /readyz says ok"
     )]
     VotersRemovedEarly {
-        /// The voters on the disk.
+        /// The voter set stored on disk.
         stored: VoterSet,
     },
-    /// An older build could still join, and would count the old voters.
+    /// The voters changed at a `metadata.version` that allows older builds to join. Those would still use the old voter
+    /// set.
     #[error(
         "controller.quorum.voters cannot change at this metadata.version: start with the ids {stored}, and run `gregor cluster upgrade` first"
     )]
     VotersChangedBeforeUpgrade {
-        /// The voters on the disk.
+        /// The voter set stored on disk.
         stored: VoterSet,
     },
-    /// The options contradict each other.
+    /// The quorum options are inconsistent.
     #[error("the quorum's options: {0}")]
     Options(String),
-    /// openraft does not start with what is on the disk.
+    /// openraft cannot start from the state on disk.
     #[error("Raft cannot start: {0}")]
     Raft(String),
 }
 
-/// Why records were not committed, or are not known to be.
+/// The reason why a commit failed or has an unknown outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CommitError {
-    /// This controller does not lead in that term. Nothing was committed.
+    /// This controller is not the leader of that term. Nothing was committed.
     #[error("not the leader of term {term}")]
     NotLeader {
-        /// The term of the decision.
+        /// The term in which the records were generated.
         term: u64,
     },
-    /// Leadership was lost on the way. The records may be committed by the next leader.
+    /// Leadership was lost during the commit. The next leader may still commit the records.
     #[error("the leader of term {term} lost its leadership; whether the records are committed is not known")]
     Unknown {
-        /// The term of the decision.
+        /// The term in which the records were generated.
         term: u64,
     },
-    /// The decision stood on another image. Nothing was committed.
+    /// The records were generated against a stale image. None of them was applied.
     #[error("the decision was for offset {expected}, where the image no longer is")]
     Stale {
-        /// The offset that the first record was decided for.
+        /// The offset that the first record was expected to get.
         expected: MetadataOffset,
     },
-    /// This node's Raft has stopped.
+    /// Raft has stopped on this node.
     #[error("Raft has stopped: {0}")]
     Stopped(String),
 }
 
-/// Who leads, as far as this controller knows.
+/// This controller's view of the current term and leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leadership {
-    /// The term of its vote.
+    /// The term of this controller's latest vote.
     pub term: u64,
-    /// The leader.
+    /// The current leader, if known.
     pub leader: Option<BrokerId>,
-    /// Whether that is this controller.
+    /// Whether this controller is the leader.
     pub is_leader: bool,
 }
 
-/// The quorum, as its leader sees it. Offsets are those of the Raft log, whose entries are batches of records.
+/// The leader's view of the quorum. Offsets are Raft log indexes; each entry is a batch of records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumState {
-    /// The term that it leads.
+    /// The leader's term.
     pub term: u64,
-    /// One past the last committed entry.
+    /// The index after the last committed entry.
     pub committed_end: i64,
-    /// Who votes, the leader included.
+    /// The replication state of each voter, including the leader.
     pub voters: BTreeMap<BrokerId, VoterState>,
 }
 
-/// One voter, as the leader sees it.
+/// The leader's view of one voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VoterState {
-    /// One past the last entry that it is known to have.
+    /// The index after the last entry that the voter is known to have.
     pub log_end: i64,
-    /// How long ago it was heard from, if ever.
+    /// The time since the voter last responded, or `None` if it never has.
     pub since_contact: Option<Duration>,
 }
 
-/// Tells when leadership changes.
+/// A subscription to leadership changes.
 pub struct LeadershipWatch(watch::Receiver<RaftServerMetrics<RaftTypes>>);
 
 impl LeadershipWatch {
-    /// Who leads now.
+    /// Returns the current leadership and marks it as seen.
     pub fn current(&mut self) -> Leadership {
         let metrics = self.0.borrow_and_update();
         Leadership {
@@ -242,13 +243,13 @@ impl LeadershipWatch {
         }
     }
 
-    /// Waits for a change; `false` when Raft has stopped.
+    /// Waits for a change. Returns `false` if Raft has stopped.
     pub async fn changed(&mut self) -> bool {
         self.0.changed().await.is_ok()
     }
 }
 
-/// This node's part in the quorum. Clones are the same.
+/// A handle to this controller's Raft node. Clones share the node.
 #[derive(Clone)]
 pub struct Raft {
     raft: openraft::Raft<RaftTypes, StateMachine>,
@@ -262,10 +263,10 @@ pub struct Raft {
 }
 
 impl Raft {
-    /// Opens the log. [`Self::run_upkeep`] must run for the controller to join the quorum.
+    /// Opens the log and starts Raft. The controller joins the quorum only while [`Self::run_background_tasks`] runs.
     ///
     /// # Errors
-    /// [`StartError`].
+    /// [`RaftStartError`].
     pub async fn start(disk: &Disk, quorum: QuorumConfig, options: QuorumOptions) -> Result<Self, RaftStartError> {
         let identity = LogOwner { cluster_id: quorum.cluster_id.clone(), node_id: quorum.node_id };
         let log = LogStore::open(disk, DIRECTORY, &identity, options.segment_bytes).await?;
@@ -287,7 +288,7 @@ impl Raft {
             .await
             .map_err(|error| RaftStartError::Raft(error.to_string()))?;
         if let Err(error) = voter.begin_change().await {
-            // The refusal says more than an error of the shutdown could.
+            // The startup error is more useful than a shutdown error.
             let _ = raft.shutdown().await;
             return Err(error);
         }
@@ -295,29 +296,30 @@ impl Raft {
         Ok(Self { raft, machine, log, voter, peers, reassembly, quorum: Arc::new(quorum), options: Arc::new(options) })
     }
 
-    /// The levels of `metadata.version` that each other voter supports now; `None` for one that does not respond.
+    /// Queries the `metadata.version` range that each other voter supports. `None` marks a voter that does not respond.
     pub async fn metadata_versions_of_peers(&self) -> BTreeMap<BrokerId, Option<FeatureRange>> {
         let statuses = self.peers.statuses().await;
         let others = self.quorum.voters.keys().filter(|id| **id != self.quorum.node_id);
         others.map(|id| (*id, statuses.get(id).map(|status| status.metadata_versions))).collect()
     }
 
-    /// Whether this controller votes: not while it catches up after it started with an empty disk, or with other voters.
+    /// Returns whether this controller votes. It does not while it catches up after starting with an empty disk or a
+    /// changed voter set.
     pub fn is_voting(&self) -> bool {
         self.voter.is_voting()
     }
 
-    /// What is committed and applied.
+    /// Returns the committed metadata that this node has applied.
     pub fn applied(&self) -> &AppliedMetadata {
         self.machine.applied()
     }
 
-    /// Who leads, now and later.
+    /// Subscribes to leadership changes.
     pub fn leadership(&self) -> LeadershipWatch {
         LeadershipWatch(self.raft.server_metrics())
     }
 
-    /// Whether a majority has answered this leader within `age`: if not, another may lead already.
+    /// Returns whether a majority acknowledged this leader within `age`. If not, a new leader may have been elected.
     pub fn quorum_acked_within(&self, age: Duration) -> bool {
         if self.quorum.voters.len() == 1 {
             return true;
@@ -327,7 +329,7 @@ impl Raft {
         acked.is_some_and(|acked| acked.into_inner().elapsed() <= age)
     }
 
-    /// The quorum, if this controller leads it.
+    /// Returns the quorum's replication state, or `None` if this controller is not the leader.
     pub fn describe(&self) -> Option<QuorumState> {
         let end = |index: Option<u64>| index.map_or(0, |index| i64::try_from(index).unwrap_or(i64::MAX - 1) + 1);
         let metrics = self.raft.metrics().borrow().clone();
@@ -351,14 +353,14 @@ impl Raft {
         })
     }
 
-    /// Why Raft has stopped by itself: its log failed, for instance.
+    /// Returns the reason if Raft has failed, for example on a log I/O error.
     pub fn failure(&self) -> Option<String> {
         let own = self.voter.failure.borrow().clone();
         own.or_else(|| self.raft.metrics().borrow().running_state.clone().err().map(|fatal| fatal.to_string()))
     }
 
-    /// Waits until everything that was in the log when this controller began to lead is applied, and returns the term
-    /// that it leads. Until then its image may lack what the leader before it committed.
+    /// Commits a blank entry, waits until it is applied, and returns the leader's term. Before that, a new leader's
+    /// image may be missing records that the previous leader committed.
     ///
     /// # Errors
     /// [`CommitError`].
@@ -371,10 +373,11 @@ impl Raft {
         }
     }
 
-    /// Commits encoded records decided in `term` for the image at `first`, all or none, and waits until they are applied here.
+    /// Atomically commits records that were generated in `term` against the image at offset `first`, and waits until
+    /// they are applied locally.
     ///
     /// # Errors
-    /// [`CommitError`]; only [`CommitError::Unknown`] and [`CommitError::Stopped`] leave open what became of them.
+    /// [`CommitError`]. The outcome is unknown only after [`CommitError::Unknown`] and [`CommitError::Stopped`].
     pub async fn commit(
         &self,
         term: u64,
@@ -393,11 +396,11 @@ impl Raft {
         }
     }
 
-    /// Answers another controller's message.
+    /// Handles a Raft RPC from another controller.
     ///
     /// # Errors
-    /// `INVALID_REQUEST` when the message cannot be read, `BROKER_NOT_AVAILABLE` when Raft has stopped or this controller may not
-    /// take part yet, `INCONSISTENT_CLUSTER_ID` for entries of another history.
+    /// `INVALID_REQUEST` if the message cannot be decoded, `BROKER_NOT_AVAILABLE` if Raft has stopped or this
+    /// controller may not participate yet, `INCONSISTENT_CLUSTER_ID` if the entries belong to a diverged history.
     pub async fn handle(&self, kind: RaftMessageType, body: Bytes) -> Result<Bytes, ErrorCode> {
         self.voter.unless_stopped(self.dispatch(kind, body)).await.unwrap_or(Err(ErrorCode::BrokerNotAvailable))
     }
@@ -408,7 +411,7 @@ impl Raft {
         match kind {
             RaftMessageType::Part => Err(ErrorCode::InvalidRequest),
             RaftMessageType::Status => {
-                // The sender comes to the same result with the response, and closes the connection.
+                // The sender detects any mismatch from the response and closes the connection.
                 let _ = self.voter.check_peer(&decode(&body)?);
                 response::<_, ErrorCode>(Ok(self.voter.status()))
             }
@@ -434,7 +437,7 @@ impl Raft {
         }
     }
 
-    /// The whole message; `None` while parts of it are missing.
+    /// Returns the complete message, or `None` while parts are missing.
     fn reassemble(&self, kind: RaftMessageType, body: Bytes) -> Result<Option<(RaftMessageType, Bytes)>, ErrorCode> {
         if kind != RaftMessageType::Part {
             return Ok(Some((kind, body)));
@@ -449,7 +452,7 @@ impl Raft {
 
     async fn admit_candidate(&self, body: &[u8]) -> Result<VoteRequest<RaftTypes>, ErrorCode> {
         let request: VoteRequest<RaftTypes> = decode(body)?;
-        // The first candidate of a new cluster may be one poll ahead of this controller.
+        // In a new cluster, the first candidate may finish discovery one poll before this controller.
         let mut participation = self.voter.participation.subscribe();
         let discovered = participation.wait_for(|participation| *participation != Participation::Discovering);
         drop(time::timeout(2 * background::POLL_INTERVAL, discovered).await);
@@ -461,8 +464,8 @@ impl Raft {
         if allows(*self.voter.participation.borrow()) { Ok(()) } else { Err(ErrorCode::BrokerNotAvailable) }
     }
 
-    /// Hands leadership to the follower that has the most of the log, if this controller leads, and waits a little until
-    /// it has taken it.
+    /// If this controller is the leader, transfers leadership to the most up-to-date follower and waits up to one
+    /// election timeout for the transfer.
     pub async fn transfer_leadership(&self) {
         let mut watch = self.leadership();
         if !watch.current().is_leader {
@@ -478,11 +481,11 @@ impl Raft {
             return;
         }
         let transferred = async { while watch.current().is_leader && watch.changed().await {} };
-        // A successor that does not take it is found out by the others' election timeout.
+        // If the successor does not take over, the other voters' election timeout triggers an election.
         let _ = time::timeout(self.options.election_timeout_max, transferred).await;
     }
 
-    /// Stops taking part, with everything written on the device.
+    /// Shuts Raft down and flushes the log to disk.
     pub async fn stop(&self) {
         self.voter.stop.request();
         if self.raft.shutdown().await.is_err() {
@@ -494,12 +497,12 @@ impl Raft {
     }
 }
 
-/// How often snapshots are taken where that is drawn to be often, in entries, and how many entries are kept then.
+/// The snapshot interval and the retained entry count that apply when `buggify!` selects frequent snapshots.
 const FREQUENT_SNAPSHOT_ENTRIES: u64 = 12;
 const FREQUENT_RETAINED_ENTRIES: u64 = 4;
 
 fn config(quorum: &QuorumConfig, options: &QuorumOptions) -> Config {
-    // What is snapshotted every now and then in years is snapshotted again and again in seconds.
+    // Snapshots are rare in production, so some simulated runs take one every few seconds.
     let frequent = runtime::buggify!("controller: snapshots of the metadata are taken often");
     let (snapshot_entries, retained_entries) = if frequent {
         (FREQUENT_SNAPSHOT_ENTRIES, FREQUENT_RETAINED_ENTRIES)
@@ -512,16 +515,16 @@ fn config(quorum: &QuorumConfig, options: &QuorumOptions) -> Config {
         heartbeat_interval: millis(options.heartbeat_interval),
         election_timeout_min: millis(options.election_timeout_min),
         election_timeout_max: millis(options.election_timeout_max),
-        // A voter may return with an empty disk; `admission.rs` keeps that safe.
+        // A voter may rejoin with an empty disk; `admission.rs` makes that safe.
         allow_log_reversion: Some(true),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_entries),
-        // A follower that lags is brought up by entries as long as there are any.
+        // A lagging follower catches up from the log, not from a snapshot, while the entries are retained.
         replication_lag_threshold: snapshot_entries + retained_entries,
         max_in_snapshot_log_to_keep: retained_entries,
         purge_batch_size: (retained_entries / 2).max(1),
         backoff: "50ms 100ms 200ms ..400ms".to_owned(),
         enable_pre_vote: Some(true),
-        // A restarted leader asks for votes like anybody else: its sessions are gone, and its term must tell.
+        // A restarted leader must win a new election: it has lost its broker sessions, so it needs a new term.
         enable_leader_restore: Some(false),
         ..Config::default()
     }

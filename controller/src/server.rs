@@ -1,6 +1,7 @@
-//! The controller plane: accepts connections of brokers and other controllers, and serves them.
+//! The controller's listener: accepts and serves connections from brokers and other controllers.
 //!
-//! What a request means is in `server/handlers.rs`; what is decided, and when it is answered, in `server/decisions.rs`.
+//! `server/handlers.rs` dispatches requests. `server/decisions.rs` processes metadata changes and responds after they
+//! commit.
 
 mod batch;
 mod connection;
@@ -23,10 +24,10 @@ use runtime::{
 };
 use std::{sync::Arc, time::Duration};
 
-/// The pause after a connection could not be accepted: too many files are open, for instance.
+/// The backoff after a failed accept, for example when file descriptors are exhausted.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Accepts and serves connections until the shutdown.
+/// Accepts and serves connections until shutdown.
 pub(crate) async fn serve(
     listener: Listener,
     handlers: Arc<ControllerApis>,

@@ -1,7 +1,9 @@
-//! Pure. Settings of topics, brokers, groups and client metrics subscriptions are changed: one by one, or all at once.
+//! Pure. AlterConfigs and IncrementalAlterConfigs: dynamic configs of topics, brokers, groups and client metrics
+//! subscriptions.
 //!
-//! As `ConfigurationControlManager`, `ControllerConfigurationValidator` and, for what Kafka leaves to the broker that was
-//! asked, `ConfigAdminManager`. Each resource of a request succeeds or fails alone, and as a whole.
+//! Each resource of a request is altered atomically, and independently of the others. Source: Kafka's
+//! `ConfigurationControlManager`, `ControllerConfigurationValidator` and, for the checks that Kafka runs on the
+//! forwarding broker, `ConfigAdminManager`.
 
 use super::configs::ApiError;
 use super::draft::MetadataDraft;
@@ -23,21 +25,23 @@ use protocol::messages::{
 use protocol::topic_name;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Kinds of resources on the wire (`ConfigResource.Type`).
+/// The resource types of the wire protocol (`ConfigResource.Type`).
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
-/// The longest value that a setting may have, in bytes (`ConfigurationControlManager`).
+/// The maximum length of a config value, in bytes (`ConfigurationControlManager`).
 const VALUE_BYTES_MAX: usize = i16::MAX as usize;
-/// The most bytes of config records that one slice of a request may write. They all go into one Raft entry.
+/// The maximum size of the config records that one slice of a request may write, in bytes. They all go into one Raft
+/// entry.
 const SLICE_RECORD_BYTES_MAX: usize = 8 << 20;
-/// What a record counts besides its strings, so that [`SLICE_RECORD_BYTES_MAX`] also bounds the number of records.
+/// The size charged for a record in addition to its strings, so that [`SLICE_RECORD_BYTES_MAX`] also bounds the number
+/// of records.
 const RECORD_OVERHEAD_BYTES: usize = 16;
-/// The setting that says which replicas are eligible.
+/// The config that determines when the ELR is maintained.
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
-/// What is to become of one setting (`AlterConfigOp.OpType`).
+/// The operation on one config key (`AlterConfigOp.OpType`).
 enum ConfigOp<'a> {
     Set(&'a str),
     Delete,
@@ -45,29 +49,29 @@ enum ConfigOp<'a> {
     Subtract(&'a str),
 }
 
-/// One resource of a request, whichever API it came by.
+/// The requested changes to one resource, from either API.
 struct ResourceChanges<'a> {
     resource_type: i8,
     name: &'a str,
     changes: Vec<(&'a str, Result<ConfigOp<'a>, InvalidOp>)>,
-    /// Whether what is not named is taken back.
+    /// Whether the configs that the request omits are deleted.
     replaces: bool,
 }
 
-/// Why a change is none.
+/// The reason why an operation is invalid.
 #[derive(Clone, Copy)]
 enum InvalidOp {
-    /// It has no value.
+    /// The value is null.
     NullValue,
-    /// There is no such operation.
+    /// The operation code is unknown.
     UnknownOperation(i8),
 }
 
-/// Replaces all settings of resources by those that are given (`legacyAlterConfigs`).
+/// Replaces all dynamic configs of each resource with those in the request (`legacyAlterConfigs`).
 ///
-/// A resource's refusal is one of INVALID_REQUEST (42), INVALID_TOPIC_EXCEPTION (17), INVALID_CONFIG (40),
+/// A resource fails with INVALID_REQUEST (42), INVALID_TOPIC_EXCEPTION (17), INVALID_CONFIG (40),
 /// UNKNOWN_TOPIC_OR_PARTITION (3), BROKER_ID_NOT_REGISTERED (102), UNSUPPORTED_VERSION (35), or POLICY_VIOLATION (44)
-/// if its records would take the request's slice beyond [`SLICE_RECORD_BYTES_MAX`].
+/// if its records would make the request's slice exceed [`SLICE_RECORD_BYTES_MAX`].
 pub(super) fn legacy_alter(draft: &mut MetadataDraft<'_>, request: &AlterConfigsRequest) -> AlterConfigsResponse {
     let requested: Vec<ResourceChanges<'_>> = request.resources.iter().map(parse_legacy).collect();
     let response = |requested: &ResourceChanges<'_>, code: ErrorCode, message: Option<StrBytes>| {
@@ -82,7 +86,8 @@ pub(super) fn legacy_alter(draft: &mut MetadataDraft<'_>, request: &AlterConfigs
     AlterConfigsResponse::default().with_responses(responses)
 }
 
-/// Changes single settings of resources (`incrementalAlterConfigs`, KIP-339); refusals as [`replace`]'s.
+/// Changes individual configs of each resource (`incrementalAlterConfigs`, KIP-339). Returns the same errors as
+/// [`legacy_alter`].
 pub(super) fn incremental_alter(
     draft: &mut MetadataDraft<'_>,
     request: &IncrementalAlterConfigsRequest,
@@ -125,7 +130,7 @@ fn parse_incremental(resource: &incremental_alter_configs_request::AlterConfigsR
     ResourceChanges { resource_type: resource.resource_type, name, changes: changes.collect(), replaces: false }
 }
 
-/// Alters each resource and shapes its outcome. One that is named twice is refused both times.
+/// Alters each resource and builds its response. Every occurrence of a duplicate resource is rejected.
 fn alter_all<T>(
     draft: &mut MetadataDraft<'_>,
     requested: &[ResourceChanges<'_>],
@@ -151,7 +156,7 @@ fn alter_all<T>(
         .collect()
 }
 
-/// What makes two resources the same one: `1` and `01` name one broker.
+/// Returns the key that identifies duplicate resources: `1` and `01` name the same broker.
 fn resource_key<'a>(requested: &ResourceChanges<'a>) -> (i8, Result<i32, &'a str>) {
     let broker_id = requested.name.parse::<i32>().ok().filter(|_| requested.resource_type == BROKER);
     (requested.resource_type, broker_id.ok_or(requested.name))
@@ -184,7 +189,7 @@ fn alter_one(
                 .and_then(|()| limits::check_topic_change(draft.properties(), &before, &after))
                 .map_err(|error| (ErrorCode::InvalidConfig, error.to_string()))?;
         }
-        // A broker's refusal is an INVALID_REQUEST in Kafka, too (KAFKA-13609).
+        // Kafka also returns INVALID_REQUEST for an invalid broker config (KAFKA-13609).
         ConfigResource::Broker(_) => {
             dynamic::validate(&after)
                 .and_then(|()| limits::check_broker_change(draft.properties(), &before, &after))
@@ -209,7 +214,7 @@ fn alter_one(
     Ok(())
 }
 
-/// The approximate size of the config records that [`record`] writes. Each of them repeats the resource's name.
+/// Returns the approximate size of the config records that [`record`] writes. Each record repeats the resource name.
 fn record_bytes(resource_name: &str, before: &BTreeMap<String, String>, after: &BTreeMap<String, String>) -> usize {
     let set = after.iter().filter(|(name, value)| before.get(*name) != Some(*value));
     let deleted = before.keys().filter(|name| !after.contains_key(*name));
@@ -217,7 +222,8 @@ fn record_bytes(resource_name: &str, before: &BTreeMap<String, String>, after: &
     sizes.map(|bytes| RECORD_OVERHEAD_BYTES + resource_name.len() + bytes).sum()
 }
 
-/// The changes of a resource, each key once and each with what it needs (`ConfigAdminManager.preprocess`).
+/// Returns a resource's operations after checking for duplicate keys, null values and unknown operation codes
+/// (`ConfigAdminManager.preprocess`).
 fn validate_ops<'a>(requested: &'a ResourceChanges<'a>) -> Result<Vec<(&'a str, &'a ConfigOp<'a>)>, ApiError> {
     let invalid = |message: String| Err((ErrorCode::InvalidRequest, message));
     let names: BTreeSet<&str> = requested.changes.iter().map(|(name, _)| *name).collect();
@@ -264,7 +270,7 @@ fn read_resource(requested: &ResourceChanges<'_>) -> Result<ConfigResource, ApiE
     }
 }
 
-/// Rejects a resource whose records a node of the finalized `metadata.version` cannot read.
+/// Rejects a resource whose records a node at the finalized `metadata.version` cannot read.
 fn check_metadata_version(image: &Image, resource: &ConfigResource) -> Result<(), ApiError> {
     let (needed, finalized) = (resource.metadata_version(), image.features.metadata_version());
     if needed <= finalized {
@@ -277,8 +283,8 @@ fn check_metadata_version(image: &Image, resource: &ConfigResource) -> Result<()
     Err((ErrorCode::UnsupportedVersion, why))
 }
 
-/// The value that a setting is to have, or none. What is appended is not there twice, and what is subtracted need not be
-/// there; both begin at the key's default where there is no value.
+/// Returns the value of a config after the operation, or `None` if it is deleted. APPEND skips items that are already
+/// present, and SUBTRACT ignores absent ones. Both start from the key's default if the config is not set.
 fn apply_op(
     resource: &ConfigResource,
     name: &str,
@@ -330,9 +336,9 @@ fn check_value_size(value: String) -> Result<String, ApiError> {
     Err((ErrorCode::InvalidConfig, why))
 }
 
-/// Gives all nodes one `min.insync.replicas`, this controller's, unless there is one: a leader that waits for fewer than the
-/// controllers think would acknowledge what nobody else has, and then be replaced
-/// (`ConfigurationControlManager.maybeGenerateElrSafetyRecords`).
+/// Sets the cluster-wide `min.insync.replicas` to this controller's value if it is not set, and deletes per-broker
+/// values. A leader that used a lower value than the controllers could acknowledge records that no other replica has,
+/// and then be replaced (`ConfigurationControlManager.maybeGenerateElrSafetyRecords`).
 pub(super) fn set_cluster_min_isr(draft: &mut MetadataDraft<'_>) {
     if runtime::mutant!("S39") {
         runtime::mutant_diverged!("S39");
@@ -355,8 +361,8 @@ pub(super) fn set_cluster_min_isr(draft: &mut MetadataDraft<'_>) {
     records.into_iter().for_each(|record| draft.push(record));
 }
 
-/// Who is eligible to lead follows from one `min.insync.replicas` a topic, which every node must know: no single broker
-/// has one of its own, and the one of all brokers stays once it is given (KIP-966).
+/// Rejects a per-broker `min.insync.replicas` and the removal of the cluster-wide one. The ELR requires that all nodes
+/// use the same value for a topic (KIP-966).
 fn check_min_insync_replicas(
     resource: &ConfigResource,
     requested: &ResourceChanges<'_>,
@@ -391,8 +397,8 @@ fn check_exists(image: &Image, resource: &ConfigResource) -> Result<(), ApiError
     }
 }
 
-/// Records what differs, and what follows from it: who is no longer eligible is forgotten *before* fewer replicas are
-/// enough.
+/// Writes a record for each config that differs. The affected ELRs are cleared *before* the record that lowers
+/// `min.insync.replicas`.
 fn record(
     draft: &mut MetadataDraft<'_>,
     resource: &ConfigResource,

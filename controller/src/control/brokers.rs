@@ -1,10 +1,10 @@
-//! Pure. Which brokers belong to the cluster: registration, heartbeats, fencing, leaving (KIP-631, KIP-841, KIP-903).
+//! Pure. Broker registration, heartbeats, fencing and controlled shutdown (KIP-631, KIP-841, KIP-903).
 //!
-//! As `ClusterControlManager`, `ReplicationControlManager` and `BrokerHeartbeatManager.calculateNextBrokerState`. Who was
-//! heard from is [`Sessions`]' to know; what is replicated is decided here.
+//! This module decides the replicated state of brokers; [`BrokerSessions`] tracks their liveness. Source: Kafka's
+//! `ClusterControlManager`, `ReplicationControlManager` and `BrokerHeartbeatManager.calculateNextBrokerState`.
 //!
-//! A broker that lost a log directory is relieved of the replicas in it. One that lost all, or keeps replicas of which it is
-//! not known where they lie, is fenced until it registers again.
+//! When a log directory fails, its replicas go offline. The broker is fenced until it registers again if all of its
+//! directories have failed, or if it has replicas without an assigned directory.
 
 use super::directories;
 use super::draft::MetadataDraft;
@@ -23,18 +23,18 @@ use protocol::messages::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The level that a feature counts as finalized at where it is not: only `metadata.version` starts at one.
+/// Returns the finalized level of a feature. The default is 1 for `metadata.version` and 0 for all other features.
 fn level_or_default(image: &Image, feature: &str) -> i16 {
     image.features.level(feature).unwrap_or(i16::from(feature == METADATA_VERSION))
 }
 
-/// How many directory ids Kafka keeps for itself, from zero (`DirectoryId.reserved`).
+/// The number of directory ids that Kafka reserves, starting at zero (`DirectoryId.reserved`).
 const RESERVED_DIRECTORIES: u128 = 100;
 
-/// Whether a request comes from the registered life of a broker (`ClusterControlManager.checkBrokerEpoch`).
+/// Returns the broker's registration if it has this broker epoch (`ClusterControlManager.checkBrokerEpoch`).
 ///
 /// # Errors
-/// STALE_BROKER_EPOCH when it is not registered, or under another epoch.
+/// STALE_BROKER_EPOCH if the broker is not registered, or is registered with another epoch.
 pub(super) fn check_epoch(
     image: &Image,
     broker_id: BrokerId,
@@ -43,12 +43,13 @@ pub(super) fn check_epoch(
     image.broker(broker_id).filter(|broker| broker.epoch == broker_epoch).ok_or(ErrorCode::StaleBrokerEpoch)
 }
 
-/// Registers a broker. `live` says whether a registration still has a session.
+/// Registers a broker. The same incarnation keeps its broker epoch. `live` returns whether a registration still has a
+/// session.
 ///
-/// INCONSISTENT_CLUSTER_ID (104) for a broker of another cluster, or of another quorum under the same cluster id;
-/// DUPLICATE_BROKER_REGISTRATION (101) while another
-/// incarnation lives and is not leaving; INVALID_REGISTRATION (119) for directories or listeners that cannot be;
-/// UNSUPPORTED_VERSION (35) for one that cannot run at a finalized level. The same incarnation keeps its epoch.
+/// Fails with INCONSISTENT_CLUSTER_ID (104) for a broker of another cluster, or of another quorum with the same cluster
+/// id; DUPLICATE_BROKER_REGISTRATION (101) while another incarnation has a session and is not in controlled shutdown;
+/// INVALID_REGISTRATION (119) for invalid directories or listeners; UNSUPPORTED_VERSION (35) if the broker does not
+/// support a finalized feature level.
 pub(super) fn register(
     draft: &mut MetadataDraft<'_>,
     cluster_id: &str,
@@ -65,7 +66,7 @@ pub(super) fn register(
     }
 }
 
-/// What a registration says, read.
+/// The validated fields of a registration request.
 struct Registration {
     listeners: Vec<Endpoint>,
     directories: Vec<DirectoryId>,
@@ -100,8 +101,8 @@ fn check_registration(
     })
 }
 
-/// Whether the controllers have started with empty disks since the broker last ran. They know none of its topics, and it would set
-/// all its logs aside.
+/// Returns whether the controllers were started with empty disks after the broker last ran. Their metadata has none of
+/// the broker's topics, so the broker would quarantine all of its logs.
 fn followed_another_quorum(image: &Image, request: &BrokerRegistrationRequest) -> bool {
     let Some(checkpoint) = MetadataCheckpoint::from_request(request) else { return false };
     let has_directory = |broker: &BrokerImage| broker.directories.iter().any(|id| request.log_dirs.contains(&id.0));
@@ -112,12 +113,14 @@ fn followed_another_quorum(image: &Image, request: &BrokerRegistrationRequest) -
     is_other && !image.broker(request.broker_id.into()).is_some_and(has_directory)
 }
 
-/// Whether the metadata log has had term ids from its second record on, so that every broker of it knows its quorum id.
+/// Returns whether the metadata log has had term ids since its second record. If so, every broker that followed it has
+/// the quorum id.
 fn began_with_term_ids(image: &Image) -> bool {
     !image.history().contains(MetadataPosition { offset: MetadataOffset(2), term_id: None })
 }
 
-/// The log directories: at least one, none twice, none of Kafka's own ids, none of another broker.
+/// Validates the log directories: there is at least one, and none is a duplicate, reserved or registered by another
+/// broker.
 fn directories(
     image: &Image,
     broker_id: BrokerId,
@@ -152,8 +155,8 @@ fn listeners(request: &BrokerRegistrationRequest) -> Result<Vec<Endpoint>, Error
     listeners.ok_or(ErrorCode::InvalidRegistration)
 }
 
-/// The feature ranges: every finalized level must lie in the broker's range, and a feature that it does not name it can
-/// run at zero only (`ClusterControlManager.processRegistrationFeature`).
+/// Validates the broker's feature ranges: each must contain the finalized level. A broker supports only level 0 of a
+/// feature that it omits (`ClusterControlManager.processRegistrationFeature`).
 fn features(image: &Image, request: &BrokerRegistrationRequest) -> Result<BTreeMap<String, FeatureRange>, ErrorCode> {
     let range = |feature: &protocol::messages::broker_registration_request::Feature| {
         let range = FeatureRange { min: feature.min_supported_version, max: feature.max_supported_version };
@@ -166,9 +169,9 @@ fn features(image: &Image, request: &BrokerRegistrationRequest) -> Result<BTreeM
     if supported && named { Ok(features) } else { Err(ErrorCode::UnsupportedVersion) }
 }
 
-/// Writes a registration that was found good. A new incarnation leaves the ISRs of the old one in the same batch, and
-/// the ELRs too unless it proves that the old one stopped cleanly: by naming its epoch, which stands in the
-/// clean-shutdown file (KIP-966).
+/// Writes a validated registration. For a new incarnation, the same batch removes the broker from all ISRs. It also
+/// removes the broker from all ELRs, unless the request proves a clean shutdown with the previous broker epoch from the
+/// clean shutdown file (KIP-966).
 fn write_registration(
     draft: &mut MetadataDraft<'_>,
     request: &BrokerRegistrationRequest,
@@ -209,7 +212,7 @@ fn write_registration(
     let proof = CleanShutdownProof::from_request(request)
         .filter(|proof| before.is_some_and(|before| before.epoch == proof.broker_epoch));
     let proven = proof.is_some();
-    // Z07 of the bug zoo is the rule before KIP-966: whoever starts again is trusted with what it had.
+    // Mutant Z07 is the behaviour before KIP-966: a restarted broker is assumed to have lost no records.
     let trusted = proven || runtime::mutant!("Z07");
     if trusted && !proven && draft.image().partitions().any(|(_, state)| state.elr.contains(&broker_id)) {
         runtime::mutant_diverged!("Z07");
@@ -226,7 +229,7 @@ fn write_registration(
     broker_epoch
 }
 
-/// How the controller sees a broker (`BrokerControlState`).
+/// The controller's view of a broker's lifecycle. It mirrors the Kafka enum of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum BrokerControlState {
     Fenced,
@@ -245,8 +248,8 @@ impl BrokerControlState {
     }
 }
 
-/// Answers a heartbeat, and does what it asks for as far as it may be done. STALE_BROKER_EPOCH (77) for another life
-/// than the registered one.
+/// Handles a heartbeat and applies the requested state transition if it is allowed. Fails with STALE_BROKER_EPOCH (77)
+/// if the broker epoch is not the registered one.
 pub(super) fn heartbeat(
     draft: &mut MetadataDraft<'_>,
     sessions: &BrokerSessions,
@@ -293,7 +296,8 @@ pub(super) fn heartbeat(
         .with_should_shut_down(next == BrokerControlState::ShutdownNow)
 }
 
-/// Whether a broker can do nothing useful any more for log directories that failed.
+/// Returns whether log directory failures require fencing the broker: no directory is left, or one has just failed and
+/// the broker has replicas without an assigned directory.
 fn has_fatal_dir_failure(
     image: &Image,
     broker_id: BrokerId,
@@ -306,7 +310,8 @@ fn has_fatal_dir_failure(
     !failed.is_empty() && (remaining == 0 || (is_new_failure && directories::has_unassigned_replicas(image, broker_id)))
 }
 
-/// Takes note that only these directories of a broker work: it leads nothing in the others, and is not in sync there.
+/// Updates the registration to the remaining `directories`, and removes the broker's replicas in the failed ones from
+/// leadership and the ISR.
 fn handle_offline_dirs(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, directories: Vec<DirectoryId>) {
     let broker = draft.image().broker(broker_id).expect("its heartbeat was checked").clone();
     draft.push(Record::RegisterBroker {
@@ -322,7 +327,7 @@ fn handle_offline_dirs(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, direc
     remove_offline_replicas(draft, broker_id);
 }
 
-/// What becomes of a broker that sent this heartbeat (`BrokerHeartbeatManager.calculateNextBrokerState`).
+/// Returns the broker's state after this heartbeat (`BrokerHeartbeatManager.calculateNextBrokerState`).
 fn next_state(
     image: &Image,
     sessions: &BrokerSessions,
@@ -356,7 +361,7 @@ fn next_state(
             }
         }
         BrokerControlState::ControlledShutdown => {
-            // Whoever leads in its place must know that it does before this one goes.
+            // The new leaders must have applied the leadership changes before this broker shuts down.
             let propagated = broker.controlled_shutdown_offset.is_none_or(|offset| sessions.all_applied(image, offset));
             if propagated && !leads() {
                 BrokerControlState::ShutdownNow
@@ -375,7 +380,7 @@ pub(super) fn fence_registration(draft: &mut MetadataDraft<'_>, broker_id: Broke
     }
 }
 
-/// Fences a broker: it leaves every ISR, then it is fenced. Nothing if it is fenced already.
+/// Removes a broker from all ISRs, then fences it. Does nothing if it is already fenced.
 pub(super) fn fence(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
     let Some(broker_epoch) = draft.image().broker(broker_id).filter(|broker| !broker.fenced).map(|broker| broker.epoch)
     else {
@@ -385,23 +390,24 @@ pub(super) fn fence(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
     draft.push(Record::FenceBroker { broker_id, broker_epoch });
 }
 
-/// Unfences a broker, then lets it lead where nobody does.
+/// Unfences a broker, then runs elections for the leaderless partitions.
 fn unfence(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
     let broker_epoch = draft.image().broker(broker_id).expect("its heartbeat was checked").epoch;
     draft.push(Record::UnfenceBroker { broker_id, broker_epoch });
     elect_missing_leaders(draft);
 }
 
-/// Begins a controlled shutdown: the broker leaves every ISR and leads nothing, then it is marked. The mark comes last,
-/// so that its offset is the one that others must have passed.
+/// Begins a controlled shutdown: removes the broker from all ISRs and leaderships, then writes the controlled shutdown
+/// record. That record comes last because its offset is the one that the other brokers must reach.
 fn begin_controlled_shutdown(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
     let broker_epoch = draft.image().broker(broker_id).expect("its heartbeat was checked").epoch;
     remove_broker(draft, broker_id, RemovalKind::Clean);
     draft.push(Record::BrokerControlledShutdown { broker_id, broker_epoch });
 }
 
-/// Removes a registration. BROKER_ID_NOT_REGISTERED (102) if there is none; INVALID_REQUEST (42) while the broker runs, which
-/// Kafka accepts: the broker would lose its place in every ISR and ELR, and register again.
+/// Removes a registration. Returns BROKER_ID_NOT_REGISTERED (102) if there is none. Unlike Kafka, returns
+/// INVALID_REQUEST (42) while the broker is running: it would be removed from every ISR and ELR, and then register
+/// again.
 pub(super) fn unregister(
     draft: &mut MetadataDraft<'_>,
     sessions: &BrokerSessions,
@@ -417,7 +423,7 @@ pub(super) fn unregister(
     }
     remove_broker(draft, broker_id, RemovalKind::Unclean);
     draft.push(Record::UnregisterBroker { broker_id, broker_epoch: broker.epoch });
-    // Another may come by its id.
+    // A different broker may register with this id later.
     directories::mark_unassigned_offline(draft, broker_id, &broker.directories);
     ErrorCode::None
 }

@@ -1,4 +1,4 @@
-//! Pure. The settings that a topic is created with: judged, recorded, and told back with all the others.
+//! Pure. Topic configs in CreateTopics: validation, config records, and the effective configs in the response.
 
 use super::draft::MetadataDraft;
 use metadata::config::{Properties, describe, limits, topic};
@@ -9,11 +9,11 @@ use protocol::messages::create_topics_request::CreatableTopicConfig;
 use protocol::messages::create_topics_response::CreatableTopicConfigs;
 use std::collections::BTreeMap;
 
-/// A refusal: the code, and what is said to people.
+/// An error code and its human-readable message.
 pub(super) type ApiError = (ErrorCode, String);
 
-/// The settings of a new topic, or INVALID_CONFIG (40): a key without a value, an unknown key, a value that the key does
-/// not take (`ReplicationControlManager.computeConfigChanges`, `ControllerConfigurationValidator`).
+/// Returns the validated configs of a new topic. Fails with INVALID_CONFIG (40) for a null value, an unknown key or an
+/// invalid value (`ReplicationControlManager.computeConfigChanges`, `ControllerConfigurationValidator`).
 pub(super) fn read(
     properties: &Properties,
     given: &[CreatableTopicConfig],
@@ -32,14 +32,14 @@ pub(super) fn read(
     Ok(configs)
 }
 
-/// Records the settings of a topic.
+/// Writes a config record for each of a topic's configs.
 pub(super) fn record(draft: &mut MetadataDraft<'_>, topic: &str, configs: BTreeMap<String, String>) {
     for (name, value) in configs {
         draft.push(Record::Config { resource: ConfigResource::Topic(topic.to_owned()), name, value: Some(value) });
     }
 }
 
-/// Every setting of a topic as CreateTopics v5 tells it.
+/// Returns all effective configs of a topic for the CreateTopics response (v5 and later).
 pub(super) fn described(draft: &MetadataDraft<'_>, topic: &str) -> Vec<CreatableTopicConfigs> {
     let config = |entry: describe::DescribedConfig| {
         CreatableTopicConfigs::default()

@@ -1,12 +1,13 @@
-//! Pure. Which log directory keeps a replica, and which replicas are out of reach when one fails (KIP-858).
+//! Pure. JBOD: the assignment of replicas to log directories, and offline replicas after a directory failure (KIP-858).
 //!
-//! In Kafka a broker with several directories chooses, and tells the controller afterwards (AssignReplicasToDirs). Here the
-//! controller chooses with the assignment, and the broker obeys: there is no time in which nobody knows what a failed
-//! directory held. A broker tells only of what is elsewhere: what moved, and what was there before it was asked.
+//! In Kafka a broker with several directories chooses one and reports it to the controller afterwards
+//! (AssignReplicasToDirs). Here the controller chooses the directory together with the replica assignment, so it always
+//! has a record of the replicas in a failed directory. A broker reports only replicas that are in a different
+//! directory: those that moved, and those that existed before the assignment.
 //!
-//! A disk that was replaced is another directory, and a replica that was on the old one is out of reach: it leads nothing. Once its
-//! broker has begun it anew elsewhere, it is not eligible either. In Kafka it is, if the broker returns before its session has
-//! ended.
+//! A replaced disk has a new directory id, so a replica on the old disk is offline and cannot lead. Once the broker has
+//! recreated the replica in another directory, it is not in the ELR either. In Kafka it remains eligible if the broker
+//! returns before its session expires.
 
 use super::draft::MetadataDraft;
 use super::partitions;
@@ -21,11 +22,11 @@ use protocol::messages::{
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-/// How many replicas each directory keeps.
+/// The number of replicas in each log directory.
 pub(super) struct DirectoryLoads(BTreeMap<DirectoryId, usize>);
 
 impl DirectoryLoads {
-    /// Counts them.
+    /// Counts the replicas of each directory in an image.
     pub fn from_image(image: &Image) -> Self {
         let mut loads = BTreeMap::new();
         let each = image.partitions().flat_map(|(_, state)| &state.directories);
@@ -35,7 +36,7 @@ impl DirectoryLoads {
         Self(loads)
     }
 
-    /// The record of a new partition, with the emptiest directory for each of its replicas.
+    /// Assigns each replica in a new partition's record to the least loaded directory of its broker.
     pub fn place(&mut self, image: &Image, mut record: Record) -> Record {
         if let Record::Partition { replicas, directories, .. } = &mut record {
             *directories = replicas.iter().map(|replica| choose(&mut self.0, image, *replica)).collect();
@@ -52,8 +53,8 @@ fn choose(loads: &mut BTreeMap<DirectoryId, usize>, image: &Image, broker_id: Br
     least_loaded
 }
 
-/// A broker has started without some of the directories that it had. Where it never said in which of them a replica is, it may have
-/// been in one of those: what the broker keeps of it counts only once it has said so.
+/// If one of a broker's previous directories is missing, assigns the broker's unassigned replicas to that directory,
+/// because they may have been in it. They stay offline until the broker reports their directory.
 pub(super) fn mark_unassigned_offline(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, before: &[DirectoryId]) {
     let image = draft.image().clone();
     let has = |directory: &DirectoryId| image.broker(broker_id).is_some_and(|now| now.directories.contains(directory));
@@ -66,10 +67,9 @@ pub(super) fn mark_unassigned_offline(draft: &mut MetadataDraft<'_>, broker_id: 
     }
 }
 
-/// A broker says where replicas of it are (`ReplicationControlManager.handleAssignReplicasToDirs`). A directory that the
-/// broker has not registered, or that has failed, is refused with `LOG_DIR_NOT_FOUND`: the broker tells of its failure by
-/// itself. With [`DirectoryId::LOST`] a broker says that what it has of a partition is damaged:
-/// see [`partitions::lose_replica`].
+/// Handles AssignReplicasToDirs (`ReplicationControlManager.handleAssignReplicasToDirs`). An unregistered or failed
+/// directory is rejected with `LOG_DIR_NOT_FOUND`; the broker reports directory failures in its heartbeat. An
+/// assignment to [`DirectoryId::LOST`] reports a corrupt replica: see [`partitions::mark_replica_lost`].
 pub(super) fn assign(
     draft: &mut MetadataDraft<'_>,
     request: AssignReplicasToDirsRequest,
@@ -133,12 +133,12 @@ fn assign_one(
     Ok(())
 }
 
-/// The directories of a broker that are left when these have failed.
+/// Returns the broker's directories that are not in `failed`.
 pub(super) fn remaining(broker: &BrokerImage, failed: &[Uuid]) -> Vec<DirectoryId> {
     broker.directories.iter().copied().filter(|directory| !failed.contains(&directory.0)).collect()
 }
 
-/// Whether a broker keeps a replica for which no directory was chosen: it may lie in any.
+/// Returns whether a broker has a replica without an assigned directory. Such a replica may be in any directory.
 pub(super) fn has_unassigned_replicas(image: &Image, broker_id: BrokerId) -> bool {
     let unassigned = |state: &PartitionImage| state.directory_of(broker_id) == DirectoryId::ZERO;
     image.partitions().any(|(_, state)| state.replicas.contains(&broker_id) && unassigned(state))

@@ -1,7 +1,8 @@
-//! Pure. A decision being made: the records so far, and the image as it will be with them.
+//! Pure. The records of a decision in progress, and the metadata image with those records applied.
 //!
-//! Whatever is decided later in the same batch sees what was decided earlier: a topic named twice exists the second
-//! time, and the next record's offset is known, so that a registration's epoch can be told.
+//! Each step of a decision sees the records of earlier steps in the same batch. For example, a topic that is named
+//! twice exists the second time. The offset of the next record is also available, which a registration needs for its
+//! broker epoch.
 
 use metadata::config::{ElectionConfig, Properties};
 use metadata::delta::Delta;
@@ -9,7 +10,7 @@ use metadata::image::Image;
 use metadata::record::Record;
 use protocol::ids::MetadataOffset;
 
-/// See the module.
+/// Collects the records of one decision and applies them to a private copy of the image.
 pub(super) struct MetadataDraft<'a> {
     delta: Delta,
     records: Vec<Record>,
@@ -17,32 +18,32 @@ pub(super) struct MetadataDraft<'a> {
 }
 
 impl<'a> MetadataDraft<'a> {
-    /// Nothing decided yet.
+    /// Creates an empty draft on top of `image`.
     pub fn new(image: &Image, properties: &'a Properties) -> Self {
         Self { delta: Delta::new(image), records: Vec::new(), properties }
     }
 
-    /// The image with everything decided so far.
+    /// Returns the image with all records so far applied.
     pub fn image(&self) -> &Image {
         self.delta.image()
     }
 
-    /// This controller's static settings.
+    /// Returns this controller's static configuration.
     pub fn properties(&self) -> &'a Properties {
         self.properties
     }
 
-    /// The offset that the next record will have.
+    /// Returns the offset that the next record will have.
     pub fn next_offset(&self) -> MetadataOffset {
         self.image().offset()
     }
 
-    /// What a topic's settings say about its elections.
+    /// Returns the configs of a topic that affect leader election.
     pub fn election_config(&self, topic: &str) -> ElectionConfig {
         ElectionConfig::resolve(self.image(), self.properties, topic)
     }
 
-    /// Whether the finalized `metadata.version` has the record: only then can every node apply it.
+    /// Returns whether the finalized `metadata.version` supports the record, so that every node can apply it.
     pub fn allows(&self, record: &Record) -> bool {
         let is_finalized = record.metadata_version() <= self.image().features.metadata_version()
             || matches!(record, Record::FeatureLevel { .. });
@@ -53,31 +54,31 @@ impl<'a> MetadataDraft<'a> {
         is_finalized
     }
 
-    /// Decides one record more.
+    /// Appends a record and applies it to the draft's image.
     pub fn push(&mut self, record: Record) {
         assert!(self.allows(&record), "{} needs metadata.version {}", record.name(), record.metadata_version());
         self.delta.apply(&record);
         self.records.push(record);
     }
 
-    /// How many records were decided.
+    /// Returns the number of records so far.
     pub fn len(&self) -> usize {
         self.records.len()
     }
 
-    /// Forgets the records: it was only asked whether it would work.
+    /// Discards the records, for a request that failed or is validate-only.
     pub fn discard(&mut self) {
         self.records.clear();
     }
 
-    /// Forgets the records if it was only asked whether it would work.
+    /// Discards the records if the request is validate-only.
     pub fn discard_if(&mut self, validate_only: bool) {
         if validate_only {
             self.discard();
         }
     }
 
-    /// The batch.
+    /// Returns the batch of records to propose.
     pub fn into_records(self) -> Vec<Record> {
         self.records
     }

@@ -1,4 +1,5 @@
-//! Pure. The levels of features that the cluster agrees on (`FeatureControlManager.updateFeatures`, KIP-584, KIP-778).
+//! Pure. UpdateFeatures: the cluster's finalized feature levels (`FeatureControlManager.updateFeatures`, KIP-584,
+//! KIP-778).
 
 use super::configs::ApiError;
 use super::draft::MetadataDraft;
@@ -12,17 +13,17 @@ use protocol::messages::update_features_response::UpdatableFeatureResult;
 use protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use std::collections::BTreeMap;
 
-/// How a level may change (`FeatureUpdate.UpgradeType`).
+/// The upgrade types of the wire protocol (`FeatureUpdate.UpgradeType`).
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
-/// Before this version an answer tells of each feature.
+/// The first version whose response has no per-feature results.
 const ONE_RESULT_SINCE: i16 = 2;
 
-/// The levels of `metadata.version` of the other controllers; `None` for one that did not respond.
+/// The `metadata.version` range that each other controller supports; `None` for one that did not respond.
 type ControllerVersions = BTreeMap<BrokerId, Option<FeatureRange>>;
 
-/// Records the active controller's term once, as soon as the metadata version has such records.
+/// Records the active controller's term id once, as soon as `metadata.version` supports the record.
 pub(super) fn record_term(draft: &mut MetadataDraft<'_>, term_id: Option<TermId>) {
     let new = term_id.filter(|_| draft.image().history().position().term_id != term_id);
     if let Some(record) = new.map(|term_id| Record::LeaderChange { term_id }).filter(|record| draft.allows(record)) {
@@ -30,10 +31,10 @@ pub(super) fn record_term(draft: &mut MetadataDraft<'_>, term_id: Option<TermId>
     }
 }
 
-/// Finalizes levels, all that are asked for or none.
+/// Finalizes the requested feature levels atomically.
 ///
-/// The refusal is INVALID_UPDATE_VERSION (95): a level that a node does not run at, a downgrade that was not said to be one, or
-/// a downgrade of `metadata.version`, whose log older nodes could not read.
+/// Fails with INVALID_UPDATE_VERSION (95) for a level that a node does not support, a downgrade without a downgrade
+/// type, or any downgrade of `metadata.version`, because older nodes could not read the metadata log.
 pub(super) fn update(
     draft: &mut MetadataDraft<'_>,
     request: &UpdateFeaturesRequest,

@@ -1,4 +1,4 @@
-//! A controller and its image, told what happens in short words; the invariants hold after every record.
+//! The test fixture for the controller state machine. It checks the invariants after every record.
 
 use super::*;
 use metadata::delta;
@@ -13,12 +13,12 @@ use protocol::messages::{StrBytes, WireBrokerId, topic_name};
 use std::fmt::Write;
 use uuid::Uuid;
 
-/// The cluster of every story.
+/// The cluster id in all tests.
 pub(super) const CLUSTER: &str = "cluster";
-/// The session timeout of every story, in milliseconds.
+/// The broker session timeout in all tests, in milliseconds.
 pub(super) const TIMEOUT: u64 = 3_000;
 
-/// See the module.
+/// A controller, its metadata image and a manual clock. Every decision is committed immediately.
 pub(super) struct Fixture {
     pub control: ControllerState,
     pub image: Image,
@@ -29,7 +29,7 @@ pub(super) struct Fixture {
 }
 
 impl Fixture {
-    /// A new cluster whose node has these static settings.
+    /// Bootstraps a cluster with this static controller configuration.
     pub fn new(config: &[(&str, &str)]) -> Self {
         let with =
             |properties: Properties, (name, value): &(&str, &str)| properties.with(name, value).expect("a value");
@@ -46,7 +46,7 @@ impl Fixture {
         fixture
     }
 
-    /// A cluster of unfenced brokers 1 to `brokers`.
+    /// Bootstraps a cluster with unfenced brokers 1 to `brokers`.
     pub fn with_brokers(config: &[(&str, &str)], brokers: i32) -> Self {
         let mut fixture = Self::new(config);
         for id in 1..=brokers {
@@ -56,14 +56,14 @@ impl Fixture {
         fixture
     }
 
-    /// Another controller becomes active, with these static settings.
+    /// Fails over to a new active controller with this static configuration.
     pub fn fail_over(&mut self, config: &[(&str, &str)]) {
         self.control = control(config);
         self.control.activate(&self.image, self.now);
         self.decide(ControlRequest::Bootstrap);
     }
 
-    /// Decides, commits and applies.
+    /// Handles a request, applies its records and checks the invariants after each.
     pub fn decide(&mut self, request: ControlRequest) -> ControlResponse {
         let Decision { records, response } = self.control.handle(&self.image, request, self.now);
         for record in &records {
@@ -76,18 +76,18 @@ impl Fixture {
         response
     }
 
-    /// Lets time pass.
+    /// Advances the clock and returns the session effects that are due.
     pub fn wait(&mut self, millis: u64) -> Vec<SessionEffect> {
         self.now = self.now.plus(millis);
         self.control.sessions_mut().tick(self.now)
     }
 
-    /// The epoch that a broker is registered under; -1 if it is not.
+    /// Returns a broker's epoch, or -1 if it is not registered.
     pub fn epoch(&self, id: i32) -> i64 {
         self.image.broker(BrokerId(id)).map_or(-1, |broker| broker.epoch.0)
     }
 
-    /// A registration of one start of a broker; `previous` is the epoch in its clean-shutdown file.
+    /// Builds the registration request of one incarnation. `previous` is the broker epoch in its clean shutdown file.
     pub fn registration(&self, id: i32, start: u128, previous: Option<i64>) -> BrokerRegistrationRequest {
         let listener = Listener::default()
             .with_name(StrBytes::from_static_str("INTERNAL"))
@@ -107,7 +107,7 @@ impl Fixture {
             .with_previous_broker_epoch(previous.unwrap_or(-1))
     }
 
-    /// Registers one start of a broker.
+    /// Registers one incarnation of a broker.
     pub fn register(&mut self, id: i32, start: u128, previous: Option<i64>) -> BrokerRegistrationResponse {
         let request = self.registration(id, start, previous);
         let ControlResponse::RegisterBroker(response) = self.decide(ControlRequest::RegisterBroker(request)) else {
@@ -116,7 +116,7 @@ impl Fixture {
         response
     }
 
-    /// A heartbeat under the registered epoch, caught up with everything.
+    /// Builds a heartbeat with the registered broker epoch and the latest metadata offset.
     pub fn heartbeat_request(&self, id: i32) -> BrokerHeartbeatRequest {
         BrokerHeartbeatRequest::default()
             .with_broker_id(WireBrokerId(id))
@@ -124,7 +124,7 @@ impl Fixture {
             .with_current_metadata_offset(self.image.offset().0 - 1)
     }
 
-    /// Sends a heartbeat.
+    /// Sends the given heartbeat request.
     pub fn send(&mut self, request: BrokerHeartbeatRequest) -> BrokerHeartbeatResponse {
         let ControlResponse::Heartbeat(response) = self.decide(ControlRequest::Heartbeat(request)) else {
             panic!("another request's response")
@@ -132,23 +132,23 @@ impl Fixture {
         response
     }
 
-    /// A broker is well and wants to take part.
+    /// Sends a regular heartbeat, which unfences the broker.
     pub fn send_heartbeat(&mut self, id: i32) -> BrokerHeartbeatResponse {
         self.send(self.heartbeat_request(id))
     }
 
-    /// A broker wants to leave in good order.
+    /// Sends a heartbeat that requests a controlled shutdown.
     pub fn request_shutdown(&mut self, id: i32) -> BrokerHeartbeatResponse {
         self.send(self.heartbeat_request(id).with_want_shut_down(true))
     }
 
-    /// A broker's session ends.
+    /// Fences a broker as if its session had expired.
     pub fn fence(&mut self, id: i32) {
         let (broker_id, broker_epoch) = (BrokerId(id), BrokerEpoch(self.epoch(id)));
         self.decide(ControlRequest::FenceBroker { broker_id, broker_epoch });
     }
 
-    /// A broker is killed and starts again; `previous` is the epoch in its clean-shutdown file.
+    /// Fences a broker and registers a new incarnation. `previous` is the broker epoch in its clean shutdown file.
     pub fn restart(&mut self, id: i32, start: u128, previous: Option<i64>) {
         self.fence(id);
         self.now = self.now.plus(TIMEOUT);
@@ -156,18 +156,18 @@ impl Fixture {
         assert_eq!(response.error_code, 0, "broker {id} registers");
     }
 
-    /// A broker reports its replica of a topic's first partition: the leader epoch of its last record, and its end.
+    /// Reports the last leader epoch and the log end offset of a broker's replica of partition 0.
     pub fn report_log_end(&mut self, id: i32, name: &str, log_end: (i32, i64)) -> ErrorCode {
         let topic_id = self.image.topic_by_name(name).expect("the story has it").id;
         self.report_log_end_of(id, TopicPartition { topic_id, partition: PartitionIndex(0) }, log_end)
     }
 
-    /// The same of any partition.
+    /// Like [`Self::report_log_end`], for any partition.
     pub fn report_log_end_of(&mut self, id: i32, partition: TopicPartition, log_end: (i32, i64)) -> ErrorCode {
         self.report_log(id, partition, log_end, 0)
     }
 
-    /// The same of a log in which so many offsets are missing.
+    /// Reports a log in which `missing_offsets` offsets are missing.
     pub fn report_log(
         &mut self,
         id: i32,
@@ -187,13 +187,13 @@ impl Fixture {
         self.report(id, info)
     }
 
-    /// A broker reports that it has a log that has to be repaired first.
+    /// Reports a log that needs repair.
     pub fn report_needs_repair(&mut self, id: i32, partition: TopicPartition) -> ErrorCode {
         let info = ReplicaLogInfo { is_corrupt: true, ..self.no_log(partition) };
         self.report(id, info)
     }
 
-    /// A broker reports that it has no log of use.
+    /// Reports that a replica has no usable log.
     pub fn report_no_log(&mut self, id: i32, partition: TopicPartition) -> ErrorCode {
         self.report(id, self.no_log(partition))
     }
@@ -221,7 +221,7 @@ impl Fixture {
         ErrorCode::from_code(response.error_code).expect("a code of Kafka's")
     }
 
-    /// Creates a topic with these replicas, one list a partition.
+    /// Creates a topic with a manual assignment: one replica list per partition.
     pub fn topic(&mut self, name: &str, replicas: &[&[i32]], configs: &[(&str, &str)]) {
         let assignment = |(partition, replicas): (i32, &&[i32])| {
             CreatableReplicaAssignment::default()
@@ -238,7 +238,7 @@ impl Fixture {
         assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
     }
 
-    /// Creates topics.
+    /// Sends a CreateTopics request with new topic ids and a fixed placement seed.
     pub fn create(&mut self, request: CreateTopicsRequest) -> CreateTopicsResponse {
         let topic_ids = request.topics.iter().map(|_| self.fresh_topic_id()).collect();
         let request = ControlRequest::CreateTopics { request, topic_ids, placement_seed: 1 };
@@ -253,13 +253,13 @@ impl Fixture {
         TopicId(Uuid::from_u128(self.topics))
     }
 
-    /// The first partition of a topic.
+    /// Returns partition 0 of a topic.
     pub fn partition(&self, name: &str) -> &PartitionImage {
         let topic = self.image.topic_by_name(name).expect("the story has it");
         topic.partition(PartitionIndex(0)).expect("every topic has one")
     }
 
-    /// What the leader of a topic's first partition asks for: these in-sync replicas, under their present epochs.
+    /// Builds an AlterPartition proposal of this ISR for partition 0 of a topic, with the current epochs.
     pub fn isr_proposal(&self, name: &str, isr: &[i32]) -> (TopicPartition, PartitionData) {
         let state = self.partition(name);
         let member =
@@ -273,7 +273,7 @@ impl Fixture {
         (TopicPartition { topic_id, partition: PartitionIndex(0) }, proposal)
     }
 
-    /// Sends an AlterPartition as `sender`; returns the partition's error code.
+    /// Sends an AlterPartition request from `sender`, and returns the partition's error code.
     pub fn alter_as(&mut self, sender: i32, (tp, proposal): (TopicPartition, PartitionData)) -> ErrorCode {
         let topic = TopicData::default().with_topic_id(tp.topic_id.0).with_partitions(vec![proposal]);
         let request = AlterPartitionRequest::default()
@@ -287,8 +287,7 @@ impl Fixture {
         ErrorCode::from_code(partition.unwrap_or(response.error_code)).expect("a code of Kafka's")
     }
 
-    /// Moves a topic's first partition to these replicas, or cancels its move; returns the partition's error code and what
-    /// is said with it.
+    /// Reassigns partition 0 of a topic, or cancels its reassignment. Returns the partition's error code and message.
     pub fn reassign(&mut self, name: &str, replicas: Option<&[i32]>, allow_rf_change: bool) -> (ErrorCode, String) {
         let replicas = replicas.map(|replicas| replicas.iter().copied().map(WireBrokerId).collect());
         let partition = ReassignablePartition::default().with_partition_index(0).with_replicas(replicas);
@@ -305,14 +304,14 @@ impl Fixture {
         (ErrorCode::from_code(result.error_code).expect("a code of Kafka's"), message)
     }
 
-    /// The leader of a topic's first partition has these in-sync replicas committed.
+    /// Sets the ISR of partition 0 of a topic with an AlterPartition request from its leader.
     pub fn isr(&mut self, name: &str, isr: &[i32]) {
         let leader = self.partition(name).leader.expect("somebody leads").0;
         let proposal = self.isr_proposal(name, isr);
         assert_eq!(self.alter_as(leader, proposal), ErrorCode::None);
     }
 
-    /// Brokers and partitions, a line each.
+    /// Formats the brokers and partitions, one per line.
     pub fn show(&self) -> String {
         let mut shown = String::new();
         for (id, broker) in self.image.brokers() {
@@ -332,26 +331,26 @@ impl Fixture {
     }
 }
 
-/// A controller with these static settings.
+/// Creates a controller with this static configuration.
 fn control(config: &[(&str, &str)]) -> ControllerState {
     let with = |properties: Properties, (name, value): &(&str, &str)| properties.with(name, value).expect("a value");
     let properties = Arc::new(config.iter().fold(Properties::new(), with));
     ControllerState::new(ControllerStateConfig { cluster_id: CLUSTER.into(), properties, session_timeout_ms: TIMEOUT })
 }
 
-/// One start of a broker.
+/// Returns the incarnation id for a broker's `start`-th start.
 pub(super) fn incarnation(id: i32, start: u128) -> Uuid {
     Uuid::from_u128((id as u128) << 32 | start)
 }
 
-/// A setting of a new topic.
+/// Builds a config entry for CreateTopics.
 pub(super) fn config((name, value): &(&str, &str)) -> CreatableTopicConfig {
     CreatableTopicConfig::default()
         .with_name(StrBytes::from_string((*name).to_owned()))
         .with_value(Some(StrBytes::from_string((*value).to_owned())))
 }
 
-/// A partition on one line; what is empty is left out.
+/// Formats a partition on one line, omitting empty lists.
 pub(super) fn line(state: &PartitionImage) -> String {
     let list = |name: &str, members: &[BrokerId]| match members {
         [] => String::new(),

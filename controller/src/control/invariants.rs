@@ -1,4 +1,4 @@
-//! What must hold after every single record, whoever decided it: correctness.md, invariants 6 to 10.
+//! Metadata invariants that the unit tests check after every record: correctness.md, invariants 6 to 10.
 
 use super::partitions::is_unclean_election;
 use metadata::config::{Properties, TopicConfig};
@@ -7,7 +7,7 @@ use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, TopicPartition};
 use std::collections::BTreeSet;
 
-/// Checks one record with the image before and after it.
+/// Checks the invariants for one record, given the images before and after it.
 pub(super) fn check(before: &Image, record: &Record, after: &Image, properties: &Properties) {
     epochs_never_decrease(before, after);
     broker_epochs_are_unique(after);
@@ -17,12 +17,13 @@ pub(super) fn check(before: &Image, record: &Record, after: &Image, properties: 
     unclean_elections_are_marked(before, record, after);
 }
 
-/// 6: no epoch falls; the partition epoch rises by one with each change, the leader epoch by one with each leader.
+/// Invariant 6: epochs never decrease. The partition epoch increases by one with each change, and the leader epoch by
+/// one with each leader change.
 fn epochs_never_decrease(before: &Image, after: &Image) {
     for (tp, new) in after.partitions() {
         let Some(old) = before.partition(tp).filter(|old| *old != new) else { continue };
         assert_eq!(new.partition_epoch, old.partition_epoch.next(), "partition epoch of {tp}");
-        // After a restore the leader epoch rises, and nothing else changes.
+        // After a metadata restore, the leader epoch is bumped without any other change.
         let with_old_epochs =
             PartitionImage { leader_epoch: old.leader_epoch, partition_epoch: old.partition_epoch, ..new.clone() };
         if with_old_epochs == *old && new.leader_epoch > old.leader_epoch {
@@ -30,7 +31,7 @@ fn epochs_never_decrease(before: &Image, after: &Image) {
         }
         let left = old.replicas.iter().any(|replica| !new.replicas.contains(replica));
         let kept = new.leader == old.leader && !left;
-        // Of a replica that is lost nothing is to count on that was known before.
+        // A lost replica bumps the leader epoch, which invalidates the leader's view of that replica.
         let lost = new.directories.contains(&DirectoryId::LOST);
         let (stays, rises) = (new.leader_epoch == old.leader_epoch, new.leader_epoch == old.leader_epoch.next());
         assert!((kept && stays) || ((!kept || lost) && rises), "leader epoch of {tp}: {old:?} -> {new:?}");
@@ -44,13 +45,13 @@ fn epochs_never_decrease(before: &Image, after: &Image) {
     }
 }
 
-/// 7: one registration for each broker, and no broker epoch twice.
+/// Invariant 7: each broker has one registration, and broker epochs are unique.
 fn broker_epochs_are_unique(image: &Image) {
     let epochs: BTreeSet<BrokerEpoch> = image.brokers().map(|(_, broker)| broker.epoch).collect();
     assert_eq!(epochs.len(), image.brokers().count(), "broker epochs {epochs:?}");
 }
 
-/// 8: a fenced, leaving or unknown broker is in no ISR and leads nothing.
+/// Invariant 8: a broker that is fenced, in controlled shutdown or unregistered is neither in an ISR nor a leader.
 fn leaders_and_isr_members_are_active(image: &Image) {
     for (tp, state) in image.partitions() {
         for member in state.isr.iter().chain(&state.leader) {
@@ -60,8 +61,8 @@ fn leaders_and_isr_members_are_active(image: &Image) {
     }
 }
 
-/// 9: ISR and ELR are of the replicas, have nobody in common and nobody twice; enough in sync leaves nobody eligible; a
-/// leader is in sync; and with KIP-966 a last leader is remembered while there is none.
+/// Invariant 9: the ISR and the ELR are disjoint subsets of the replicas, without duplicates. The ELR is empty if the
+/// ISR has the minimum size. The leader is in the ISR. Only a leaderless partition has a last known leader (KIP-966).
 fn isr_and_elr_are_valid(image: &Image, properties: &Properties) {
     for topic in image.topics() {
         let config = TopicConfig::resolve(image, properties, &topic.name);
@@ -76,15 +77,15 @@ fn isr_and_elr_are_valid(image: &Image, properties: &Properties) {
             assert!(!has_min_isr || elr.is_empty(), "enough in sync in {tp}, and still eligible: {state:?}");
             assert!(leader.is_none_or(|leader| isr.contains(&leader)), "the leader of {tp} is out of sync: {state:?}");
             assert!(leader.is_some() || isr.is_empty(), "{tp} is in sync with nobody: {state:?}");
-            // Nobody is remembered whose log is out of reach for good.
+            // The list may be empty: a replica whose log is permanently lost is removed from it.
             let max_len = usize::from(leader.is_none());
             assert!(last_known_elr.len() <= max_len, "the last leader of {tp}: {state:?}");
         }
     }
 }
 
-/// KIP-455: replicas are nobody twice, those who stay come first, who comes and who leaves are of them; and the reassignment
-/// goes on because one of those who stay is not in sync yet.
+/// KIP-455: the replicas are unique and include the adding and removing replicas, with the target replicas first. A
+/// reassignment is ongoing only while a target replica is not in the ISR.
 fn reassignments_are_valid(image: &Image) {
     for (tp, state) in image.partitions() {
         let PartitionImage { replicas, adding_replicas, removing_replicas, isr, directories, .. } = state;
@@ -101,8 +102,8 @@ fn reassignments_are_valid(image: &Image) {
     }
 }
 
-/// 10: who is elected from outside ISR and ELR is declared to be, and is active. A move that is over may give the lead to
-/// somebody whom the leader found in sync just now.
+/// Invariant 10: an elected leader is active, and an election from outside the ISR and the ELR is marked unclean. A
+/// reassignment that completes may elect a replica that the same record adds to the ISR.
 fn unclean_elections_are_marked(before: &Image, record: &Record, after: &Image) {
     let Record::PartitionChange { topic_id, partition, leader: Some(Some(leader)), isr, replicas, .. } = record else {
         return;

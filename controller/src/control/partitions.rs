@@ -1,9 +1,8 @@
-//! Pure. Who is in sync and who leads, partition by partition: elections, ISR and ELR bookkeeping, AlterPartition.
+//! Pure. Leader election, ISR and ELR maintenance, and AlterPartition.
 //!
-//! Every change of a partition goes through [`Change`], so that the rules of KIP-966 hold wherever it comes from. As
-//! Kafka's `PartitionChangeBuilder` and `ReplicationControlManager`, with eligible leader replicas always on, and with one
-//! difference: where nobody is known to hold all that is committed, not the last leader is elected, but the most complete replica
-//! ([`recovery`]).
+//! Partition changes go through [`ChangeBuilder`], which enforces the rules of KIP-966. Source: Kafka's
+//! `PartitionChangeBuilder` and `ReplicationControlManager`, with the ELR always enabled. One difference: if no replica
+//! is known to have all committed records, the most complete one is elected, not the last leader ([`recovery`]).
 
 mod elections;
 mod lost;
@@ -29,43 +28,42 @@ use protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, WireBrokerId, alter_partition_response as response,
 };
 
-/// How many leaders are changed at once when leaders are balanced
-/// (`ReplicationControlManager.MAX_ELECTIONS_PER_IMBALANCE`).
+/// The maximum number of elections per leader rebalance (`ReplicationControlManager.MAX_ELECTIONS_PER_IMBALANCE`).
 const ELECTIONS_PER_BALANCE: usize = 1_000;
 
-/// What an election may do.
+/// The type of a leader election, which determines the candidates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Election {
-    /// Elect only who is known to hold all that is committed.
+    /// Elects only a replica that is known to have all committed records.
     Online,
-    /// If nobody else can lead, elect anybody: an operator asks for it.
+    /// Elects any available replica if there is no clean candidate.
     Unclean,
-    /// If nobody else can lead, elect this one: it goes further than the others.
+    /// Elects this replica, which has the most complete log, if there is no clean candidate.
     Recovery(BrokerId),
-    /// As `Online`, and take the leadership from a leader that is not the preferred one.
+    /// Like `Online`, but also moves the leadership to the preferred replica.
     Preferred,
 }
 
-/// A change of one partition, before its consequences are known.
+/// Computes the next state of a partition from a target ISR and assignment.
 struct ChangeBuilder<'a> {
     state: &'a PartitionImage,
     config: ElectionConfig,
     election: Election,
-    /// Who may lead.
+    /// Returns whether a broker is an acceptable leader.
     acceptable: &'a dyn Fn(BrokerId) -> bool,
-    /// The assignment that is to be, of it who comes and who leaves.
+    /// The target assignment, and its adding and removing replicas.
     replicas: Vec<BrokerId>,
     adding_replicas: Vec<BrokerId>,
     removing_replicas: Vec<BrokerId>,
-    /// The in-sync replicas that are to be.
+    /// The target ISR.
     isr: Vec<BrokerId>,
-    /// A replica that may have lost records that it had confirmed.
+    /// A replica that may have lost records that it acknowledged.
     unclean: Option<BrokerId>,
     leader_recovery_state: LeaderRecoveryState,
 }
 
 impl<'a> ChangeBuilder<'a> {
-    /// No change; elections aside.
+    /// Starts from the current state, with an online election.
     fn new(state: &'a PartitionImage, config: ElectionConfig, acceptable: &'a dyn Fn(BrokerId) -> bool) -> Self {
         Self {
             state,
@@ -81,8 +79,7 @@ impl<'a> ChangeBuilder<'a> {
         }
     }
 
-    /// The partition as it is to be: ELR, leader and last known leader follow from the rest
-    /// (`PartitionChangeBuilder.build`). Epochs are left as they were.
+    /// Returns the new state with its derived ELR and leaders, and the old epochs (`PartitionChangeBuilder.build`).
     fn build(mut self) -> PartitionImage {
         self.complete_reassignment();
         let mut elr = self.eligible();
@@ -105,7 +102,7 @@ impl<'a> ChangeBuilder<'a> {
             }
             ElectionResult::NoLeader => None,
         };
-        // The leader that was elected may be all that was waited for.
+        // The new leader may be the last replica that the reassignment was waiting for.
         self.complete_reassignment();
         elr.retain(|replica| self.replicas.contains(replica));
         if self.isr.len() >= self.min_isr() {
@@ -115,7 +112,7 @@ impl<'a> ChangeBuilder<'a> {
         runtime::sometimes!(leader.is_none(), "controller: nobody can lead a partition");
         let last_known_elr = match leader {
             Some(_) => Vec::new(),
-            // Who led, or else was in sync, when the ISR became empty; kept while there is no leader.
+            // The leader, or else the first ISR member, when the ISR became empty. Kept until the next leader.
             None if self.isr.is_empty() && self.state.last_known_elr.is_empty() => {
                 self.state.leader.or(self.state.isr.first().copied()).into_iter().collect()
             }
@@ -134,13 +131,11 @@ impl<'a> ChangeBuilder<'a> {
         }
     }
 
-    /// `min(min.insync.replicas, replicas)`.
     fn min_isr(&self) -> usize {
         self.config.effective_min_isr(self.replicas.len())
     }
 
-    /// A reassignment is complete once every replica that is to stay is in sync (`PartitionReassignmentReplicas`,
-    /// KAFKA-15665): whoever was to leave leaves.
+    /// Completes a reassignment once all target replicas are in the ISR (`PartitionReassignmentReplicas`, KAFKA-15665).
     fn complete_reassignment(&mut self) {
         if self.adding_replicas.is_empty() && self.removing_replicas.is_empty() {
             return;
@@ -150,7 +145,7 @@ impl<'a> ChangeBuilder<'a> {
             self.replicas.iter().copied().filter(|replica| !removing.contains(replica)).collect();
         let in_sync = |replica: &BrokerId| self.isr.contains(replica);
         let complete = !target.is_empty() && target.iter().all(in_sync);
-        // Z21 of the bug zoo is the rule before KAFKA-15665: it was enough that whoever came was in sync.
+        // Mutant Z21 is the behaviour before KAFKA-15665: only the adding replicas had to be in the ISR.
         let premature =
             runtime::mutant!("Z21") && target.iter().any(in_sync) && self.adding_replicas.iter().all(in_sync);
         if premature && !complete {
@@ -166,9 +161,9 @@ impl<'a> ChangeBuilder<'a> {
         self.removing_replicas.clear();
     }
 
-    /// The eligible leader replicas, in the order of the assignment: who was in sync or eligible, is not in sync now, and
-    /// did not lose anything; nobody once enough are in sync, because the high watermark may then leave them behind
-    /// (`PartitionChangeBuilder.maybePopulateTargetElr`).
+    /// Returns the ELR in assignment order: the previous ISR and ELR members that are outside the new ISR and have lost
+    /// no records. It is empty if the ISR has the minimum size, because the high watermark can then advance without
+    /// them (`PartitionChangeBuilder.maybePopulateTargetElr`).
     fn eligible(&self) -> Vec<BrokerId> {
         if self.isr.len() >= self.min_isr() {
             return Vec::new();
@@ -194,14 +189,14 @@ impl<'a> ChangeBuilder<'a> {
         if let Some(leader) = choices.find(|replica| valid(*replica)) {
             return ElectionResult::Clean(leader);
         }
-        // Where there was never another replica, there is nobody to wait for.
+        // A partition with a single replica has no other candidate to wait for.
         if let ([], [], [only]) = (&*self.isr, elr, &*self.state.replicas)
             && replicas.contains(only)
             && (self.acceptable)(*only)
         {
             return ElectionResult::Unclean(*only);
         }
-        // One that is being added may have nothing yet.
+        // An adding replica may still be empty, so it is the last choice.
         let may_lead = replicas.iter().copied().filter(|replica| (self.acceptable)(*replica));
         let fallback = may_lead.min_by_key(|replica| self.adding_replicas.contains(replica));
         match (self.election, fallback) {
@@ -214,19 +209,19 @@ impl<'a> ChangeBuilder<'a> {
     }
 }
 
-/// What an election came to.
+/// The result of a leader election.
 enum ElectionResult {
-    /// The leader holds all that is committed.
+    /// The leader has all committed records.
     Clean(BrokerId),
-    /// The leader may lack committed records: a declared loss.
+    /// The leader may be missing committed records: data loss is possible.
     Unclean(BrokerId),
-    /// There is no leader.
+    /// No replica can be elected.
     NoLeader,
 }
 
-/// The record that turns one state of a partition into another, if they differ. Naming the leader is what raises the
-/// leader epoch, so it is named only when it changes, or when somebody is a replica no more: nobody may count on what was
-/// known of that one (`PartitionChangeBuilder.triggerLeaderEpochBumpForReplicaReassignmentIfNeeded`).
+/// Returns the record that changes `old` into `new`, if they differ. Setting the leader field bumps the leader epoch,
+/// so it is set only if the leader changes, or if a replica is removed and the leader's view of it must be invalidated
+/// (`PartitionChangeBuilder.triggerLeaderEpochBumpForReplicaReassignmentIfNeeded`).
 fn change_record(tp: TopicPartition, old: &PartitionImage, new: &PartitionImage) -> Option<Record> {
     fn changed<T: PartialEq + Clone>(old: &T, new: &T) -> Option<T> {
         (old != new).then(|| new.clone())
@@ -263,8 +258,8 @@ fn change_record(tp: TopicPartition, old: &PartitionImage, new: &PartitionImage)
     })
 }
 
-/// Whether a record elects a leader uncleanly, given the partition before it: from outside ISR and ELR. What is
-/// committed may be lost then, and is declared lost by this very record.
+/// Returns whether a record is an unclean leader election: the leader is from outside the ISR and the ELR of `before`.
+/// Such a record declares that committed records may be lost.
 pub fn is_unclean_election(before: &PartitionImage, record: &Record) -> bool {
     match record {
         Record::PartitionChange { leader: Some(Some(leader)), leader_recovery_state, .. } => {
@@ -276,7 +271,6 @@ pub fn is_unclean_election(before: &PartitionImage, record: &Record) -> bool {
     }
 }
 
-/// The change that a topic's settings allow, before anything is changed.
 fn new_change<'a>(
     config: ElectionConfig,
     state: &'a PartitionImage,
@@ -285,17 +279,17 @@ fn new_change<'a>(
     ChangeBuilder::new(state, config, acceptable)
 }
 
-/// Why a broker leaves the in-sync replicas.
+/// Whether a broker that is removed from the ISR may stay in the ELR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RemovalKind {
-    /// It is fenced, or shuts down: what it had, it has.
+    /// The broker is fenced or shuts down, and keeps its records.
     Clean,
-    /// It stopped without saying that its logs were flushed, or is gone for good: it is not eligible either.
+    /// The broker shut down uncleanly or is unregistered, so it also leaves the ELR.
     Unclean,
 }
 
-/// Takes a broker out of every ISR (and out of every ELR, if it leaves uncleanly), and gives what it led to others
-/// (`ReplicationControlManager.generateLeaderAndIsrUpdates`).
+/// Removes a broker from all ISRs, and from all ELRs if the removal is unclean, and elects new leaders for its
+/// partitions (`ReplicationControlManager.generateLeaderAndIsrUpdates`).
 pub(super) fn remove_broker(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, kind: RemovalKind) {
     let affected = |state: &PartitionImage| {
         state.isr.contains(&broker_id) || (kind == RemovalKind::Unclean && state.elr.contains(&broker_id))
@@ -309,7 +303,7 @@ pub(super) fn remove_broker(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, 
     });
 }
 
-/// As [`remove_broker`] of a broker that leaves uncleanly, for some partitions: it has lost records of them while it was stopped.
+/// Like an unclean [`remove_broker`], but only for the partitions whose logs were corrupted during the downtime.
 pub(super) fn remove_corrupt(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, corrupt: &[(String, PartitionIndex)]) {
     let image = draft.image().clone();
     for (topic, partition) in corrupt {
@@ -328,8 +322,8 @@ pub(super) fn remove_corrupt(draft: &mut MetadataDraft<'_>, broker_id: BrokerId,
     }
 }
 
-/// Takes a broker out of the ISRs of what it keeps in directories that failed, and gives what it led there to others
-/// (`ReplicationControlManager.handleDirectoriesOffline`). What is there it still has: it stays eligible.
+/// Removes a broker's replicas in failed directories from the ISR and elects new leaders
+/// (`ReplicationControlManager.handleDirectoriesOffline`). They keep their records, so they may stay in the ELR.
 pub(super) fn remove_offline_replicas(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
     let affected = |state: &PartitionImage| state.isr.contains(&broker_id);
     change_each(draft, affected, |image, state, config| {
@@ -343,8 +337,7 @@ pub(super) fn remove_offline_replicas(draft: &mut MetadataDraft<'_>, broker_id: 
     });
 }
 
-/// Whether a replica may lead: its broker is active, and its log directory works
-/// (`ReplicationControlManager.isAcceptableLeader`).
+/// Returns whether a replica is active and online, so it may lead (`ReplicationControlManager.isAcceptableLeader`).
 fn is_electable(image: &Image, state: &PartitionImage, replica: BrokerId) -> bool {
     let is_online = image.is_online(state, replica);
     if !is_online && runtime::mutant!("S38") {
@@ -354,8 +347,7 @@ fn is_electable(image: &Image, state: &PartitionImage, replica: BrokerId) -> boo
     image.is_active(replica) && is_online
 }
 
-/// Elects leaders where there are none, after somebody became able to lead
-/// (`ReplicationControlManager.handleBrokerUnfenced`).
+/// Runs an election for each leaderless partition (`ReplicationControlManager.handleBrokerUnfenced`).
 pub(super) fn elect_missing_leaders(draft: &mut MetadataDraft<'_>) {
     change_each(
         draft,
@@ -364,7 +356,7 @@ pub(super) fn elect_missing_leaders(draft: &mut MetadataDraft<'_>) {
     );
 }
 
-/// Gives partitions back to preferred leaders that are in sync again, a bounded number at once
+/// Moves a bounded number of leaderships back to preferred replicas that are in the ISR
 /// (`ReplicationControlManager.maybeBalancePartitionLeaders`).
 pub(super) fn balance_leaders(draft: &mut MetadataDraft<'_>) {
     let mut elections = 0;
@@ -384,8 +376,7 @@ pub(super) fn balance_leaders(draft: &mut MetadataDraft<'_>) {
     });
 }
 
-/// Forgets who is eligible where enough are in sync: `min.insync.replicas` may have been lowered since, and the high
-/// watermark moves without them from then on.
+/// Clears the ELRs that a lowered `min.insync.replicas` makes invalid: the high watermark advances without them.
 pub(super) fn update_elrs(draft: &mut MetadataDraft<'_>) {
     change_each(
         draft,
@@ -394,8 +385,7 @@ pub(super) fn update_elrs(draft: &mut MetadataDraft<'_>) {
     );
 }
 
-/// As [`settle_eligible`], for settings that are about to be recorded: nobody is eligible where enough are in sync, after
-/// each single record.
+/// Like [`update_elrs`], for pending config records, so that the ELR invariant holds after every record.
 pub(super) fn update_elrs_before(draft: &mut MetadataDraft<'_>, resource: &ConfigResource, configs: &[Record]) {
     let mut pending = MetadataDraft::new(draft.image(), draft.properties());
     for record in configs {
@@ -414,7 +404,7 @@ pub(super) fn update_elrs_before(draft: &mut MetadataDraft<'_>, resource: &Confi
     );
 }
 
-/// Changes every partition that `concerned` picks to what `outcome` makes of it.
+/// Applies `outcome` to each partition that matches `affected`, and writes the changes.
 fn change_each(
     draft: &mut MetadataDraft<'_>,
     affected: impl Fn(&PartitionImage) -> bool,
@@ -429,7 +419,7 @@ fn change_each(
     );
 }
 
-/// As [`change_each`], for the topics that a resource's settings concern, and under these settings of each.
+/// Like [`change_each`], for the topics that `resource` affects and with the configs from `config_of`.
 fn change_each_with(
     draft: &mut MetadataDraft<'_>,
     resource: &ConfigResource,
@@ -455,12 +445,12 @@ fn change_each_with(
     }
 }
 
-/// Whether a broker leads anything.
+/// Returns whether a broker is the leader of any partition.
 pub(super) fn has_leaderships(image: &Image, broker_id: BrokerId) -> bool {
     image.partitions().any(|(_, state)| state.leader == Some(broker_id))
 }
 
-/// Changes in-sync replicas as their leaders ask (`ReplicationControlManager.alterPartition`, KIP-497).
+/// Handles AlterPartition: ISR changes proposed by leaders (`ReplicationControlManager.alterPartition`, KIP-497).
 pub(super) fn alter(draft: &mut MetadataDraft<'_>, request: &AlterPartitionRequest) -> AlterPartitionResponse {
     let sender = BrokerId::from(request.broker_id);
     if let Err(code) = check_epoch(draft.image(), sender, BrokerEpoch(request.broker_epoch)) {
@@ -524,7 +514,7 @@ fn alter_one(
         .with_partition_epoch(state.partition_epoch.0)
 }
 
-/// Judges what a leader asks for, in Kafka's order (`ReplicationControlManager.validateAlterPartitionData`), and reads it.
+/// Validates and parses a proposal, in Kafka's order (`ReplicationControlManager.validateAlterPartitionData`).
 fn validate(
     image: &Image,
     sender: BrokerId,
@@ -537,7 +527,7 @@ fn validate(
     let state = image.partition(tp).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let (leader_epoch, partition_epoch) =
         (LeaderEpoch(proposal.leader_epoch), PartitionEpoch(proposal.partition_epoch));
-    // A leader that knows more than this controller has heard of a newer one.
+    // An epoch from the future means that the leader has seen a newer active controller.
     if leader_epoch > state.leader_epoch || partition_epoch > state.partition_epoch {
         return Err(ErrorCode::NotController);
     }
@@ -554,7 +544,7 @@ fn validate(
     let isr: Vec<BrokerId> = proposed.iter().map(|member| BrokerId::from(member.broker_id)).collect();
     let duplicate = isr.iter().enumerate().any(|(at, member)| isr[..at].contains(member));
     let non_replica = isr.iter().any(|member| !state.replicas.contains(member));
-    // An empty ISR lacks the leader, too.
+    // The leader check also rejects an empty ISR.
     if duplicate || non_replica || !isr.contains(&sender) {
         return Err(ErrorCode::InvalidRequest);
     }
@@ -570,7 +560,7 @@ fn validate(
     Ok((isr, recovery))
 }
 
-/// The proposed in-sync replicas: with broker epochs from version 3 on, without them before.
+/// Returns the proposed ISR. It has broker epochs from version 3 on, and -1 before.
 fn proposed_isr(proposal: &PartitionData) -> Vec<BrokerState> {
     let without_epoch = |id: &WireBrokerId| BrokerState::default().with_broker_id(*id).with_broker_epoch(-1);
     if proposal.new_isr_with_epochs.is_empty() {
@@ -580,8 +570,8 @@ fn proposed_isr(proposal: &PartitionData) -> Vec<BrokerState> {
     }
 }
 
-/// Whether a broker may be in sync: registered, not shutting down, unfenced, the same life that the leader saw (KIP-841,
-/// KIP-903), and with a log directory that works (KIP-858).
+/// Returns whether a replica may be in the ISR: its broker is registered, unfenced, not shutting down and has the
+/// broker epoch that the leader saw (KIP-841, KIP-903), and its log directory is online (KIP-858).
 fn is_eligible(image: &Image, state: &PartitionImage, member: &BrokerState) -> bool {
     let broker_id = BrokerId::from(member.broker_id);
     image.broker(broker_id).is_some_and(|broker| {

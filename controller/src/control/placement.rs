@@ -1,56 +1,56 @@
-//! Pure. Which brokers keep the replicas of a new partition: in stripes over the racks (`StripedReplicaPlacer.java`).
+//! Pure. Rack-aware replica placement for new partitions (`StripedReplicaPlacer.java`).
 //!
-//! Replicas of one partition go to different racks as far as there are any, the first of them, which will lead, to an
-//! unfenced broker; fenced brokers come last. Each partition starts one rack and one broker further on, so leaders and
-//! followers spread; once every unfenced broker has led, racks and brokers are shuffled, so that the same neighbours do
-//! not meet again.
+//! The replicas of a partition go to different racks where possible. The first replica, which becomes the leader, is on
+//! an unfenced broker; fenced brokers are used last. Each partition starts one rack and one broker after the previous
+//! one, which spreads leaders and followers. After as many partitions as there are unfenced brokers, the racks and
+//! brokers are shuffled so that the same replica sets do not repeat.
 
 use metadata::image::Image;
 use protocol::ids::BrokerId;
 use std::collections::BTreeMap;
 
-/// A broker that replicas may be placed on.
+/// A broker that can receive new replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct UsableBroker {
-    /// Its id.
+    /// The broker id.
     pub id: BrokerId,
-    /// Where it stands.
+    /// The broker's rack (`broker.rack`), if it has one.
     pub rack: Option<String>,
-    /// Whether it is fenced.
+    /// Whether the broker is fenced. A fenced broker is never the first replica.
     pub fenced: bool,
 }
 
-/// Why replicas cannot be placed. Each is INVALID_REPLICATION_FACTOR (38), and reads as Kafka says it.
+/// The reason why placement failed. Each maps to INVALID_REPLICATION_FACTOR (38), with Kafka's message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum PlacementError {
-    /// Not one replica, or fewer.
+    /// The replication factor is zero or negative.
     #[error("Invalid replication factor {0}: the replication factor must be positive.")]
     NotPositive(i16),
-    /// Nobody could lead.
+    /// No unfenced broker is available as the leader.
     #[error("All brokers are currently fenced.")]
     AllFenced,
-    /// Two replicas would have to share a broker.
+    /// The replication factor exceeds the number of brokers.
     #[error(
         "The target replication factor of {wanted} cannot be reached because only {registered} broker(s) are registered."
     )]
     TooFewBrokers {
-        /// How many replicas were asked for.
+        /// The requested replication factor.
         wanted: i16,
-        /// How many brokers there are.
+        /// The number of usable brokers.
         registered: usize,
     },
 }
 
-/// The brokers that replicas may be placed on: all that are not leaving (`BrokerHeartbeatManager.usableBrokers`).
+/// Returns the registered brokers that are not in controlled shutdown (`BrokerHeartbeatManager.usableBrokers`).
 pub(super) fn usable_brokers(image: &Image) -> Vec<UsableBroker> {
     let staying = image.brokers().filter(|(_, broker)| !broker.controlled_shutdown);
     staying.map(|(id, broker)| UsableBroker { id, rack: broker.rack.clone(), fenced: broker.fenced }).collect()
 }
 
-/// Places the replicas of `partitions` partitions; `seed` says where to start.
+/// Returns the replica assignments of `partitions` new partitions. `seed` determines the starting rack and brokers.
 ///
 /// # Errors
-/// No positive replication factor, no unfenced broker, fewer brokers than replicas.
+/// The replication factor is not positive or exceeds the number of brokers, or all brokers are fenced.
 pub(super) fn place(
     brokers: &[UsableBroker],
     seed: u64,
@@ -69,7 +69,7 @@ pub(super) fn place(
     Ok((0..partitions).map(|_| racks.place(replicas)).collect())
 }
 
-/// Numbers that look random and follow from a seed (SplitMix64).
+/// A seeded pseudorandom number generator.
 struct SplitMix64(u64);
 
 impl SplitMix64 {
@@ -80,7 +80,7 @@ impl SplitMix64 {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `bound`, which is small: the bias does not show.
+    /// Returns a number below `bound`. The bound is small, so the modulo bias is negligible.
     fn below(&mut self, bound: usize) -> usize {
         (self.next() % bound as u64) as usize
     }
@@ -92,7 +92,7 @@ impl SplitMix64 {
     }
 }
 
-/// Brokers in the order in which they are handed out; each round starts one further on.
+/// A round-robin list of brokers. Each round starts one position later.
 struct BrokerList {
     brokers: Vec<BrokerId>,
     start: usize,
@@ -106,7 +106,7 @@ impl BrokerList {
         Self { brokers, start, taken: 0, round: 0 }
     }
 
-    /// The next broker of this round, if one is left.
+    /// Returns the next broker of this round, or `None` if the round has used them all.
     fn next(&mut self, round: u64) -> Option<BrokerId> {
         if self.brokers.is_empty() {
             return None;
@@ -123,7 +123,7 @@ impl BrokerList {
     }
 }
 
-/// The brokers of one rack.
+/// The unfenced and fenced brokers of one rack.
 struct Rack {
     unfenced: BrokerList,
     fenced: BrokerList,
@@ -133,9 +133,9 @@ struct RackList {
     racks: Vec<Rack>,
     rng: SplitMix64,
     unfenced: usize,
-    /// The rack that the next partition starts with.
+    /// The index of the rack that the next partition starts with.
     start: usize,
-    /// How many partitions were placed.
+    /// The number of partitions placed so far.
     round: u64,
 }
 
@@ -157,7 +157,7 @@ impl RackList {
         Self { racks, rng, unfenced, start, round: 0 }
     }
 
-    /// The replicas of the next partition.
+    /// Returns the replicas of the next partition.
     fn place(&mut self, replicas: usize) -> Vec<BrokerId> {
         if self.round > 0 && self.unfenced > 1 && self.round.is_multiple_of(self.unfenced as u64) {
             self.shuffle();
@@ -173,7 +173,7 @@ impl RackList {
         });
         let (leader_rack, leader) = leader.expect("a round begins with every unfenced broker left, and there is one");
         let mut placed = vec![leader];
-        // The leader's rack has given one replica: it is passed over once when its turn comes.
+        // The leader's rack already has a replica, so skip it once.
         let mut skipped = false;
         let mut rack = first;
         while placed.len() < replicas {

@@ -1,4 +1,4 @@
-//! Pure. Blocks of producer ids for brokers to give away (KIP-730, `ProducerIdControlManager`).
+//! Pure. Allocation of producer id blocks to brokers (KIP-730, `ProducerIdControlManager`).
 
 use super::brokers::check_epoch;
 use super::draft::MetadataDraft;
@@ -7,11 +7,11 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, ProducerId};
 use protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 
-/// How many ids a broker gets at once (`ProducerIdsBlock.PRODUCER_ID_BLOCK_SIZE`).
+/// The number of producer ids in a block (`ProducerIdsBlock.PRODUCER_ID_BLOCK_SIZE`).
 const BLOCK_SIZE: i32 = 1000;
 
-/// Gives the next block to a broker. STALE_BROKER_EPOCH if it is not the registered one; UNKNOWN_SERVER_ERROR when no
-/// block is left in 2^63.
+/// Allocates the next block to a broker. Fails with STALE_BROKER_EPOCH if the broker epoch is not the registered one,
+/// and with UNKNOWN_SERVER_ERROR if the 2^63 ids are exhausted.
 pub(super) fn allocate(
     draft: &mut MetadataDraft<'_>,
     request: &AllocateProducerIdsRequest,

@@ -1,53 +1,53 @@
-//! Pure. Where the logs end of partitions without a leader, as their brokers last reported.
+//! Pure. The latest log reports for leaderless partitions: the input of unclean recovery.
 //!
-//! Known to this controller alone, and forgotten when another becomes active: brokers report again until there is a leader. What
-//! follows from it is decided by [`super::partitions::recover`].
+//! The reports are held only in this controller's memory and are lost on a controller failover. Brokers repeat them
+//! until there is a leader. [`super::partitions::recover`] runs the election.
 
 use metadata::image::Image;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMillis, TopicPartition};
 use protocol::internal::{LogExtent, ReplicaLogInfoRequest};
 use std::collections::BTreeMap;
 
-/// How long brokers may take to restart after a restore of the metadata, in milliseconds.
+/// The time that brokers get to restart after a metadata restore, in milliseconds.
 const RESTART_GRACE_MS: u64 = 60_000;
 
-/// What a broker reported of a replica.
+/// A broker's report on the log of one replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ReplicaReport {
-    /// It has no log that is of any use.
+    /// The replica has no usable log.
     NoLog,
-    /// It has a log that has to be repaired first.
+    /// The replica has a log that must be repaired before it can be used.
     NeedsRepair,
-    /// How much its log has.
+    /// The replica has a readable log.
     Log {
-        /// See there.
+        /// The log's end offset, leader epochs and number of missing offsets.
         extent: LogExtent,
-        /// Whether records in it are not what was written.
+        /// Whether the log contains corrupt records.
         is_corrupt: bool,
     },
 }
 
-/// What is known of one partition.
+/// The reports received for one leaderless partition.
 #[derive(Clone, Debug)]
 pub(super) struct PartitionReports {
-    /// Since which leader epoch nobody leads. Earlier reports do not count.
+    /// The leader epoch in which the partition is leaderless. Reports for earlier epochs are ignored.
     pub leader_epoch: LeaderEpoch,
-    /// When the first of its replicas was reported.
+    /// The time of the first report.
     pub since: MonotonicMillis,
-    /// What was reported of each, under which broker epoch.
+    /// The latest report of each replica, with the broker epoch that it was sent in.
     pub replicas: BTreeMap<BrokerId, (BrokerEpoch, ReplicaReport)>,
 }
 
-/// See the module.
+/// Collects the log reports of all partitions in unclean recovery.
 #[derive(Debug, Default)]
 pub(super) struct RecoveryTracker {
     reports: BTreeMap<TopicPartition, PartitionReports>,
-    /// When a broker last reported a restore of the metadata.
+    /// The time at which a metadata restore was last detected.
     restored_at: Option<MonotonicMillis>,
 }
 
 impl RecoveryTracker {
-    /// Takes note of a broker's report, if that names its present epoch.
+    /// Stores a broker's reports if the request has its current broker epoch.
     pub fn record_reports(&mut self, image: &Image, request: &ReplicaLogInfoRequest, now: MonotonicMillis) {
         self.reports.retain(|tp, reports| is_leaderless_since(image, *tp, reports.leader_epoch));
         if super::brokers::check_epoch(image, request.broker_id, request.broker_epoch).is_err() {
@@ -68,28 +68,29 @@ impl RecoveryTracker {
         }
     }
 
-    /// A broker reports a restore of the metadata.
+    /// Records that a metadata restore was detected.
     pub fn record_restore(&mut self, now: MonotonicMillis) {
         self.restored_at = Some(now);
     }
 
-    /// Whether brokers are restarting after a restore: the first one that is back says nothing about the others.
+    /// Returns whether brokers may still be restarting after a restore. The first broker to return does not show that
+    /// the others are down.
     pub fn are_brokers_restarting(&self, now: MonotonicMillis) -> bool {
         self.restored_at.is_some_and(|at| now.since(at) < RESTART_GRACE_MS)
     }
 
-    /// All reports are forgotten.
+    /// Discards all reports.
     pub fn clear(&mut self) {
         self.reports.clear();
     }
 
-    /// What is known of a partition that nobody leads.
+    /// Returns the reports for a leaderless partition in its current leader epoch.
     pub fn get(&self, image: &Image, partition: TopicPartition) -> Option<&PartitionReports> {
         self.reports.get(&partition).filter(|reports| is_leaderless_since(image, partition, reports.leader_epoch))
     }
 }
 
-/// Whether nobody leads a partition, since this leader epoch.
+/// Returns whether a partition is leaderless and still has this leader epoch.
 fn is_leaderless_since(image: &Image, partition: TopicPartition, epoch: LeaderEpoch) -> bool {
     image.partition(partition).is_some_and(|state| state.leader.is_none() && state.leader_epoch == epoch)
 }

@@ -1,112 +1,115 @@
-//! Pure. Which brokers live: a local machine of the active controller, fed by heartbeats and by evidence of death.
+//! Pure. Broker sessions and failure detection: the active controller's in-memory state, driven by heartbeats and
+//! probes.
 //!
-//! A heartbeat is not a record: it changes only this. A broker that is silent for the session timeout is to be fenced;
-//! one that is shown to be dead is fenced at once. Evidence of death is two refused connects, [`PROBE_AGAIN_MS`] apart, to
-//! the broker's own listener after its heartbeat connection broke, or another incarnation that answers there. A connect
-//! that times out proves nothing: the network may be cut. Refusals at an address that this controller has never reached count
-//! only once the broker has had [`RECONNECT_MS`] to send a heartbeat.
+//! A heartbeat renews the session without writing a record. A broker is fenced when its session expires, or immediately
+//! when there is evidence that its process has died. After the heartbeat connection breaks, the controller probes the
+//! broker's listener. The evidence is two refused connections [`PROBE_INTERVAL_MS`] apart, or a response from another
+//! incarnation. A connect timeout is not evidence, because the network may be partitioned. If this controller has never
+//! reached the address, refused connections count only after the broker has had [`RECONNECT_MS`] to send a heartbeat.
 //!
-//! Times are the controller's monotonic clock. Nothing here outlives the leadership: a new active controller starts every
-//! session anew and probes every broker at once (`BrokerHeartbeatTracker`, `BrokerHeartbeatManager`).
+//! All times are on the controller's monotonic clock. Sessions do not survive a controller failover: a new active
+//! controller restarts every session and probes every broker immediately (`BrokerHeartbeatTracker`,
+//! `BrokerHeartbeatManager`).
 
 use metadata::image::Image;
 use protocol::ids::{BrokerEpoch, BrokerId, IncarnationId, MetadataOffset, MonotonicMillis};
 use protocol::messages::BrokerHeartbeatRequest;
 use std::collections::BTreeMap;
 
-/// How long after a refused connect the second one is tried.
+/// The delay between two probes of a broker, in milliseconds.
 pub const PROBE_INTERVAL_MS: u64 = 100;
-/// How long a broker that is looking for the active controller takes to find a new one.
+/// The time that a broker already searching for the active controller needs to find a new one, in milliseconds.
 pub const FAILOVER_MS: u64 = 300;
-/// How long a running broker takes at most to find the active controller after its connection broke.
+/// The maximum time that a running broker needs to find the active controller after its connection broke, in
+/// milliseconds.
 pub const RECONNECT_MS: u64 = 700;
 
-/// Something to do about a broker.
+/// An action that the I/O layer must perform for a broker session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionEffect {
-    /// Connect to the broker's own listener and ask who it is; report with [`Sessions::probed`].
+    /// Connect to the broker's listener, request its incarnation id, and pass the result to [`BrokerSessions::probed`].
     Probe {
-        /// Whom.
+        /// The broker to probe.
         broker_id: BrokerId,
-        /// Under which registration: to be handed back.
+        /// The broker epoch of the session, to be passed back with the result.
         broker_epoch: BrokerEpoch,
     },
-    /// Decide [`FenceBroker`](super::ControlRequest::FenceBroker): the broker is taken for dead.
+    /// Submit [`FenceBroker`](super::ControlRequest::FenceBroker): the broker is presumed dead.
     Fence {
-        /// Whom.
+        /// The broker to fence.
         broker_id: BrokerId,
-        /// Under which registration.
+        /// The broker epoch of the session that ended.
         broker_epoch: BrokerEpoch,
-        /// By evidence, not by silence.
+        /// Whether a probe showed that the process died, as opposed to the session expiring.
         refused: bool,
     },
 }
 
-/// What a probe found.
+/// The result of a liveness probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProbeResult {
-    /// A broker process answered.
+    /// A broker process responded.
     Alive {
-        /// Which start of it.
+        /// The incarnation of the process that responded.
         incarnation_id: IncarnationId,
     },
     /// The connection was refused, at an address where this controller has reached the broker before.
     Refused,
     /// The connection was refused, and this controller has never reached the broker.
     NeverReached {
-        /// Whether that also happened while the broker was known to run.
+        /// Whether connections were also refused while the broker was known to be running.
         refused_while_alive: bool,
     },
-    /// No answer in time, or another failure: nothing is known.
+    /// The probe timed out or failed in another way, which is inconclusive.
     Unreachable,
 }
 
-/// What is suspected of a broker.
+/// The failure detector's state for one broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Suspicion {
-    /// Nothing.
+    /// The broker is not suspected.
     None,
-    /// A probe is on its way, after so many refusals.
+    /// A probe is in flight, after `refusals` refused connections.
     Probing { refusals: u32 },
-    /// It refused so many times, and is asked again at this time.
+    /// The next probe is due at `retry_at`, after `refusals` refused connections.
     Waiting { refusals: u32, retry_at: MonotonicMillis },
 }
 
-/// One broker's session: of one registration.
+/// The session of one broker registration.
 #[derive(Clone, Debug)]
 struct Session {
     broker_epoch: BrokerEpoch,
     incarnation_id: IncarnationId,
     fenced: bool,
-    /// The last heartbeat, or when the session began.
+    /// The time of the last heartbeat, or of the start of the session.
     last_contact: MonotonicMillis,
-    /// The last record that the broker said it has applied.
+    /// The highest metadata offset that the broker has reported as applied.
     metadata_offset: Option<MetadataOffset>,
-    /// The last heartbeat that this controller received.
+    /// The time of the last heartbeat that this controller received.
     heartbeat_at: Option<MonotonicMillis>,
     suspicion: Suspicion,
-    /// When the first refusal of the last suspicion came.
+    /// The time of the first refused connection of the latest suspicion.
     suspected_at: MonotonicMillis,
-    /// Taken for dead, or let go, since the last contact.
+    /// Whether the broker was presumed dead or allowed to shut down since its last heartbeat.
     dead: bool,
 }
 
-/// See the module.
+/// Tracks the session of each registered broker, and decides when to probe or fence it.
 #[derive(Debug)]
 pub struct BrokerSessions {
     timeout_ms: u64,
     by_broker: BTreeMap<BrokerId, Session>,
-    /// The next offset of the image that the sessions were last compared with.
+    /// The next offset of the image that the sessions were last reconciled with.
     image_offset: MetadataOffset,
 }
 
 impl BrokerSessions {
-    /// No session yet; the timeout is `broker.session.timeout.ms`.
+    /// Creates a tracker without sessions. `timeout_ms` is `broker.session.timeout.ms`.
     pub fn new(timeout_ms: u64) -> Self {
         Self { timeout_ms, by_broker: BTreeMap::new(), image_offset: MetadataOffset(0) }
     }
 
-    /// Starts the session of every registered broker anew, and asks for a probe of each.
+    /// Restarts the session of every registered broker, and returns a probe for each.
     pub fn activate(&mut self, image: &Image, now: MonotonicMillis) -> Vec<SessionEffect> {
         self.by_broker.clear();
         self.applied(image, now);
@@ -114,7 +117,8 @@ impl BrokerSessions {
         brokers.into_iter().filter_map(|broker_id| self.connection_broken(broker_id)).collect()
     }
 
-    /// Compares the sessions with the registrations: a new registration begins one, a removed or replaced one ends its.
+    /// Reconciles the sessions with the image: a new registration starts a session, and a removed or replaced one ends
+    /// it.
     pub fn applied(&mut self, image: &Image, now: MonotonicMillis) {
         self.image_offset = image.offset();
         self.by_broker.retain(|broker_id, session| {
@@ -136,7 +140,7 @@ impl BrokerSessions {
         }
     }
 
-    /// A heartbeat arrived; one of another registration than the image's is nobody's.
+    /// Renews a broker's session. Ignores a heartbeat whose broker epoch differs from the one in the image.
     pub fn heartbeat(&mut self, image: &Image, request: &BrokerHeartbeatRequest, now: MonotonicMillis) {
         let (broker_id, broker_epoch) = (BrokerId::from(request.broker_id), BrokerEpoch(request.broker_epoch));
         if image.broker(broker_id).is_none_or(|broker| broker.epoch != broker_epoch) {
@@ -153,7 +157,8 @@ impl BrokerSessions {
         }
     }
 
-    /// A broker was told that it may stop: its next start need not wait for this one's session to end.
+    /// Ends the session of a broker that was allowed to shut down, so that its next incarnation can register
+    /// immediately.
     pub fn end_session(&mut self, broker_id: BrokerId) {
         if let Some(session) = self.by_broker.get_mut(&broker_id) {
             session.dead = true;
@@ -161,7 +166,8 @@ impl BrokerSessions {
         }
     }
 
-    /// The connection that a broker's heartbeats came by broke: it is to be probed, unless it is being probed.
+    /// Handles a broken heartbeat connection. Returns a probe unless the broker is already suspected or its session has
+    /// ended.
     pub fn connection_broken(&mut self, broker_id: BrokerId) -> Option<SessionEffect> {
         let session = self.by_broker.get_mut(&broker_id)?;
         if session.dead || session.suspicion != Suspicion::None {
@@ -171,7 +177,8 @@ impl BrokerSessions {
         Some(SessionEffect::Probe { broker_id, broker_epoch: session.broker_epoch })
     }
 
-    /// A probe ended; `broker_epoch` is the effect's. The second refusal is a death.
+    /// Handles a probe result; `broker_epoch` is the one from the effect. Returns a fence effect if the result shows
+    /// that the process died, normally on the second refused connection.
     pub fn probed(
         &mut self,
         broker_id: BrokerId,
@@ -180,7 +187,7 @@ impl BrokerSessions {
         now: MonotonicMillis,
     ) -> Option<SessionEffect> {
         let session = self.by_broker.get_mut(&broker_id).filter(|session| session.broker_epoch == broker_epoch)?;
-        // A heartbeat that came meanwhile says more than the probe.
+        // A heartbeat that arrived in the meantime overrides the probe.
         let Suspicion::Probing { refusals } = session.suspicion else { return None };
         session.suspicion = Suspicion::None;
         if refusals == 0 {
@@ -191,12 +198,12 @@ impl BrokerSessions {
             ProbeResult::Alive { .. } => (true, refusals),
             ProbeResult::Refused if session.heartbeat_at.is_some() => (refusals > 0, refusals + 1),
             ProbeResult::Refused => (now.since(session.suspected_at) >= FAILOVER_MS, refusals + 1),
-            // Without a broken connection either, the broker may still wait for the previous controller.
+            // No heartbeat connection broke either, so the broker may still be waiting for the previous controller.
             ProbeResult::NeverReached { refused_while_alive: true } if session.heartbeat_at.is_none() => {
                 (false, refusals)
             }
             ProbeResult::NeverReached { .. } => (now.since(session.suspected_at) >= RECONNECT_MS, refusals + 1),
-            // A process that is just ending still takes connections, and breaks them off.
+            // A terminating process may still accept connections and then reset them.
             ProbeResult::Unreachable => (false, refusals),
         };
         if !proven && now < session.last_contact.plus(self.timeout_ms) {
@@ -205,8 +212,8 @@ impl BrokerSessions {
         proven.then(|| session.presume_dead(broker_id, true, now))
     }
 
-    /// The clock moved: what is due now. A broker that stays unfenced though it was taken for dead is named again after
-    /// another session timeout.
+    /// Returns the effects that are due at `now`. If a broker that is presumed dead remains unfenced, the fence effect
+    /// is repeated after another session timeout.
     pub fn tick(&mut self, now: MonotonicMillis) -> Vec<SessionEffect> {
         let mut effects = Vec::new();
         for (broker_id, session) in &mut self.by_broker {
@@ -223,7 +230,7 @@ impl BrokerSessions {
         effects
     }
 
-    /// When [`Sessions::tick`] has something to do next.
+    /// Returns the next time at which [`BrokerSessions::tick`] has an effect.
     pub fn next_deadline(&self) -> Option<MonotonicMillis> {
         let expiry = |session: &Session| (!session.fenced).then(|| session.last_contact.plus(self.timeout_ms));
         let retry = |session: &Session| match session.suspicion {
@@ -233,8 +240,8 @@ impl BrokerSessions {
         self.by_broker.values().flat_map(|session| [expiry(session), retry(session)]).flatten().min()
     }
 
-    /// Whether this registration of a broker still has a session: it was heard from within the timeout, and there is no
-    /// evidence against it. A registration that is not applied yet lives.
+    /// Returns whether this registration still has a session: the timeout has not expired, and there is no evidence
+    /// that the process died. A registration that is not yet applied counts as live.
     pub fn is_live(&self, broker_id: BrokerId, broker_epoch: BrokerEpoch, now: MonotonicMillis) -> bool {
         match self.by_broker.get(&broker_id).filter(|session| session.broker_epoch == broker_epoch) {
             Some(session) => {
@@ -244,13 +251,14 @@ impl BrokerSessions {
         }
     }
 
-    /// How many milliseconds ago a broker sent a heartbeat, if it has sent one and its session lasts.
+    /// Returns the age of the broker's last heartbeat in milliseconds, or `None` if it has sent none or its session has
+    /// ended.
     pub fn heartbeat_age_ms(&self, broker_id: BrokerId, now: MonotonicMillis) -> Option<u64> {
         let session = self.by_broker.get(&broker_id).filter(|session| !session.dead)?;
         Some(now.since(session.heartbeat_at?)).filter(|age_ms| *age_ms < self.timeout_ms)
     }
 
-    /// Whether every active broker has said that it applied the record at `offset`
+    /// Returns whether every active broker has reported that it applied the record at `offset`
     /// (`BrokerHeartbeatManager.lowestActiveOffset`).
     pub fn all_applied(&self, image: &Image, offset: MetadataOffset) -> bool {
         let has_applied = |broker_id: BrokerId| {
@@ -261,7 +269,7 @@ impl BrokerSessions {
 }
 
 impl Session {
-    /// How many connections the broker has refused since its last heartbeat.
+    /// Returns the number of refused connections in the current suspicion.
     fn refusals(&self) -> u32 {
         match self.suspicion {
             Suspicion::None => 0,
@@ -269,7 +277,7 @@ impl Session {
         }
     }
 
-    /// Takes the broker for dead, and lets another timeout run from here.
+    /// Marks the broker as presumed dead, restarts the session timeout, and returns the fence effect.
     fn presume_dead(&mut self, broker_id: BrokerId, refused: bool, now: MonotonicMillis) -> SessionEffect {
         self.dead = true;
         self.last_contact = now;

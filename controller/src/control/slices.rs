@@ -1,7 +1,8 @@
-//! Pure. Large requests of clients as several small ones, so that neither one decision nor one log entry holds up the controller.
+//! Pure. Splits large client requests into slices, so that no single decision or Raft entry blocks the controller.
 //!
-//! Each topic or resource succeeds or fails alone, so the slices together have the result of the whole. Those that could conflict,
-//! such as a name that is given twice, stay in one slice. Requests that are not sliced cost a few dozen bytes an element.
+//! Each topic or resource succeeds or fails independently, so the combined results equal those of the whole request.
+//! Elements that could conflict, such as duplicate names, stay in one slice. The request types that are not sliced cost
+//! only a few dozen bytes per element.
 
 use super::{ControlRequest, ControlResponse, topics};
 use metadata::config::Properties;
@@ -9,12 +10,12 @@ use protocol::messages::Encodable;
 use protocol::topic_name;
 use std::collections::BTreeMap;
 
-/// A slice is full with so many topics or resources, or with so many bytes.
+/// A slice is full when it reaches this number of topics or resources, or this number of bytes.
 const SLICE_ELEMENTS: usize = 500;
 const SLICE_BYTES: usize = 256 << 10;
 
 impl ControlRequest {
-    /// The requests to decide in place of this one, in order; at least one.
+    /// Splits the request into one or more requests, to be decided in order.
     pub fn into_slices(self, properties: &Properties) -> Vec<Self> {
         match self {
             Self::CreateTopics { mut request, topic_ids, placement_seed }
@@ -49,10 +50,10 @@ impl ControlRequest {
 }
 
 impl ControlResponse {
-    /// Adds the response to the next slice of the same request.
+    /// Appends the response to the next slice of the same request.
     ///
     /// # Panics
-    /// When the two do not answer slices of one request.
+    /// If the two responses are not of the same sliceable request type.
     pub fn append(&mut self, next: Self) {
         match (self, next) {
             (Self::CreateTopics(all), Self::CreateTopics(next)) => all.topics.extend(next.topics),
@@ -65,12 +66,12 @@ impl ControlResponse {
     }
 }
 
-/// About how many bytes of records an element of a request makes: as many as it has in this version of its API.
+/// Estimates the size of the records that a request element produces, as its encoded size in this API version.
 fn size(element: &impl Encodable, version: i16) -> usize {
     element.compute_size(version).unwrap_or(SLICE_BYTES)
 }
 
-/// Distributes elements by their names and sizes.
+/// Groups elements into slices by size. Elements with the same name go into the same slice.
 fn slice<T>(elements: impl Iterator<Item = T>, describe: impl Fn(&T) -> (String, usize)) -> Vec<Vec<T>> {
     let (mut slices, mut slice_of, mut bytes) = (vec![Vec::new()], BTreeMap::new(), 0);
     for element in elements {
@@ -88,7 +89,8 @@ fn slice<T>(elements: impl Iterator<Item = T>, describe: impl Fn(&T) -> (String,
     slices
 }
 
-/// Equal for two spellings of one broker id, such as `1` and `01`: the check for duplicates must see both in one slice.
+/// Returns the same key for all spellings of a broker id, such as `1` and `01`: the duplicate check must see them in
+/// one slice.
 fn resource_key(name: &str) -> String {
     name.parse::<i32>().map_or_else(|_| name.to_owned(), |id| id.to_string())
 }

@@ -1,4 +1,4 @@
-//! Claims about decisions that concern more than one room: elections, registrations, random histories.
+//! Tests that span several modules: elections, registrations, and property tests with random event sequences.
 
 use super::fixture::Fixture;
 use super::*;
@@ -308,7 +308,7 @@ impl IntoWire for i32 {
     }
 }
 
-/// One thing that may happen to a cluster of five brokers.
+/// One random event in a cluster of five brokers.
 #[derive(Clone, Debug)]
 enum Step {
     Register { id: i32, start: u128, clean: bool },
@@ -339,7 +339,7 @@ fn step() -> impl Strategy<Value = Step> {
             }
         ),
         1 => (0..4_usize).prop_map(|topic| Step::Delete { topic }),
-        // Nobody means: cancel.
+        // An empty replica list cancels the reassignment.
         3 => (0..4_usize, prop::collection::vec(1..=5_i32, 0..4))
             .prop_map(|(topic, replicas)| Step::Reassign { topic, replicas }),
         1 => Just(Step::Balance),
@@ -423,7 +423,8 @@ impl Fixture {
         self.decide(ControlRequest::DeleteTopics { request, version: 5 });
     }
 
-    /// Every broker returns and catches up, and every leader takes back who is missing.
+    /// Restarts and unfences all brokers, recovers the leaderless partitions, and restores the full ISR of each topic's
+    /// partition 0.
     fn heal(&mut self) {
         self.now = self.now.plus(fixture::TIMEOUT);
         for id in 1..=5 {
@@ -452,7 +453,7 @@ impl Fixture {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
-    /// Invariants 6 to 10 are checked after every record, by the story; 70 at the end.
+    /// The fixture checks invariants 6 to 10 after every record. Invariant 70 (liveness) is checked at the end.
     #[test]
     fn invariants_hold_and_cluster_recovers_after_random_events(steps in prop::collection::vec(step(), 1..80)) {
         let mut fixture = Fixture::with_brokers(&[], 5);

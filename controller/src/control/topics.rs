@@ -1,7 +1,8 @@
-//! Pure. Topics come and go: names, partitions and their replicas, settings.
+//! Pure. Topic creation and deletion: validates names, replica assignments and configs.
 //!
-//! As `ReplicationControlManager.createTopics`, `ControllerApis.createTopics` and `ControllerApis.deleteTopics`. Each topic
-//! of a request succeeds or fails alone. Identities and the start of the placement come in with the request.
+//! Follows `ReplicationControlManager.createTopics`, `ControllerApis.createTopics` and `ControllerApis.deleteTopics`.
+//! Each topic in a request succeeds or fails independently. The caller supplies the topic ids and the seed for replica
+//! placement.
 
 mod expansion;
 
@@ -26,20 +27,20 @@ use protocol::messages::{
 use protocol::topic_name;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The topic that Kafka keeps its metadata in, and that nobody may create here either.
+/// The name of Kafka's metadata topic. As in Kafka, clients cannot create it.
 const METADATA_TOPIC: &str = "__cluster_metadata";
-/// How many partitions one request may create (`ReplicationControlManager.MAX_PARTITIONS_PER_BATCH`).
+/// The maximum number of partitions that one request may create (`ReplicationControlManager.MAX_PARTITIONS_PER_BATCH`).
 const PARTITIONS_PER_REQUEST: usize = 10_000;
-/// "As the broker is set up" for a count in CreateTopics.
+/// The partition count in CreateTopics that selects the default, `num.partitions`.
 const DEFAULT_COUNT: i32 = -1;
-/// From this version on, a client knows that deletion can be disabled.
+/// The first DeleteTopics version that supports TOPIC_DELETION_DISABLED.
 const DELETION_DISABLED_SINCE: i16 = 3;
 
-/// Creates topics. `topic_ids` has a fresh identity for each topic of the request.
+/// Handles CreateTopics. `topic_ids` holds a new id for each topic in the request.
 ///
-/// A topic's refusal is one of INVALID_REQUEST (42) for a name given twice, INVALID_TOPIC_EXCEPTION (17),
-/// TOPIC_ALREADY_EXISTS (36), INVALID_CONFIG (40), INVALID_PARTITIONS (37), INVALID_REPLICATION_FACTOR (38),
-/// INVALID_REPLICA_ASSIGNMENT (39), POLICY_VIOLATION (44) for a request of more than ten thousand partitions.
+/// A topic can fail with INVALID_REQUEST (42) for a duplicate name, INVALID_TOPIC_EXCEPTION (17), TOPIC_ALREADY_EXISTS
+/// (36), INVALID_CONFIG (40), INVALID_PARTITIONS (37), INVALID_REPLICATION_FACTOR (38), INVALID_REPLICA_ASSIGNMENT
+/// (39), or POLICY_VIOLATION (44) if the request has more than 10,000 partitions.
 pub(super) fn create(
     draft: &mut MetadataDraft<'_>,
     request: &CreateTopicsRequest,
@@ -75,19 +76,19 @@ pub(super) fn create(
     CreateTopicsResponse::default().with_topics(results)
 }
 
-/// The names that stand in a list more than once.
+/// Returns the names that occur more than once.
 fn duplicate_names<'a>(names: impl Iterator<Item = &'a str>) -> BTreeSet<&'a str> {
     let mut seen = BTreeSet::new();
     names.filter(|name| !seen.insert(*name)).collect()
 }
 
-/// Whether a request asks for more partitions than one may create.
+/// Returns whether the request would create more than `PARTITIONS_PER_REQUEST` partitions.
 pub(super) fn is_too_large(properties: &Properties, request: &CreateTopicsRequest) -> bool {
     let requested = request.topics.iter().map(|topic| requested_partitions(properties, topic));
     requested.fold(0, usize::saturating_add) > PARTITIONS_PER_REQUEST
 }
 
-/// How many partitions a topic of a request would have.
+/// Returns the topic's partition count: from its manual assignment, its explicit count, or `num.partitions`.
 fn requested_partitions(properties: &Properties, topic: &CreatableTopic) -> usize {
     match topic.num_partitions {
         _ if !topic.assignments.is_empty() => topic.assignments.len(),
@@ -96,15 +97,16 @@ fn requested_partitions(properties: &Properties, topic: &CreatableTopic) -> usiz
     }
 }
 
-/// What a new topic is compared with. Built once a request, because building it visits every topic.
+/// Lookup tables over the existing topics. Built once per request, because building them scans every topic.
 struct TopicIndex {
     loads: DirectoryLoads,
-    /// Every topic by its name with underscores in place of dots; made for the first name that has either.
+    /// Topic names, keyed by the name with dots replaced by underscores. Built when the first name with either
+    /// character is checked.
     names: Option<BTreeMap<String, String>>,
 }
 
 impl TopicIndex {
-    /// The topic that would have the same names of metrics (`Topic.hasCollision`).
+    /// Returns the existing topic whose metric names would collide with those of `name` (`Topic.hasCollision`).
     fn colliding(&mut self, image: &Image, name: &str) -> Option<&str> {
         if !name.contains(['.', '_']) {
             return None;
@@ -178,7 +180,7 @@ fn check_name(image: &Image, index: &mut TopicIndex, name: &str) -> Result<(), A
     Ok(())
 }
 
-/// The replicas of each partition, where the client leaves that to the cluster.
+/// Computes the replica assignment of a topic that has no manual assignment.
 fn place(draft: &MetadataDraft<'_>, topic: &CreatableTopic, seed: u64) -> Result<Vec<Vec<BrokerId>>, ApiError> {
     let replication_factor = match topic.replication_factor {
         -1 => draft.properties().int("default.replication.factor") as i16,
@@ -201,7 +203,7 @@ fn place(draft: &MetadataDraft<'_>, topic: &CreatableTopic, seed: u64) -> Result
     )
 }
 
-/// The replicas of each partition as the client wants them, checked
+/// Validates the manual assignment and returns the replicas of each partition
 /// (`ReplicationControlManager.validateManualPartitionAssignment`).
 fn read_assignments(image: &Image, topic: &CreatableTopic) -> Result<Vec<Vec<BrokerId>>, ApiError> {
     let request = |reason: &str| {
@@ -230,7 +232,7 @@ fn read_assignments(image: &Image, topic: &CreatableTopic) -> Result<Vec<Vec<Bro
     Ok(by_partition.into_values().collect())
 }
 
-/// Whether these brokers may keep one partition, whose siblings have `expected` replicas.
+/// Validates one partition's replica list: it must name `expected` distinct, registered brokers.
 pub(super) fn check_replicas(image: &Image, replicas: &[BrokerId], expected: usize) -> Result<(), ApiError> {
     let reject = |reason: String| {
         Err((ErrorCode::InvalidReplicaAssignment, format!("The manual partition assignment {reason}")))
@@ -261,7 +263,7 @@ fn active_replicas(image: &Image, replicas: &[BrokerId]) -> Vec<BrokerId> {
     replicas.iter().copied().filter(|replica| image.is_active(*replica)).collect()
 }
 
-/// The refusal of a partition none of whose replicas could lead.
+/// Returns the error for a new partition whose replicas are all fenced or in controlled shutdown.
 fn no_active_replica_error(is_manual: bool, partition: usize, replicas: &[BrokerId]) -> ApiError {
     if !is_manual {
         let reason = format!(
@@ -294,9 +296,10 @@ fn new_partition(topic_id: TopicId, partition: PartitionIndex, replicas: &[Broke
     }
 }
 
-/// Deletes topics, each named or given by its identity. A topic's refusal is one of TOPIC_DELETION_DISABLED (73, to older
-/// clients INVALID_REQUEST), INVALID_REQUEST (42) for a topic given twice or not at all, UNKNOWN_TOPIC_OR_PARTITION (3),
-/// UNKNOWN_TOPIC_ID (100).
+/// Handles DeleteTopics, by topic name or topic id.
+///
+/// A topic can fail with TOPIC_DELETION_DISABLED (73; INVALID_REQUEST for older clients), INVALID_REQUEST (42) if it is
+/// listed twice or not identified, UNKNOWN_TOPIC_OR_PARTITION (3) or UNKNOWN_TOPIC_ID (100).
 pub(super) fn delete(
     draft: &mut MetadataDraft<'_>,
     request: &DeleteTopicsRequest,
@@ -338,7 +341,7 @@ fn deletion_disabled(version: i16) -> ApiError {
     }
 }
 
-/// A topic as a client names it.
+/// A topic as identified in a DeleteTopics request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum TopicRef {
     ByName(String),
@@ -389,7 +392,7 @@ fn topic_name_of(name: &str) -> TopicName {
     protocol::messages::topic_name(name)
 }
 
-/// What a request names, in order: by name alone before version 6, by name or identity since.
+/// Returns the request's topics in order. Versions before 6 identify a topic by name, later versions by name or id.
 fn topics_to_delete(request: &DeleteTopicsRequest) -> Vec<TopicRef> {
     let by_name = request.topic_names.iter().map(|name| TopicRef::ByName(name.to_string()));
     let by_either = request.topics.iter().map(|topic| {
@@ -404,7 +407,7 @@ fn topics_to_delete(request: &DeleteTopicsRequest) -> Vec<TopicRef> {
     by_name.chain(by_either).collect()
 }
 
-/// The topics that a request names more than once: by the same name, the same identity, or one by each.
+/// Returns the topics that a request lists more than once: by the same name, by the same id, or once by each.
 fn duplicate_topics(image: &Image, requested: &[TopicRef]) -> BTreeSet<TopicRef> {
     let mut by_id: BTreeMap<TopicId, Vec<&TopicRef>> = BTreeMap::new();
     let mut duplicates = BTreeSet::new();

@@ -1,9 +1,11 @@
-//! Pure. When a controller may vote whose disk is empty, or whose `controller.quorum.voters` changed.
+//! Pure. Voter recovery: decides when a controller may vote after its disk was emptied or `controller.quorum.voters`
+//! changed.
 //!
-//! Raft is safe only while every voter remembers its vote and its log, and all count the same majorities. A voter for which that
-//! may not hold first asks the others for their terms and log ends. It then votes for no candidate with less, and does not stand for
-//! election, until its own log has caught up (the recovery protocol of Liskov and Cowling, "Viewstamped Replication Revisited",
-//! 4.3; Kafka's static quorum has no such protection, see the motivation of KIP-853).
+//! Raft is safe only if every voter retains its vote and its log, and all voters agree on the voter set. A voter that
+//! cannot guarantee this first queries the other voters for their terms and log ends. Until its own log has caught up,
+//! it rejects candidates that are behind those and does not start elections. This is the recovery protocol of Liskov
+//! and Cowling, "Viewstamped Replication Revisited", section 4.3. Kafka's static quorum has no such protection; see the
+//! motivation of KIP-853.
 
 use super::types::LogId;
 use metadata::{
@@ -15,18 +17,18 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// The ids in `controller.quorum.voters`.
+/// The node ids in `controller.quorum.voters`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VoterSet(pub BTreeSet<BrokerId>);
 
 impl VoterSet {
-    /// How many voters commit an entry.
+    /// Returns the number of voters needed to commit an entry.
     pub fn majority(&self) -> usize {
         self.0.len() / 2 + 1
     }
 
-    /// Whether the quorum can become `next`: the voters that leave are no majority, so they hold no committed entry alone and cannot
-    /// go on as a second quorum.
+    /// Returns whether the voter set can safely change to `next`. The removed voters must not be a majority, so that
+    /// they cannot hold the only copies of a committed entry or form a second quorum.
     pub fn can_change_to(&self, next: &Self) -> bool {
         self.0.difference(&next.0).count() < self.majority()
     }
@@ -38,54 +40,55 @@ impl fmt::Display for VoterSet {
     }
 }
 
-/// What two controllers exchange before any message of Raft's. Later versions may append fields.
+/// The handshake that two controllers exchange before any Raft message. Later versions may append fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VoterStatus {
-    /// `node.id`.
+    /// The sender's `node.id`.
     pub node_id: BrokerId,
-    /// The voters in its configuration.
+    /// The voter set in the sender's configuration.
     pub voters: VoterSet,
-    /// Its term and its log end.
+    /// The sender's term and log end.
     pub progress: RaftProgress,
-    /// Whether it is [`Participation::Voting`].
+    /// Whether the sender is [`Participation::Voting`].
     pub is_voting: bool,
-    /// Whether it knows that the quorum has had a leader.
+    /// Whether the sender knows that the quorum has had a leader.
     pub has_history: bool,
-    /// The metadata that it has applied.
+    /// The history of the metadata that the sender has applied.
     pub history: MetadataHistory,
-    /// The levels of `metadata.version` that it supports.
+    /// The range of `metadata.version` levels that the sender supports.
     pub metadata_versions: FeatureRange,
 }
 
-/// What a voter has promised.
+/// A voter's current term and log end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaftProgress {
-    /// The term of its vote.
+    /// The term of the latest vote.
     pub term: u64,
-    /// The last entry of its log.
+    /// The id of the last log entry.
     pub last: Option<LogId>,
 }
 
 impl RaftProgress {
-    /// Whether a leader has written to the log. Entry 0 names the voters, and every controller may write it.
+    /// Returns whether a leader has appended to the log. Entry 0 does not count: it lists the voters, and any
+    /// controller may write it.
     pub fn has_history(&self) -> bool {
         self.last.is_some_and(|last| last.index > 0)
     }
 }
 
-/// How far a controller takes part in the quorum.
+/// The extent to which a controller participates in the quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Participation {
-    /// It asks the other voters for their status, and refuses all messages of Raft.
+    /// The controller queries the other voters' status and rejects all Raft messages.
     Discovering,
-    /// It replicates from a leader, and votes only for candidates that have this entry or a later one.
+    /// The controller replicates from the leader and votes only for candidates whose log ends at or after this entry.
     CatchingUp(Option<LogId>),
-    /// It is an ordinary voter.
+    /// The controller is a full voter.
     Voting,
 }
 
 impl Participation {
-    /// Whether Raft may consider a candidate whose log ends at `last`.
+    /// Returns whether Raft may consider a candidate whose log ends at `last`.
     pub fn may_vote_for(self, last: Option<LogId>) -> bool {
         match self {
             Self::Discovering => false,
@@ -95,18 +98,19 @@ impl Participation {
     }
 }
 
-/// What a discovering controller does next.
+/// The next step of a controller in [`Participation::Discovering`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdmissionDecision {
-    /// A majority is as empty as this controller, and none that responds knows of a history: the cluster is new.
+    /// The cluster is new: a majority of the voters is empty, and no responding voter knows of an earlier leader.
     Bootstrap,
-    /// Whatever it may have promised, it was no more than this.
+    /// Catch up to this term and log end, an upper bound on any vote or entry that the controller may have
+    /// acknowledged.
     CatchUp(RaftProgress),
-    /// It asks again: these voters have not responded, or have other voters in their configuration.
+    /// Query again: these voters have not responded or are configured with a different voter set.
     WaitFor(VoterSet),
 }
 
-/// Decides from this controller's status and the last one of each other voter.
+/// Chooses the next step from this controller's status and the latest status of each other voter.
 pub fn admit(own: &VoterStatus, others: &BTreeMap<BrokerId, VoterStatus>) -> AdmissionDecision {
     let agreeing: Vec<&VoterStatus> = others.values().filter(|other| other.voters == own.voters).collect();
     let is_new = !own.has_history && others.values().all(|other| !other.has_history);
@@ -115,13 +119,15 @@ pub fn admit(own: &VoterStatus, others: &BTreeMap<BrokerId, VoterStatus>) -> Adm
     }
     let has_responded = |id: &BrokerId| *id == own.node_id || agreeing.iter().any(|other| other.node_id == *id);
     let missing: BTreeSet<BrokerId> = own.voters.0.iter().copied().filter(|id| !has_responded(id)).collect();
-    // So many have one in common with every majority. Where too few remember anything, the best log of all is all that there is.
+    // A set of this size intersects every majority. If all voters responded and too few have state, the best log among
+    // them is the only option.
     let witnesses = own.voters.0.len() - own.voters.majority() + 1;
     if agreeing.iter().filter(|other| other.is_voting).count() < witnesses && !missing.is_empty() {
         return AdmissionDecision::WaitFor(VoterSet(missing));
     }
     AdmissionDecision::CatchUp(agreeing.iter().fold(own.progress, |floor, other| RaftProgress {
-        // A leader of the oldest build never sends an entry twice in one term: a higher term makes it start again.
+        // A leader of the oldest build never resends an entry within a term. A higher term forces it to restart
+        // replication.
         term:
             floor.term.max(other.progress.term + u64::from(other.metadata_versions.max == METADATA_VERSION_RANGE.min)),
         last: floor.last.max(other.progress.last),

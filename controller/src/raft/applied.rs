@@ -1,7 +1,7 @@
-//! The metadata that is committed and applied on this node: the image, and the records that led to it.
+//! The committed metadata that this node has applied: the current image and the most recent records.
 //!
-//! Only the state machine changes it; everybody else reads. Whatever a controller answers or publishes comes from here,
-//! so nothing uncommitted can leave it.
+//! Only the Raft state machine modifies it. All metadata that a controller serves or publishes is read from here, so
+//! uncommitted records are never exposed.
 
 use bytes::Bytes;
 use metadata::image::Image;
@@ -9,10 +9,10 @@ use protocol::ids::MetadataOffset;
 use runtime::sync::{Lock, watch};
 use std::{collections::VecDeque, sync::Arc};
 
-/// The rank of the lock. Nothing else is locked under it.
+/// The lock rank of the applied state. No other lock is taken while this one is held.
 const RANK: u8 = 41;
 
-/// A shared view. Clones see the same.
+/// A handle to the applied metadata. Clones share the state.
 #[derive(Clone)]
 pub struct AppliedMetadata(Arc<Shared>);
 
@@ -26,7 +26,7 @@ struct State {
     recent: RecentRecords,
 }
 
-/// The newest records, as they were encoded: without gaps, up to the image's offset.
+/// The most recent records in encoded form, contiguous up to the image's offset.
 #[derive(Debug, Default)]
 struct RecentRecords {
     first: MetadataOffset,
@@ -34,16 +34,17 @@ struct RecentRecords {
     bytes: usize,
 }
 
-/// A part of the metadata log, as a follower of it wants it.
+/// The result of reading the metadata log for a broker: records or a snapshot.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetadataSlice {
     /// The offset after the last committed record that this node has applied.
     pub end: MetadataOffset,
-    /// The image, encoded, with the offset after its last record: when the offset asked for is gone from the log.
+    /// The offset after the image's last record, and the encoded image. Set if the requested offset is no longer
+    /// retained.
     pub snapshot: Option<(MetadataOffset, Bytes)>,
-    /// The offset of the first of `records`.
+    /// The offset of the first record in `records`.
     pub first: MetadataOffset,
-    /// Encoded records, one offset each.
+    /// The encoded records, at consecutive offsets.
     pub records: Vec<Bytes>,
 }
 
@@ -53,7 +54,7 @@ impl RecentRecords {
         self.records.push_back(record);
     }
 
-    /// Drops the oldest records before `snapshot` while there are more than `bytes_max` bytes.
+    /// Drops the oldest records below `snapshot` while the total size exceeds `bytes_max`.
     fn trim(&mut self, snapshot: MetadataOffset, bytes_max: usize) {
         while self.bytes > bytes_max && self.first < snapshot {
             let Some(record) = self.records.pop_front() else { return };
@@ -62,7 +63,7 @@ impl RecentRecords {
         }
     }
 
-    /// Records from `from` on, at most `bytes_max` bytes of them but at least one if there is one.
+    /// Returns up to `bytes_max` bytes of records starting at `from`, and at least one record if any exists.
     fn read(&self, from: MetadataOffset, bytes_max: usize) -> Vec<Bytes> {
         let mut bytes = 0;
         let skip = usize::try_from(from.0 - self.first.0).expect("the caller asks for nothing before the first");
@@ -84,22 +85,23 @@ impl Default for AppliedMetadata {
 }
 
 impl AppliedMetadata {
-    /// The image. Cheap.
+    /// Returns the current image. The clone is cheap.
     pub fn image(&self) -> Image {
         self.0.state.lock().image.clone()
     }
 
-    /// The offset after the last applied record.
+    /// Returns the offset after the last applied record.
     pub fn end(&self) -> MetadataOffset {
         *self.0.end.borrow()
     }
 
-    /// Tells when more is applied.
+    /// Subscribes to changes of the applied end offset.
     pub fn watch_end(&self) -> watch::Receiver<MetadataOffset> {
         self.0.end.subscribe()
     }
 
-    /// The records from `from` on, or a snapshot when they are gone. Nothing when there are none yet.
+    /// Returns the records starting at `from`, or a snapshot if they are no longer retained. Returns neither if `from`
+    /// is at or past the end.
     pub fn read(&self, from: MetadataOffset, bytes_max: usize) -> MetadataSlice {
         let (image, slice) = {
             let state = self.0.state.lock();
@@ -113,8 +115,8 @@ impl AppliedMetadata {
         MetadataSlice { snapshot: Some((slice.end, image.encode())), ..slice }
     }
 
-    /// Changes the image and the records together. Readers see both or neither; who waits is told by
-    /// [`Self::announce`].
+    /// Atomically replaces the image and appends the records that produced it. [`Self::notify_waiters`] wakes the
+    /// waiters.
     pub(super) fn advance(&self, image: Image, records: impl IntoIterator<Item = Bytes>) {
         let mut state = self.0.state.lock();
         records.into_iter().for_each(|record| state.recent.push(record));
@@ -123,19 +125,19 @@ impl AppliedMetadata {
         state.image = image;
     }
 
-    /// Puts another image in place of what there is, without the records that led to it.
+    /// Replaces the image with one from a snapshot and discards the retained records.
     pub(super) fn replace(&self, image: Image) {
         let mut state = self.0.state.lock();
         state.recent = RecentRecords { first: image.offset(), ..RecentRecords::default() };
         state.image = image;
     }
 
-    /// Lets go of records that a snapshot covers, as far as there are too many.
+    /// Drops records covered by the snapshot while the retained records exceed `bytes_max`.
     pub(super) fn trim(&self, snapshot: MetadataOffset, bytes_max: usize) {
         self.0.state.lock().recent.trim(snapshot, bytes_max);
     }
 
-    /// Wakes who waits for what [`Self::advance`] or [`Self::replace`] brought.
+    /// Wakes the tasks that wait for new records, after [`Self::advance`] or [`Self::replace`].
     pub(super) fn notify_waiters(&self) {
         let end = self.0.state.lock().image.offset();
         self.0.end.send_if_modified(|known| std::mem::replace(known, end) != end);

@@ -1,4 +1,4 @@
-//! What a controller does for its Raft in the background: it joins the quorum, writes snapshots by size, and stops when it must.
+//! Raft background tasks: joining the quorum, size-based snapshots, divergence checks, and shutdown on failure.
 
 use super::{
     Raft,
@@ -15,18 +15,20 @@ use protocol::ids::BrokerId;
 use runtime::{observe::emit, time};
 use std::{collections::BTreeMap, error::Error, time::Duration};
 
-/// How often a controller that does not vote yet asks the others, or looks at its log.
+/// The interval at which a controller that is not yet a voter polls its peers or its own log.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How often it logs which voters it waits for.
+/// The interval between warnings that the controller is not yet a voter.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long a new cluster waits for a voter that does not respond. It may be starting too, with the metadata of an old one.
+/// How long a new cluster waits for an unresponsive voter, which may be starting with the metadata of an existing
+/// cluster.
 const LATE_VOTER_WAIT: Duration = Duration::from_secs(1);
 
 type BackgroundError = Box<dyn Error + Send + Sync>;
 
 impl Raft {
-    /// Runs until Raft is stopped, or until this controller fails: then it stops Raft, and [`Self::failure`] says why.
+    /// Runs the background tasks until Raft stops or this controller fails. On failure it stops Raft, and
+    /// [`Self::failure`] returns the reason.
     pub async fn run_background_tasks(&self) {
         let mut failure = self.voter.failure.subscribe();
         let stop = self.voter.stop.listener();
@@ -42,7 +44,7 @@ impl Raft {
         self.stop().await;
     }
 
-    /// Stops Raft for good, for this reason.
+    /// Records the failure reason and stops Raft permanently.
     pub async fn fail(&self, reason: String) {
         self.voter.failure.send_replace(Some(reason));
         self.stop().await;
@@ -60,7 +62,8 @@ impl Raft {
         self.initialize().await
     }
 
-    /// Exchanges statuses at the start and in each new term: that is where histories diverge, also under an open connection.
+    /// Exchanges statuses with the peers at startup and in each new term. Histories can diverge at a term change, even
+    /// while a connection stays open.
     async fn compare_histories(&self) -> Result<(), BackgroundError> {
         let mut end = self.applied().watch_end();
         let term_id = || self.applied().image().history().position().term_id;
@@ -73,14 +76,14 @@ impl Raft {
         }
     }
 
-    /// Asks the other voters until it is known what this controller must catch up with; `None` in a new cluster.
+    /// Polls the other voters until the catch-up target is known. Returns `None` for a new cluster.
     async fn discover(&self) -> Result<Option<RaftProgress>, BackgroundError> {
         let (mut others, mut warned_at) = (BTreeMap::new(), time::now());
         let (mut majority_since, mut is_stored) = (None, false);
         loop {
             others.append(&mut self.peers.statuses().await);
             let own = self.voter.status();
-            // It was counted as a voter, and has lost its log: no voter may be removed until it has caught up.
+            // This controller was a voter and has lost its log. No voter may be removed until it has caught up.
             if !is_stored
                 && !own.has_history
                 && others.values().any(|other| other.voters == own.voters && other.has_history)
@@ -111,9 +114,10 @@ impl Raft {
 
     async fn catch_up(&self, floor: RaftProgress) -> Result<(), BackgroundError> {
         runtime::reachable!("controller: a voter catches up before it votes");
-        // First the file: a log with a vote is not empty any more.
+        // Write the file first: once the log holds a vote, a restart no longer sees it as empty.
         self.voter.store(VoterStage::CatchingUp).await?;
-        // It may have voted in that term before. A vote for no node rejects every candidate of the term, and all older leaders.
+        // This controller may have voted in that term already. A vote for no node rejects all candidates of the term
+        // and all earlier leaders.
         while self.log.progress().term < floor.term {
             let abstention = VoteRequest::new(Vote::new(floor.term, BrokerId::NONE), self.log.progress().last);
             if !self.raft.vote(abstention).await?.vote_granted {
@@ -128,7 +132,7 @@ impl Raft {
                     time::sleep(POLL_INTERVAL).await;
                 }
             };
-            // The voter that had the entry may have lost it since.
+            // Repeat the discovery, because the voter that had the entry may have lost it since.
             let rediscovered = async {
                 time::sleep(WARNING_INTERVAL).await;
                 tracing::warn!("this controller does not vote yet: it has not caught up with the quorum");
@@ -144,8 +148,8 @@ impl Raft {
         Ok(())
     }
 
-    /// Makes the configured voters the first entry of an empty log. Every controller may do so: the entry is the same.
-    /// But they would all ask for votes at once, so each waits a little longer than the one before it.
+    /// Writes the configured voters as the first entry of an empty log. Every controller may do so, because the entry
+    /// is identical. The start is staggered by node id, so that the controllers do not all start an election at once.
     async fn initialize(&self) -> Result<(), BackgroundError> {
         let rank = self.quorum.voters.range(..self.quorum.node_id).count();
         time::sleep(self.options.election_timeout_max * 2 * u32::try_from(rank).unwrap_or(u32::MAX)).await;
@@ -153,18 +157,19 @@ impl Raft {
             return Ok(());
         }
         match self.raft.initialize(self.quorum.voter_set().0).await {
-            // Another controller was faster.
+            // `NotAllowed` means that another controller initialized the quorum first.
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// openraft counts entries, and the log is held in memory: a few large entries need a snapshot too.
+    /// Triggers snapshots by size. openraft only counts entries, but the log is held in memory, so a few large entries
+    /// also need a snapshot.
     async fn snapshot_by_size(&self) -> Result<(), BackgroundError> {
         loop {
             self.machine.wait_for_bytes_since_snapshot(self.options.snapshot_bytes).await;
             let applied = self.machine.last_applied();
-            // A trigger is ignored while an earlier snapshot is being written.
+            // openraft ignores a trigger while an earlier snapshot is being written.
             while self.raft.metrics().borrow().snapshot < applied {
                 self.raft.trigger().snapshot().await?;
                 time::sleep(POLL_INTERVAL).await;

@@ -1,9 +1,10 @@
-//! The Raft log on a disk, as openraft asks for it.
+//! The on-disk Raft log: implements openraft's log storage.
 //!
-//! Every write is a frame at the end of the active segment, so that votes, entries and truncations become durable in the
-//! order in which openraft asked for them. Writes go to the page cache at once; one sync, made for all that came in while
-//! the one before it ran, tells the callbacks. A log whose write or sync failed takes no further write: what the device
-//! then holds is not known. What the frames mean is in `log_store/contents.rs`; this file never decides about Raft.
+//! Every write appends a frame to the active segment, so votes, entries and truncations become durable in the order in
+//! which openraft issued them. Writes go to the page cache immediately. Syncs use group commit: one fsync completes the
+//! callbacks of all writes that arrived during the previous fsync. After a failed write or fsync the log rejects
+//! further writes, because the state on disk is unknown. `log_store/contents.rs` interprets the frames; this file
+//! contains no Raft logic.
 
 mod contents;
 pub(super) mod frames;
@@ -27,13 +28,13 @@ use runtime::{
 use segments::{ActiveSegment, SealedSegment, SegmentDirectory};
 use std::{collections::VecDeque, fmt::Debug, io, ops::RangeBounds, sync::Arc};
 
-/// The rank of the log's lock. Nothing else is locked under it.
+/// The lock rank of the log. No other lock is taken while this one is held.
 const RANK: u8 = 40;
 
-/// How much one message to a follower carries at most, unless a single entry is larger.
+/// The maximum bytes of entries in one AppendEntries request, unless a single entry is larger.
 const READ_BYTES_MAX: usize = 1 << 20;
 
-/// The log. Clones are the same log.
+/// A handle to the Raft log. Clones share the log.
 #[derive(Clone)]
 pub struct LogStore(Arc<Shared>);
 
@@ -47,9 +48,9 @@ struct State {
     contents: LogContents,
     active: ActiveSegment,
     sealed: VecDeque<SealedSegment>,
-    /// Whom to tell when everything written so far is on the device.
+    /// The waiters to notify once all writes so far are durable.
     waiters: Vec<SyncWaiter>,
-    /// A task is syncing, and will look at `waiting` again before it ends.
+    /// Whether a sync task is running. That task checks `waiters` again before it exits.
     syncing: bool,
     failed: Option<String>,
 }
@@ -64,17 +65,17 @@ impl SyncWaiter {
         let result = result.clone().map_err(io::Error::other);
         match self {
             Self::Appended(callback) => callback.io_completed(result),
-            // Whoever asked may have been cancelled.
+            // The caller may have been cancelled.
             Self::Durable(sender) => drop(sender.send(result)),
         }
     }
 }
 
 impl State {
-    /// Writes frames to the page cache. They count at once for readers.
+    /// Writes frames to the page cache. Readers see them immediately.
     ///
     /// # Panics
-    /// When a frame cannot follow what is there: a gap, or a truncation of what is committed.
+    /// If a frame is inconsistent with the log: it leaves a gap or truncates committed entries.
     fn write(&mut self, frames: impl IntoIterator<Item = LogFrame>) -> io::Result<()> {
         if let Some(failed) = &self.failed {
             return Err(io::Error::other(failed.clone()));
@@ -95,10 +96,10 @@ impl State {
 }
 
 impl LogStore {
-    /// Opens the log in a directory, or begins one. A new segment is begun whenever one has `segment_bytes`.
+    /// Opens or creates the log in the directory `path`. A segment rolls when it reaches `segment_bytes`.
     ///
     /// # Errors
-    /// [`OpenError`].
+    /// [`LogOpenError`].
     pub async fn open(disk: &Disk, path: &str, identity: &LogOwner, segment_bytes: u64) -> Result<Self, LogOpenError> {
         let directory = SegmentDirectory::create(disk, path).await?;
         let segments::RecoveredLog { contents, active, sealed } = directory.open(identity).await?;
@@ -106,25 +107,26 @@ impl LogStore {
         Ok(Self(Arc::new(Shared { directory, segment_bytes, state: Lock::new(RANK, state) })))
     }
 
-    /// The term of the vote, and the last entry.
+    /// Returns the term of the latest vote and the id of the last entry.
     pub fn progress(&self) -> RaftProgress {
         let contents = &self.0.state.lock().contents;
         RaftProgress { term: contents.vote().map_or(0, |vote| vote.leader_id.term), last: contents.last() }
     }
 
-    /// Makes readers see these voters, and returns those that the files name. Called before Raft starts.
+    /// Overrides the voter set that readers see, and returns the one stored in the log. Called before Raft starts.
     pub fn replace_voters(&self, voters: &VoterSet) -> Option<VoterSet> {
         self.0.state.lock().contents.replace_voters(voters)
     }
 
-    /// Whether a leader has the entry `id` where another one is committed. A deposed leader may.
+    /// Returns whether a leader's entry `id` conflicts with a committed entry. Ignores a deposed leader, whose entries
+    /// may conflict.
     pub fn contradicts_committed(&self, leader: &Vote, id: LogId) -> bool {
         let contents = &self.0.state.lock().contents;
         contents.vote().is_none_or(|own| own.leader_id.term <= leader.leader_id.term)
             && contents.contradicts_committed(id)
     }
 
-    /// Has somebody told when everything written so far is on the device.
+    /// Registers a waiter for all writes so far to become durable, and starts a sync task if none is running.
     fn notify_when_durable(&self, state: &mut State, waiter: SyncWaiter) {
         state.waiters.push(waiter);
         if !state.syncing {
@@ -133,7 +135,7 @@ impl LogStore {
         }
     }
 
-    /// Syncs until nobody waits.
+    /// Syncs the active segment repeatedly until no waiters remain.
     async fn sync(self) {
         loop {
             let (waiting, ordinal, written_bytes, sync) = {
@@ -153,7 +155,7 @@ impl LogStore {
             {
                 let mut state = self.0.state.lock();
                 match (&result, &state.failed) {
-                    // A flush from outside openraft may end after the next segment has begun.
+                    // A flush from outside openraft may complete after the segment has rolled.
                     (Ok(()), None) if ordinal != state.active.ordinal => {}
                     (Ok(()), None) => state.active.durable_bytes = written_bytes,
                     (Ok(()), Some(failed)) => result = Err(failed.clone()),
@@ -164,7 +166,7 @@ impl LogStore {
         }
     }
 
-    /// Writes a frame and waits until it is on the device, with everything before it.
+    /// Writes the frame, if any, and waits until it and all earlier writes are durable.
     async fn write_durably(&self, frame: Option<LogFrame>) -> io::Result<()> {
         let durable = {
             let mut state = self.0.state.lock();
@@ -176,15 +178,16 @@ impl LogStore {
         durable.await.map_err(|_| io::Error::other("the log is closed"))?
     }
 
-    /// Waits until everything written so far is on the device: the last step of a graceful stop.
+    /// Waits until all writes so far are durable. This is the last step of a graceful shutdown.
     ///
     /// # Errors
-    /// When a write or a sync failed, now or earlier.
+    /// If this or an earlier write or sync failed.
     pub async fn flush(&self) -> io::Result<()> {
         self.write_durably(None).await
     }
 
-    /// Begins a new segment if the active one is full. Nobody else writes meanwhile: openraft writes from one task.
+    /// Rolls a new segment if the active one is full. There are no concurrent writes, because openraft writes from one
+    /// task.
     async fn roll_if_full(&self) -> io::Result<()> {
         let full = self.0.state.lock().active.written_bytes >= self.0.segment_bytes;
         if !full && !runtime::buggify!("controller: a segment of the metadata log rolls early") {
@@ -231,7 +234,7 @@ impl RaftLogReader<RaftTypes> for LogStore {
     }
 }
 
-/// About how many bytes an entry has.
+/// Returns the approximate size of an entry in bytes.
 fn size(entry: &LogEntry) -> usize {
     match &entry.payload {
         openraft::EntryPayload::Blank | openraft::EntryPayload::Membership(_) => 0,

@@ -1,9 +1,10 @@
-//! How Raft's messages reach the other controllers: `RaftRequest`s on the controller plane, one connection a peer.
+//! The Raft transport: sends `RaftRequest`s to other controllers on the controller plane, over one connection per peer.
 //!
-//! A connection is opened by a task of its own, so that a caller whose patience is shorter than a handshake does not
-//! begin it again and again; it is closed when nothing has been heard on it for a while, since the peer may be gone
-//! without having said so. Snapshots and large entries travel in parts on a connection of their own, for heartbeats must not
-//! wait behind them. Each connection starts with an exchange of statuses, and is used only if voters and histories agree.
+//! A separate task opens each connection, so that a caller whose timeout is shorter than the handshake does not keep
+//! restarting it. A connection is closed when its requests get no response for too long, because the peer may have
+//! failed without closing it. Snapshots and large entries are sent in parts over a separate connection, so that they do
+//! not block heartbeats. Each connection starts with a status exchange and is used only if the voter sets and histories
+//! match.
 
 use super::{
     admission::{RaftProgress, VoterStatus},
@@ -37,40 +38,41 @@ use runtime::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// The rank of a link's lock. Nothing else is locked under it.
+/// The lock rank of a link's state. No other lock is taken while this one is held.
 const RANK: u8 = 43;
-/// The version of the Raft API that brought statuses and parts.
+/// The first version of the Raft API that supports the status exchange and message parts.
 const STATUS_SINCE: i16 = 1;
-/// The largest message on the connection of the heartbeats.
+/// The largest message, in bytes, that shares a connection with heartbeats.
 const SHARED_BYTES_MAX: usize = 8 << 10;
-/// The slowest link and the slowest disk that timeouts allow for, in bytes a second.
+/// The minimum network and disk throughput that timeouts assume, in bytes per second.
 const LINK_RATE_MIN: f64 = 32_768.0;
 const DISK_RATE_MIN: f64 = 1_048_576.0;
 
-/// What every message to a peer says, and how long a silent peer is waited for.
+/// The sender's identity and the timeout for connections to peers.
 #[derive(Clone, Debug)]
 pub struct PeerOptions {
-    /// `node.id`.
+    /// This controller's `node.id`.
     pub node_id: BrokerId,
-    /// `cluster.id`: a peer of another cluster refuses.
+    /// The `cluster.id`. A peer in a different cluster rejects the request.
     pub cluster_id: String,
-    /// How long a connection may be silent while somebody waits on it, and how long opening one may take.
+    /// The connect timeout, and the maximum time without a response before a connection in use is closed.
     pub peer_timeout: Duration,
 }
 
-/// How long so many bytes may take at this rate. Nothing for a heartbeat or a vote, which must time out here before openraft drops it.
+/// Returns the time to transfer `bytes` at `rate`, not counting the first 1 KiB. A heartbeat or vote gets no extra
+/// time, because it must time out here before openraft drops it.
 fn transfer_time(bytes: usize, rate: f64) -> Duration {
     Duration::from_secs_f64(bytes.saturating_sub(1_024) as f64 / rate)
 }
 
-/// The ways to all peers.
+/// The links to all other controllers.
 #[derive(Clone)]
 pub struct Peers {
     options: PeerOptions,
     links: BTreeMap<BrokerId, Arc<Link>>,
 }
 
-/// The way to one peer, shared by everything that talks to it.
+/// The link to one peer, shared by all tasks that send to it.
 struct Link {
     target: BrokerId,
     address: String,
@@ -81,7 +83,7 @@ struct Link {
 }
 
 enum LinkState {
-    /// Nobody has asked yet, or the last attempt failed.
+    /// No connection is open. Holds the error if the last attempt failed.
     Closed(Option<CallError>),
     Opening,
     Open {
@@ -91,7 +93,7 @@ enum LinkState {
 }
 
 impl Peers {
-    /// The ways to these controllers, `host:port` each; nothing is opened yet.
+    /// Creates links to the given `host:port` addresses. Connections are opened on first use.
     pub fn new(options: PeerOptions, addresses: &BTreeMap<BrokerId, String>, voter: &Arc<LocalVoter>) -> Self {
         let link = |(target, address): (&BrokerId, &String)| {
             let (target, address) = (*target, address.clone());
@@ -103,12 +105,12 @@ impl Peers {
         Self { options, links }
     }
 
-    /// The status of every other voter that responds, whether or not it agrees with this one.
+    /// Returns the status of every other voter that responds, including voters that mismatch this one.
     pub async fn statuses(&self) -> BTreeMap<BrokerId, VoterStatus> {
         let others = self.links.values().filter(|link| link.target != self.options.node_id);
         let statuses = join_all(others.map(|link| async {
             let (_, status) = link.connect().await.ok()?;
-            // It logs a mismatch, and fails this controller if that is the one to go.
+            // The check logs a mismatch, and fails this controller if its history can no longer form a majority.
             let _ = link.voter.check_peer(&status);
             Some((link.target, status))
         }));
@@ -134,16 +136,16 @@ impl Link {
         }
     }
 
-    /// A new connection, and the status of the peer.
+    /// Opens a new connection and fetches the peer's status.
     async fn connect(&self) -> Result<(Connection, VoterStatus), CallError> {
-        // Answers are small: a vote, or how far a log agrees.
+        // Responses are small: a vote or a log match position.
         let connection = Connection::connect(&self.address, self.connection_options(1 << 20)).await?;
         let timeout = self.options.peer_timeout;
         let status = if connection.version_of::<RaftRequest>()? >= STATUS_SINCE {
             let own = encode(&self.voter.status())?;
             postcard::from_bytes(&self.send(&connection, RaftMessageType::Status, own, timeout).await?)?
         } else {
-            // A pre-vote changes nothing, and its response has the peer's term and log end.
+            // A pre-vote has no side effects, and its response contains the peer's term and log end.
             let request = encode(&VoteRequest::<RaftTypes>::new(Vote::new(0, self.options.node_id), None))?;
             let response = self.send(&connection, RaftMessageType::PreVote, request, timeout).await?;
             let response: VoteResponse<RaftTypes> = postcard::from_bytes(&response)?;
@@ -159,7 +161,7 @@ impl Link {
         Ok(connection)
     }
 
-    /// The connection, opened if need be.
+    /// Returns the shared connection, opening it if necessary.
     async fn connection(self: &Arc<Self>) -> Result<Connection, CallError> {
         let mut has_waited = false;
         loop {
@@ -177,7 +179,7 @@ impl Link {
                         task::spawn(self.clone().open_and_notify());
                     }
                 }
-                // Made under the lock: a change after it is not missed.
+                // Register under the lock, so that no later state change is missed.
                 self.changed.notified()
             };
             has_waited = true;
@@ -194,7 +196,7 @@ impl Link {
         self.changed.notify_waiters();
     }
 
-    /// Notes an answer, or closes the connection when there was none for too long.
+    /// Records a response, or closes the connection if there has been none for longer than `peer_timeout`.
     fn record_result(&self, on: &Connection, responded: bool) {
         let now = time::now();
         let mut state = self.state.lock();
@@ -220,7 +222,7 @@ impl Link {
         }
     }
 
-    /// One request, with `within` for the peer and more time for the bytes.
+    /// Sends one request. The timeout is `timeout` plus the transfer time of the body.
     async fn send(
         &self,
         on: &Connection,
@@ -244,14 +246,15 @@ impl Link {
         response
     }
 
-    /// As [`Self::call`], on a connection of its own.
+    /// Like [`Self::call`], but sends the message in parts over a new connection.
     async fn call_in_parts(&self, kind: RaftMessageType, body: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
         let connection = self.open().await?;
         let store_timeout = timeout + transfer_time(body.len(), DISK_RATE_MIN);
         if connection.version_of::<RaftRequest>()? < STATUS_SINCE {
             return response_body(connection.call_with_timeout(&self.request(kind, body), store_timeout).await?);
         }
-        // At least two, so that the small snapshots of tests and simulated runs take the path of large ones.
+        // Use at least two parts, so that the small snapshots in tests and simulations exercise the same path as large
+        // ones.
         let part_bytes = body.len().div_ceil(2).min(PART_BYTES);
         let mut response = Bytes::new();
         for part in parts::split((self.options.node_id, rand::next()), kind, body, part_bytes) {
@@ -266,7 +269,7 @@ fn encode(message: &impl Serialize) -> Result<Bytes, CallError> {
     Ok(postcard::to_stdvec(message)?.into())
 }
 
-/// Why a peer gave no answer that Raft can use.
+/// The reason why a Raft RPC returned no usable response.
 #[derive(Clone, Debug, thiserror::Error)]
 enum CallError {
     #[error(transparent)]
@@ -288,7 +291,7 @@ enum CallError {
 impl From<CallError> for RPCError<RaftTypes> {
     fn from(error: CallError) -> Self {
         match error {
-            // The peer may be slow, and is worth another attempt at once.
+            // The peer may only be slow, so openraft should retry without backoff.
             CallError::Client(ClientError::Timeout { .. } | ClientError::Closed { .. }) => {
                 NetworkError::new(&error).into()
             }
@@ -310,7 +313,7 @@ fn response_body(response: RaftResponse) -> Result<Bytes, CallError> {
     }
 }
 
-/// One peer, as openraft talks to it.
+/// openraft's client for one peer.
 pub struct Peer {
     link: Option<Arc<Link>>,
     target: BrokerId,
@@ -338,7 +341,7 @@ impl RaftNetworkV2<RaftTypes> for Peer {
         request: AppendEntriesRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<RaftTypes>, RPCError<RaftTypes>> {
-        // Entries are answered after the peer's sync, which may take longer than a heartbeat's interval.
+        // The peer acknowledges entries after its fsync, which may take longer than the heartbeat interval.
         let timeout = if request.entries.is_empty() {
             option.hard_ttl()
         } else {
@@ -374,7 +377,8 @@ impl RaftNetworkV2<RaftTypes> for Peer {
     ) -> Result<SnapshotResponse<RaftTypes>, StreamingError<RaftTypes>> {
         let message = SnapshotMessage { vote, meta: snapshot.meta, image: EncodedBytes(snapshot.snapshot) };
         let send = async {
-            // openraft reads the whole snapshot again after each failure, and applies nothing meanwhile.
+            // Wait for the peer first: after each failure openraft rereads the whole snapshot, which blocks applying
+            // entries.
             let link = self.link.as_ref().ok_or(CallError::UnknownPeer(self.target))?;
             while link.open().await.is_err() {
                 time::sleep(self.options.peer_timeout / 2).await;
@@ -396,13 +400,13 @@ impl RaftNetworkV2<RaftTypes> for Peer {
     }
 }
 
-/// The body of a [`RaftKind::Snapshot`].
+/// The body of a [`RaftMessageType::Snapshot`].
 #[derive(Debug, Serialize, Deserialize)]
 pub struct SnapshotMessage {
-    /// The leader that sends it.
+    /// The vote of the sending leader.
     pub vote: Vote,
-    /// What it covers.
+    /// The last log id and the membership that the snapshot covers.
     pub meta: SnapshotMeta,
-    /// The encoded image.
+    /// The encoded metadata image.
     pub image: EncodedBytes,
 }

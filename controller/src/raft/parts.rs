@@ -1,5 +1,7 @@
-//! Pure. A large message of Raft's as parts, each with a timeout of its own: neither the frame limit nor a slow link bounds an entry
-//! or a snapshot, and a peer that is gone is noticed as soon as with a small one.
+//! Pure. Splits large Raft messages into parts and reassembles them.
+//!
+//! Each part has its own timeout. Neither the frame size limit nor a slow network therefore limits the size of an entry
+//! or snapshot, and a failed peer is detected as quickly as with a small message.
 
 use super::types::EncodedBytes;
 use bytes::Bytes;
@@ -7,26 +9,26 @@ use protocol::{error_code::ErrorCode, ids::BrokerId, internal::RaftMessageType};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The size of a part. Heartbeats share the link, and wait for one part at most.
+/// The maximum size of a part in bytes. Heartbeats share the network link and wait behind at most one part.
 pub const PART_BYTES: usize = 64 << 10;
-/// The largest message: what one MetadataFetch response can carry of a snapshot.
+/// The maximum message size in bytes: the largest snapshot that fits in a MetadataFetch response.
 const MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
 
-/// The body of a [`RaftKind::Part`]. The response to the last part is the response to the message.
+/// The body of a [`RaftMessageType::Part`]. The response to the last part is the response to the whole message.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct MessagePart {
-    /// The controller that sends it.
+    /// The sending controller.
     pub sender: BrokerId,
-    /// Random, and the same in all parts of a message.
+    /// A random id that all parts of a message share.
     message_id: u64,
-    /// Where the part begins in the message.
+    /// The byte position of this part in the message.
     position: usize,
-    /// In the last part: the [`RaftKind`] of the message.
+    /// The [`RaftMessageType`] of the message. Set only in the last part.
     pub completes: Option<i8>,
     bytes: EncodedBytes,
 }
 
-/// The parts of a message, in order, of `part_bytes` each.
+/// Splits a message into consecutive parts of at most `part_bytes`.
 pub fn split(
     (sender, message_id): (BrokerId, u64),
     kind: RaftMessageType,
@@ -40,15 +42,15 @@ pub fn split(
     })
 }
 
-/// The incomplete messages: at most one of each sender.
+/// Buffers for partially received messages, at most one per sender.
 #[derive(Debug, Default)]
 pub struct Reassembly(BTreeMap<BrokerId, (u64, Vec<u8>)>);
 
 impl Reassembly {
-    /// Adds a part, and returns the message if that completes it.
+    /// Adds a part, and returns the message if it is now complete.
     ///
     /// # Errors
-    /// `INVALID_REQUEST` for a part that is not the next one of the sender's newest message.
+    /// `INVALID_REQUEST` if the part is not the next part of the sender's latest message.
     pub fn add(&mut self, part: MessagePart) -> Result<Option<(RaftMessageType, Bytes)>, ErrorCode> {
         if part.position == 0 {
             self.0.insert(part.sender, (part.message_id, Vec::new()));

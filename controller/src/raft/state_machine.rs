@@ -1,8 +1,9 @@
-//! The metadata image as openraft's state machine: applies committed entries in order, takes and installs snapshots.
+//! The Raft state machine: applies committed entries to the metadata image in order, and builds and installs snapshots.
 //!
-//! The image lives in memory. After a restart it is the last snapshot's, and openraft applies the committed entries after
-//! it again. A snapshot is one file, replaced atomically. It never decides anything: a batch is applied as it is, or not
-//! at all when it was decided in another term or for another offset.
+//! The image is held in memory. After a restart it is loaded from the latest snapshot, and openraft replays the
+//! committed entries that follow. The snapshot is a single file that is replaced atomically. The state machine contains
+//! no controller logic: it applies a batch unchanged, or skips it if it was generated in a different term or for a
+//! different offset.
 
 use super::{
     admission::VoterSet,
@@ -31,10 +32,10 @@ use runtime::{
 };
 use std::{io, sync::Arc};
 
-/// The rank of the position's lock. Nothing else is locked under it.
+/// The lock rank of the applied position. No other lock is taken while this one is held.
 const RANK: u8 = 42;
 
-/// The state machine. Clones are the same.
+/// A handle to the state machine. Clones share the state.
 #[derive(Clone)]
 pub struct StateMachine(Arc<Shared>);
 
@@ -42,17 +43,17 @@ struct Shared {
     applied: AppliedMetadata,
     position: Lock<AppliedPosition>,
     snapshots: SnapshotFile,
-    /// How many bytes of records before the last snapshot are kept for who follows the metadata log.
+    /// The bytes of records retained for fetching brokers after a snapshot covers them.
     recent_bytes_max: usize,
     metadata_versions: FeatureRange,
 }
 
-/// How far the Raft log was applied.
+/// The position up to which the Raft log has been applied.
 #[derive(Clone, Default)]
 struct AppliedPosition {
     last: Option<LogId>,
     membership: StoredMembership,
-    /// Bytes of the records that were applied since the last snapshot began.
+    /// The bytes of records applied since the last snapshot was started.
     bytes_since_snapshot: usize,
 }
 
@@ -62,13 +63,14 @@ impl AppliedPosition {
     }
 }
 
-/// The file that holds the last snapshot.
+/// The file that holds the latest snapshot.
 struct SnapshotFile {
     disk: Disk,
     file: String,
-    /// The last entry that the file covers. Held while it is replaced, so that an older one never replaces a newer.
+    /// The last entry that the file covers. Locked during a write, so that an older snapshot never replaces a newer
+    /// one.
     covered: AsyncMutex<Option<LogId>>,
-    /// The voters that readers see in the file.
+    /// The voter set that overrides the stored one when the file is read.
     voters: Lock<Option<VoterSet>>,
 }
 
@@ -111,10 +113,10 @@ impl SnapshotFile {
 }
 
 impl StateMachine {
-    /// An empty state machine whose snapshots are in this directory; openraft restores it from there.
+    /// Creates an empty state machine with its snapshot in `directory`. openraft then restores it from that snapshot.
     ///
     /// # Errors
-    /// When the snapshot on the disk cannot be read.
+    /// If the snapshot on disk cannot be read.
     pub fn open(
         disk: &Disk,
         directory: &str,
@@ -138,17 +140,18 @@ impl StateMachine {
         })))
     }
 
-    /// Makes readers of the snapshot see these voters, and returns those that its file names. Called before Raft starts.
+    /// Overrides the voter set that readers of the snapshot see, and returns the one stored in the file. Called before
+    /// Raft starts.
     pub fn replace_voters(&self, voters: &VoterSet) -> Option<VoterSet> {
         self.0.snapshots.voters.lock().replace(voters.clone())
     }
 
-    /// The last entry that was applied.
+    /// Returns the id of the last applied entry.
     pub fn last_applied(&self) -> Option<LogId> {
         self.0.position.lock().last
     }
 
-    /// Waits until so many bytes of records were applied since the last snapshot began.
+    /// Waits until `bytes` bytes of records have been applied since the last snapshot was started.
     pub async fn wait_for_bytes_since_snapshot(&self, bytes: usize) {
         let mut end = self.0.applied.watch_end();
         while self.0.position.lock().bytes_since_snapshot < bytes && end.changed().await.is_ok() {}
@@ -158,12 +161,12 @@ impl StateMachine {
         UnsupportedMetadataVersion::check(metadata_version, self.0.metadata_versions).map_err(io::Error::other)
     }
 
-    /// What has been applied.
+    /// Returns the applied metadata.
     pub fn applied(&self) -> &AppliedMetadata {
         &self.0.applied
     }
 
-    /// Applies a batch decided in `batch.term` and appended in `term`.
+    /// Applies a batch that was generated in `batch.term` and appended in `term`. Skips it if it is stale.
     fn apply_batch(&self, term: u64, batch: &MetadataBatch) -> io::Result<ApplyResult> {
         let mut image = self.0.applied.image();
         let first = image.offset();
@@ -188,7 +191,7 @@ impl StateMachine {
         Ok(ApplyResult::Applied(first))
     }
 
-    /// Lets go of records that the snapshot covers.
+    /// Drops retained records that the snapshot covers, down to `recent_bytes_max`.
     fn trim(&self, snapshot: MetadataOffset) {
         self.0.applied.trim(snapshot, self.0.recent_bytes_max);
     }
@@ -236,7 +239,7 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> MetadataSnapshotBuilder {
-        // Entries are applied by the task that asks this, so the image and the position belong together.
+        // The calling task also applies the entries, so the image and the position are consistent.
         let meta = {
             let mut position = self.0.position.lock();
             position.bytes_since_snapshot = 0;
@@ -267,7 +270,7 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
     }
 }
 
-/// An image at one moment, to be made a snapshot while the state machine goes on.
+/// A point-in-time image that is written as a snapshot while the state machine keeps applying entries.
 pub struct MetadataSnapshotBuilder {
     machine: StateMachine,
     meta: SnapshotMeta,

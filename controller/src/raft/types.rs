@@ -1,6 +1,6 @@
-//! openraft's types, made concrete for this cluster.
+//! openraft's generic types, instantiated for the metadata log.
 //!
-//! They stand apart, and seldom change, because whatever names them compiles slowly.
+//! They are kept in a separate, rarely changed file because code that uses them is slow to compile.
 
 use super::admission::VoterSet;
 use bytes::Bytes;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
 
 openraft::declare_raft_types!(
-    /// The types that this cluster's Raft is made of. Standard Raft's leader ids: at most one leader a term.
+    /// The openraft type configuration. It uses standard Raft leader ids: at most one leader per term.
     pub RaftTypes:
         D = MetadataBatch,
         R = ApplyResult,
@@ -19,20 +19,20 @@ openraft::declare_raft_types!(
         AsyncRuntime = runtime::raft::RaftRuntime,
 );
 
-/// One log entry.
+/// An entry of the Raft log.
 pub type LogEntry = openraft::alias::EntryOf<RaftTypes>;
-/// The position and term of a log entry.
+/// The term and index of a log entry.
 pub type LogId = openraft::alias::LogIdOf<RaftTypes>;
-/// Whom a node votes for, and in which term.
+/// A term and the candidate that a node voted for in it.
 pub type Vote = openraft::alias::VoteOf<RaftTypes>;
-/// The voters, and which log entry made them so.
+/// The voter set and the id of the log entry that established it.
 pub type StoredMembership = openraft::alias::StoredMembershipOf<RaftTypes>;
-/// What a snapshot covers.
+/// The last log id and the membership that a snapshot covers.
 pub type SnapshotMeta = openraft::alias::SnapshotMetaOf<RaftTypes>;
-/// A snapshot: what it covers, and an encoded image.
+/// A snapshot's metadata and its encoded image.
 pub type Snapshot = openraft::alias::SnapshotOf<RaftTypes, Bytes>;
 
-/// Puts other voters into a membership, and returns those that it had.
+/// Replaces the voter set of a membership and returns the previous set.
 pub fn replace_voters(
     membership: &mut openraft::Membership<BrokerId, openraft::EmptyNode>,
     voters: &VoterSet,
@@ -41,22 +41,22 @@ pub fn replace_voters(
     VoterSet(before.voter_ids().collect())
 }
 
-/// What one log entry carries: records decided together, committed together, applied together.
+/// The payload of a log entry: metadata records that are committed and applied atomically.
 ///
-/// `term` and `first` say what the decision stood on. The state machine applies the batch only in that term and only
-/// at that offset, so that a decision taken on an image that is no longer true changes nothing, on every node alike.
+/// `term` and `first` identify the image from which the records were generated. The state machine applies the batch
+/// only in that term and at that offset, so every node skips a batch that was generated from a stale image.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetadataBatch {
-    /// The term whose leader decided.
+    /// The term of the leader that generated the records.
     pub term: u64,
     /// The offset that the first record must have.
     pub first: MetadataOffset,
-    /// Encoded metadata records.
+    /// The encoded metadata records.
     pub records: Vec<EncodedBytes>,
 }
 
 impl MetadataBatch {
-    /// How many bytes the records have.
+    /// Returns the total size of the records in bytes.
     pub fn size(&self) -> usize {
         self.records.iter().map(|record| record.0.len()).sum()
     }
@@ -68,16 +68,17 @@ impl fmt::Display for MetadataBatch {
     }
 }
 
-/// What became of a batch when its entry was applied.
+/// The result of applying a log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ApplyResult {
-    /// Its records are part of the image from this offset on. A blank or membership entry says where the image stands.
+    /// The records were applied starting at this offset. For a blank or membership entry, this is the image's current
+    /// offset.
     Applied(MetadataOffset),
-    /// It was decided in another term or for another offset, and changed nothing.
+    /// The batch was skipped, because it was generated in a different term or for a different offset.
     Stale,
 }
 
-/// An encoded metadata record, which serde sees as bytes.
+/// An encoded metadata record, image or message part, which serde serializes as a byte string.
 #[derive(Clone, PartialEq, Eq)]
 pub struct EncodedBytes(pub Bytes);
 
@@ -115,7 +116,7 @@ impl<'de> Deserialize<'de> for EncodedBytes {
     }
 }
 
-/// A log id of a term and an index.
+/// Returns the log id with the given term and index.
 #[cfg(test)]
 pub(crate) fn log_id(term: u64, index: u64) -> LogId {
     use openraft::vote::RaftLeaderId;

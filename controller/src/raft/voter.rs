@@ -1,7 +1,8 @@
-//! This controller as a voter: its status, which peers it may talk to, and the file that says whether it has caught up.
+//! The local voter state: this controller's status, peer compatibility checks, and the file that records whether it has
+//! caught up.
 //!
-//! The rules are in [`super::admission`]. The voters of the configuration replace those in the Raft log, so the quorum changes by
-//! restarts and never by an entry.
+//! The rules are in [`super::admission`]. The configured voters override those in the Raft log, so the voter set
+//! changes through restarts and never through a log entry.
 
 use super::{
     DIRECTORY, QuorumConfig, RaftStartError,
@@ -21,38 +22,38 @@ use runtime::{
 };
 use std::{collections::BTreeMap, io};
 
-/// The rank of the lock of the mismatches. Nothing else is locked under it.
+/// The lock rank of the mismatch table. No other lock is taken while this one is held.
 const RANK: u8 = 44;
-/// The `metadata.version` from which the voters may change. Older builds know only the voters in the log.
+/// The first `metadata.version` that allows voter changes. Older builds use only the voters in the log.
 const VOTERS_CHANGE_SINCE: i16 = 28;
 
-/// Why two controllers must not exchange messages of Raft.
+/// The reason why two controllers must not exchange Raft messages.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PeerMismatch {
-    /// They count different majorities.
+    /// The peer is configured with a different voter set.
     #[error("its controller.quorum.voters has the ids {0}")]
     Voters(VoterSet),
-    /// They have committed different records.
+    /// The two controllers have committed different records.
     #[error("its metadata log has diverged from this controller's")]
     History,
 }
 
-/// The file `voters` beside the Raft log. It exists once the controller has had to catch up.
+/// The `voters` file in the Raft log directory. It is created when the controller first has to catch up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct VotersFile {
-    /// The last quorum in which the controller took part.
+    /// The last voter set in which the controller participated.
     voters: VoterSet,
     stage: VoterStage,
 }
 
-/// Where the controller stands in that quorum.
+/// The controller's persisted state in the stored voter set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VoterStage {
-    /// It may lack committed entries that it is counted for.
+    /// The controller may be missing committed entries that it had acknowledged.
     CatchingUp,
-    /// It is an ordinary voter.
+    /// The controller is a full voter.
     Voting,
-    /// It was one, and has started with other voters since.
+    /// The controller was a full voter, and has since restarted with a different voter set.
     Changing,
 }
 
@@ -95,11 +96,11 @@ impl VotersFile {
     }
 }
 
-/// This controller's side of the quorum, shared by Raft's handlers and its connections.
+/// This controller's voter state, shared by the Raft RPC handlers and the peer connections.
 pub struct LocalVoter {
     node_id: BrokerId,
     voters: VoterSet,
-    /// What the disk said when the controller started.
+    /// The voter set and stage found on disk at startup.
     stored: VotersFile,
     had_voters_file: bool,
     metadata_versions: FeatureRange,
@@ -107,19 +108,19 @@ pub struct LocalVoter {
     log: LogStore,
     applied: AppliedMetadata,
     mismatches: Lock<BTreeMap<BrokerId, PeerMismatch>>,
-    /// How far it takes part.
+    /// The controller's current participation in the quorum.
     pub participation: watch::Sender<Participation>,
-    /// Why it must stop, if it must.
+    /// The failure reason, once the controller must stop.
     pub failure: watch::Sender<Option<String>>,
-    /// Requested just before openraft shuts down.
+    /// Triggered just before openraft shuts down.
     pub stop: ShutdownTrigger,
 }
 
 impl LocalVoter {
-    /// Compares the configuration with the disk. `logged` are the voters that the log or the snapshot names.
+    /// Validates the configured voters against the state on disk. `logged` is the voter set in the log or the snapshot.
     ///
     /// # Errors
-    /// When the voters cannot change so, or their file cannot be read.
+    /// If the voter change is unsafe or the `voters` file cannot be read.
     pub fn open(
         disk: &Disk,
         quorum: &QuorumConfig,
@@ -137,7 +138,7 @@ impl LocalVoter {
         if stored.stage == VoterStage::CatchingUp && !stored.voters.0.is_subset(&voters.0) {
             return Err(RaftStartError::VotersRemovedEarly { stored: stored.voters });
         }
-        // A quorum that never had a leader has nothing to lose.
+        // A quorum that never had a leader has no committed entries to lose.
         if progress.has_history() && !stored.voters.can_change_to(&voters) {
             return Err(RaftStartError::VotersRemoved { stored: stored.voters, configured: voters });
         }
@@ -163,7 +164,8 @@ impl LocalVoter {
         })
     }
 
-    /// Runs `work`, and drops it when Raft stops: openraft logs an error for each message that reaches it after its shutdown.
+    /// Runs `work`, and cancels it when Raft stops. openraft logs an error for each message that it receives after
+    /// shutdown.
     pub async fn unless_stopped<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let stop = self.stop.listener();
         runtime::select! {
@@ -172,11 +174,11 @@ impl LocalVoter {
         }
     }
 
-    /// Records that the voters changed, if they did. Called once the log is replayed, and before any peer gets this controller's
-    /// status: peers rely on that, also if the configuration is changed back.
+    /// Persists a change of the voter set, if there is one. Called after log replay and before any peer receives this
+    /// controller's status. Peers rely on that order, even if the configuration is later reverted.
     ///
     /// # Errors
-    /// [`StartError::VotersChangedBeforeUpgrade`], [`StartError::VotersFile`].
+    /// [`RaftStartError::VotersChangedBeforeUpgrade`], [`RaftStartError::VotersFile`].
     pub async fn begin_change(&self) -> Result<(), RaftStartError> {
         let VotersFile { voters: stored, stage } = self.stored.clone();
         if stored == self.voters {
@@ -195,17 +197,17 @@ impl LocalVoter {
         file.write(&self.disk).await.map_err(RaftStartError::VotersFile)
     }
 
-    /// Whether the last status of a peer did not fit this controller's.
+    /// Returns whether the peer's latest status mismatched this controller's.
     pub fn has_mismatch(&self, peer: BrokerId) -> bool {
         self.mismatches.lock().contains_key(&peer)
     }
 
-    /// Whether it is an ordinary voter.
+    /// Returns whether this controller is a full voter.
     pub fn is_voting(&self) -> bool {
         *self.participation.borrow() == Participation::Voting
     }
 
-    /// Its status now.
+    /// Returns the status to send to peers.
     pub fn status(&self) -> VoterStatus {
         let progress = self.log.progress();
         let is_catching_up = matches!(*self.participation.borrow(), Participation::CatchingUp(_));
@@ -220,7 +222,8 @@ impl LocalVoter {
         }
     }
 
-    /// The status of a peer that speaks version 0 of the Raft API: such a build has one metadata version, and its voters never change.
+    /// Builds the status of a peer that uses version 0 of the Raft API. Such a build supports one metadata version, and
+    /// its voters never change.
     pub fn status_of_older_peer(&self, node_id: BrokerId, progress: RaftProgress) -> VoterStatus {
         VoterStatus {
             node_id,
@@ -233,19 +236,20 @@ impl LocalVoter {
         }
     }
 
-    /// Writes the file, after everything that is in the log.
+    /// Flushes the log, then writes the `voters` file.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// If a disk operation fails.
     pub async fn store(&self, stage: VoterStage) -> io::Result<()> {
         self.log.flush().await?;
         VotersFile { voters: self.voters.clone(), stage }.write(&self.disk).await
     }
 
-    /// Compares a peer with this controller, which fails once no majority can have its history.
+    /// Checks a peer's voter set and history. Fails this controller if so many peers have diverged that no majority can
+    /// share its history.
     ///
     /// # Errors
-    /// Why the two must not talk.
+    /// The mismatch that rules out communication with the peer.
     pub fn check_peer(&self, peer: &VoterStatus) -> Result<(), PeerMismatch> {
         let mismatch = if self.applied.image().history().diverges_from(&peer.history) {
             PeerMismatch::History
@@ -273,11 +277,11 @@ impl LocalVoter {
         Err(mismatch)
     }
 
-    /// Compares entries of a leader with what this controller knows to be committed. It fails if they differ: Raft would truncate
-    /// records that are applied.
+    /// Checks a leader's entries against the locally committed entries. Fails this controller on a conflict, because
+    /// Raft would otherwise truncate applied records.
     ///
     /// # Errors
-    /// [`Mismatch::History`].
+    /// [`PeerMismatch::History`].
     pub fn check_entries(&self, leader: &Vote, mut ids: impl Iterator<Item = LogId>) -> Result<(), PeerMismatch> {
         let Some(conflict) = ids.find(|id| self.log.contradicts_committed(leader, *id)) else { return Ok(()) };
         self.fail_as_diverged(&format!("the leader of the quorum has another Raft entry {}", conflict.index));

@@ -1,4 +1,4 @@
-//! Requests that wait to be decided, and requests that were decided together.
+//! Request batching: the active controller's request queue, and the batches that it commits as one Raft entry.
 
 use crate::control::{ControlRequest, ControlResponse, ControllerState};
 use bytes::Bytes;
@@ -7,16 +7,16 @@ use protocol::{error_code::ErrorCode, ids::MonotonicMillis};
 use runtime::sync::oneshot;
 use std::collections::VecDeque;
 
-/// How many requests are decided together at most.
+/// The queue length at which the controller stops collecting requests for the next batch.
 const REQUESTS_MAX: usize = 512;
-/// From how many records on no further request is decided in the same batch.
+/// The record count at which a batch accepts no further request.
 const RECORDS_SOFT_MAX: usize = 10_000;
-/// The same in bytes of records.
+/// The size of the records, in bytes, at which a batch accepts no further request.
 const BYTES_SOFT_MAX: usize = 512 << 10;
 
 type Responder = oneshot::Sender<Result<ControlResponse, ErrorCode>>;
 
-/// Requests in the order in which they came. This controller's own come first and have no answer.
+/// The requests that wait to be processed. The controller's internal requests go first and have no responder.
 #[derive(Debug, Default)]
 pub struct RequestQueue {
     internal: VecDeque<ControlRequest>,
@@ -24,8 +24,8 @@ pub struct RequestQueue {
 }
 
 impl RequestQueue {
-    /// Takes a request that somebody waits for. Those of brokers go before those of clients: large changes must not cost a broker
-    /// its session.
+    /// Enqueues a request with its responder. Broker requests go ahead of client requests, so that a large change
+    /// cannot cause a broker's session to expire.
     pub fn push(&mut self, request: ControlRequest, responder: Responder) {
         let at = match request.is_from_broker() {
             true => self.external.partition_point(|(waiting, _)| waiting.is_from_broker()),
@@ -34,31 +34,31 @@ impl RequestQueue {
         self.external.insert(at, (request, responder));
     }
 
-    /// Takes a request of this controller's own.
+    /// Enqueues a request that the controller generated internally.
     pub fn push_internal(&mut self, request: ControlRequest) {
         self.internal.push_back(request);
     }
 
-    /// Whether there is nothing to decide.
+    /// Returns whether no request is queued.
     pub fn is_empty(&self) -> bool {
         self.internal.is_empty() && self.external.is_empty()
     }
 
-    /// Whether one more request fits into the next batch.
+    /// Returns whether the next batch has room for another request.
     pub fn has_capacity(&self) -> bool {
         self.external.len() < REQUESTS_MAX
     }
 
-    /// Answers everybody with an error.
+    /// Fails all queued requests with `code` and drops the internal ones.
     pub fn reject_all(&mut self, code: ErrorCode) {
         self.internal.clear();
         for (_, responder) in self.external.drain(..) {
-            // Whoever asked may have gone.
+            // The caller may have stopped waiting.
             let _ = responder.send(Err(code));
         }
     }
 
-    /// The next request that is worth deciding: nobody waits for one whose asker has gone.
+    /// Returns the next request, skipping those whose caller has stopped waiting.
     fn pop(&mut self) -> Option<(ControlRequest, Option<Responder>)> {
         if let Some(request) = self.internal.pop_front() {
             return Some((request, None));
@@ -72,16 +72,17 @@ impl RequestQueue {
     }
 }
 
-/// Decisions that stand or fall together.
+/// The records and pending responses of requests that are committed atomically.
 #[derive(Debug, Default)]
 pub struct DecisionBatch {
-    /// The encoded records of all of them, in order.
+    /// The encoded records of all requests, in order.
     pub records: Vec<Bytes>,
     responses: Vec<(Responder, ControlResponse)>,
 }
 
 impl DecisionBatch {
-    /// Decides requests one after another, each against the image with the records of those before it.
+    /// Processes queued requests in order. Each request sees the image with the records of the earlier requests
+    /// applied.
     pub fn decide(
         control: &mut ControllerState,
         mut image: Image,
@@ -103,15 +104,15 @@ impl DecisionBatch {
         batch
     }
 
-    /// How many requests wait for this batch.
+    /// Returns the number of callers that wait for this batch.
     pub fn requests(&self) -> usize {
         self.responses.len()
     }
 
-    /// Lets every answer go, or tells everybody the same error instead.
+    /// Sends every pending response, or the same error to all callers if `outcome` is an error.
     pub fn respond_all(self, outcome: &Result<(), ErrorCode>) {
         for (responder, response) in self.responses {
-            // Whoever asked may have gone meanwhile.
+            // The caller may have stopped waiting.
             let _ = responder.send(outcome.map(|()| response));
         }
     }
@@ -182,7 +183,7 @@ mod tests {
     fn request_sees_records_of_earlier_requests_in_batch() {
         let (mut control, mut queue) = (control(), RequestQueue::default());
         let registered = enqueue(&mut queue, registration());
-        // The registration's epoch is the offset of its record.
+        // The broker epoch is the offset of the registration record.
         let heartbeat = BrokerHeartbeatRequest::default()
             .with_broker_id(1.into())
             .with_broker_epoch(0)

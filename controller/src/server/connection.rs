@@ -1,8 +1,8 @@
-//! One connection of a broker or another controller: frames in, answers out, in the order of the requests.
+//! One connection from a broker or another controller: reads request frames and writes the responses in request order.
 //!
-//! Requests are begun in the order in which they came and go on side by side, so that one that waits (for a majority, for
-//! news) holds the answers behind it but not their work: a heartbeat of Raft must count although the entries before it are
-//! still being synced. It knows no API; `handlers.rs` does.
+//! Requests start in arrival order and run concurrently. A request that waits (for a commit, or in a long poll) delays
+//! later responses but not their processing: a Raft heartbeat must take effect while the entries before it are still
+//! being synced. API-specific code is in `handlers.rs`.
 
 use super::handlers::{ControllerApis, InFlightRequest};
 use bytes::{Bytes, BytesMut};
@@ -19,37 +19,38 @@ use runtime::{
 };
 use std::{collections::BTreeSet, future::Future, pin::Pin, sync::Arc, time::Duration};
 
-/// How many requests of one connection may be on their way at once.
+/// The maximum number of in-flight requests per connection.
 const IN_FLIGHT_MAX: usize = 64;
 
-/// How soon at least an idle connection is looked at again while it waits for an answer of ours.
+/// The minimum interval between idle checks, which repeat while a response is pending.
 const IDLE_CHECK_MIN: Duration = Duration::from_secs(1);
 
-/// An answer to come; without one the connection closes.
+/// The future of an encoded response. `None` closes the connection.
 pub type PendingResponse = Pin<Box<dyn Future<Output = Option<Bytes>> + Send>>;
 
-/// The brokers whose heartbeats came over a connection: when it breaks, that is a first sign that they are gone.
+/// The brokers that sent heartbeats over a connection. A disconnect is the first sign that they have failed.
 pub type HeartbeatSenders = BTreeSet<BrokerId>;
 
-/// Why a connection ended.
+/// The reason why a connection ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CloseReason {
-    /// The peer is gone, or broke the protocol.
+    /// The peer disconnected, violated the protocol or was idle for too long.
     Broken,
-    /// This controller stops.
+    /// This controller is shutting down.
     Stopping,
 }
 
-/// What a connection may do.
+/// Per-connection limits.
 #[derive(Clone, Copy, Debug)]
 pub struct ConnectionLimits {
-    /// The largest request, in bytes.
+    /// The maximum request size in bytes.
     pub frame_bytes_max: usize,
-    /// How long it may be silent.
+    /// The maximum idle time before the connection is closed.
     pub idle_max: Duration,
 }
 
-/// Serves a connection until it ends. Returns whose heartbeats it carried, unless this controller ended it.
+/// Serves a connection until it ends. Returns the brokers that sent heartbeats over it, or none if it ended with
+/// [`CloseReason::Stopping`].
 pub async fn serve(
     stream: Stream,
     handlers: Arc<ControllerApis>,
@@ -88,7 +89,7 @@ pub async fn serve(
                 }
             },
             () = &mut idle => {
-                // Armed once, not at each read: what came meanwhile is looked at when it rings.
+                // The timer is not reset on each read. Instead, the deadline is recomputed when it fires.
                 let until = last_read + limits.idle_max;
                 if until <= time::now() && responses.is_empty() {
                     tracing::debug!("an idle connection is closed");
@@ -101,7 +102,7 @@ pub async fn serve(
     if end == CloseReason::Stopping { HeartbeatSenders::new() } else { senders }
 }
 
-/// Begins the requests that have arrived, as far as there may be more.
+/// Starts handling the buffered requests, up to the in-flight limit.
 fn start_requests(
     handlers: &Arc<ControllerApis>,
     frames: &FrameReader,
@@ -124,10 +125,10 @@ fn start_requests(
     Ok(())
 }
 
-/// Writes an answer; false when that is no longer possible.
+/// Writes a response. Returns false if the write fails or the controller shuts down.
 async fn send(write: &mut WriteHalf, response: Bytes, stopping: &mut Pin<&mut impl Future<Output = ()>>) -> bool {
     runtime::select! {
-        // A peer that reads nothing must not keep this controller from stopping.
+        // A peer that does not read must not block shutdown.
         () = stopping => false,
         sent = write.send(&response, &[]) => sent.is_ok(),
     }

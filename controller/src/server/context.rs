@@ -1,4 +1,4 @@
-//! Who asks, and how: what every handler is given beside the request itself.
+//! The request context that every handler receives, and request authorization.
 
 use bytes::Bytes;
 use metadata::config::Properties;
@@ -11,17 +11,17 @@ use protocol::{
 use runtime::time::{self, Instant};
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
-/// Who asks, written `User:alice` as Kafka does.
+/// The identity of a requester, in Kafka's `User:alice` format.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Principal(String);
 
 impl Principal {
-    /// Whoever connects without authenticating (`KafkaPrincipal.ANONYMOUS`).
+    /// Returns the principal of unauthenticated connections (`KafkaPrincipal.ANONYMOUS`).
     pub fn anonymous() -> Self {
         Self("User:ANONYMOUS".to_owned())
     }
 
-    /// From its text; anonymous when there is none.
+    /// Parses a principal. An empty string is the anonymous principal.
     pub fn parse(text: &str) -> Self {
         if text.is_empty() { Self::anonymous() } else { Self(text.to_owned()) }
     }
@@ -33,29 +33,29 @@ impl fmt::Display for Principal {
     }
 }
 
-/// One request on its way.
+/// The header fields, principal and deadline of an in-flight request.
 #[derive(Clone, Debug)]
 pub struct RequestContext {
-    /// The listener that it came in by.
+    /// The name of the listener that received the request.
     pub listener: Arc<str>,
-    /// Who asks. A node that forwards names whom it asks for.
+    /// The requester. For a forwarded request, this is the original client's principal.
     pub principal: Principal,
-    /// How the client calls itself.
+    /// The client id from the request header.
     pub client_id: Option<StrBytes>,
-    /// The API.
+    /// The API of the request.
     pub api: &'static Api,
-    /// Its version.
+    /// The API version of the request.
     pub api_version: i16,
-    /// To be sent back.
+    /// The correlation id to return in the response.
     pub correlation_id: i32,
-    /// When an answer is worth nothing any more.
+    /// The time at which the request times out.
     pub deadline: Instant,
-    /// How long the client should wait before it asks again.
+    /// The time that the client should wait before its next request.
     pub throttle: Duration,
 }
 
 impl RequestContext {
-    /// The context of a request that came in now and may take `timeout`.
+    /// Creates the context of a request that has just arrived and times out after `timeout`.
     pub fn new(listener: Arc<str>, principal: Principal, head: &RequestHead, timeout: Duration) -> Self {
         let RequestHead { api, api_version, correlation_id, ref client_id, .. } = *head;
         Self {
@@ -70,12 +70,13 @@ impl RequestContext {
         }
     }
 
-    /// The throttle as responses carry it.
+    /// Returns the throttle time in milliseconds, for the response field.
     pub fn throttle_time_ms(&self) -> i32 {
         i32::try_from(self.throttle.as_millis()).unwrap_or(i32::MAX)
     }
 
-    /// A response as a whole frame; none when it does not fit its version, which closes the connection.
+    /// Encodes a response frame. Returns `None`, which closes the connection, if the response cannot be encoded in the
+    /// request's version.
     pub fn respond<T: Encodable + HeaderVersion>(&self, response: &T) -> Option<Bytes> {
         match encode_response(self.correlation_id, self.api_version, response) {
             Ok(frame) => Some(frame.freeze()),
@@ -87,8 +88,9 @@ impl RequestContext {
     }
 }
 
-/// Decides who may do what. Without `authorizer.class.name` everybody may do everything, as in Kafka. With it, the cluster
-/// holds no ACLs, so only `super.users` may, unless `allow.everyone.if.no.acl.found` (`StandardAuthorizerData`).
+/// Authorizes requests. Without `authorizer.class.name`, all requests are allowed, as in Kafka. With it, only
+/// `super.users` are allowed, because the cluster holds no ACLs, unless `allow.everyone.if.no.acl.found` is set
+/// (`StandardAuthorizerData`).
 #[derive(Clone, Debug)]
 pub struct Authorizer {
     allow_all: bool,
@@ -96,7 +98,7 @@ pub struct Authorizer {
 }
 
 impl Authorizer {
-    /// The authorizer that a node's settings ask for.
+    /// Creates the authorizer from the node's configuration.
     pub fn new(properties: &Properties) -> Self {
         let set = |name: &str| properties.get(name).map_or("", |property| property.value.as_str());
         let allow_all = set("authorizer.class.name").is_empty()
@@ -105,7 +107,7 @@ impl Authorizer {
         Self { allow_all, super_users: users.map(Principal::parse).collect() }
     }
 
-    /// Whether the request may be acted on.
+    /// Checks that the request's principal is allowed.
     ///
     /// # Errors
     /// `CLUSTER_AUTHORIZATION_FAILED`.

@@ -1,9 +1,9 @@
-//! The one task that decides: takes requests in order, decides them together, commits what they change, then answers.
+//! The controller's event loop: a single task that batches requests, commits their records and then responds.
 //!
-//! It decides only while this controller leads and has applied everything before its term; otherwise it refuses with
-//! `NOT_CONTROLLER`. Requests are decided one after another against the committed image plus what is already proposed, and
-//! one log entry carries the records of all of them. No answer leaves before that entry is committed *and* applied. What
-//! to decide is [`Control`]'s; this file has no opinion on Kafka.
+//! It processes requests only while this controller is active, that is, the Raft leader with all entries of earlier
+//! terms applied. Otherwise it rejects them with `NOT_CONTROLLER`. Each request runs against the committed image plus
+//! the records of the earlier requests in its batch, and one log entry holds the records of the whole batch. No
+//! response is sent before that entry is committed *and* applied. The Kafka logic is in [`ControllerState`].
 
 use super::{
     batch::{DecisionBatch, RequestQueue},
@@ -27,56 +27,56 @@ use runtime::{
 };
 use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
-/// How many commands may wait to be taken.
+/// The capacity of the command channel.
 const QUEUE_CAPACITY: usize = 1_024;
-/// How late an alarm may be before this process is taken to have stood still: it heard no heartbeat meanwhile, and may not
-/// hold that against the brokers.
+/// The timer delay above which the process is assumed to have been paused. It could not receive heartbeats during the
+/// pause, so it must not fence brokers for missing them.
 const PAUSE_THRESHOLD: Duration = Duration::from_secs(1);
-/// The pause before this controller tries to become active again while it leads but cannot.
+/// The backoff before a leader retries a failed activation.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
-/// What the deciding task is told.
+/// An input to the controller's event loop.
 #[derive(Debug)]
 pub enum ControllerCommand {
-    /// Somebody asks.
+    /// Process a request from a broker or client.
     Decide {
-        /// What.
+        /// The request to process.
         request: ControlRequest,
-        /// Where the answer goes. Closed when nobody waits for it any more.
+        /// The channel for the response. It is closed if the caller has stopped waiting.
         responder: oneshot::Sender<Result<ControlResponse, ErrorCode>>,
     },
-    /// The connection that a broker's heartbeats came over broke.
+    /// The connection that carried a broker's heartbeats was lost.
     Disconnected {
-        /// Whose.
+        /// The broker that sent the heartbeats.
         broker_id: BrokerId,
     },
-    /// A broker was probed.
+    /// A liveness probe completed.
     Probed {
-        /// Which.
+        /// The probed broker.
         broker_id: BrokerId,
-        /// Under which registration.
+        /// The epoch of the probed registration.
         broker_epoch: BrokerEpoch,
-        /// What came of it.
+        /// The result of the probe.
         result: ProbeResult,
     },
 }
 
-/// The way to the deciding task.
+/// A handle for sending commands to the controller's event loop.
 #[derive(Clone, Debug)]
 pub struct ControllerHandle(mpsc::Sender<ControllerCommand>);
 
 impl ControllerHandle {
-    /// A way, and its other end.
+    /// Creates a handle and the receiver for the event loop.
     pub fn channel() -> (Self, mpsc::Receiver<ControllerCommand>) {
         let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
         (Self(sender), receiver)
     }
 
-    /// Has a request decided, committed and applied.
+    /// Submits a request and waits until its records are committed and applied.
     ///
     /// # Errors
-    /// `NOT_CONTROLLER` when nothing was decided, `REQUEST_TIMED_OUT` when there is no answer by the deadline, or when
-    /// leadership was lost before it was known whether the decision is committed.
+    /// `NOT_CONTROLLER` if the request had no effect. `REQUEST_TIMED_OUT` if the deadline passes, or if leadership is
+    /// lost while the outcome of the commit is unknown.
     pub async fn decide(&self, request: ControlRequest, deadline: Instant) -> Result<ControlResponse, ErrorCode> {
         let response = async {
             let (responder, receiver) = oneshot::channel();
@@ -87,61 +87,61 @@ impl ControllerHandle {
         time::timeout_at(deadline, response).await.unwrap_or(Err(ErrorCode::RequestTimedOut))
     }
 
-    /// Tells that a connection with heartbeats broke.
+    /// Reports that the connection carrying a broker's heartbeats was lost.
     pub async fn report_disconnect(&self, broker_id: BrokerId) {
-        // Without a deciding task nobody has sessions either.
+        // If the event loop has exited, there are no sessions to update.
         let _ = self.0.send(ControllerCommand::Disconnected { broker_id }).await;
     }
 }
 
-/// What the deciding task is made of.
+/// The controller's event loop. It processes requests while this node is the Raft leader, and rejects them otherwise.
 pub struct ActiveController {
-    /// The metadata log.
+    /// The replicated metadata log.
     pub raft: Raft,
-    /// The machine that decides.
+    /// The pure state machine that turns requests into records and responses.
     pub control: ControllerState,
-    /// What it is told.
+    /// The incoming commands.
     pub commands: mpsc::Receiver<ControllerCommand>,
-    /// The way to itself, for probes.
+    /// A handle to this event loop, which probe tasks use to report their results.
     pub handle: ControllerHandle,
-    /// Asks brokers whether they live.
+    /// Probes brokers for liveness.
     pub prober: Arc<BrokerProber>,
-    /// How long a leader goes on without hearing from a majority.
+    /// The maximum time that the controller stays active without an acknowledgement from a majority.
     pub quorum_timeout: Duration,
-    /// How often preferred leaders are looked after, if at all.
+    /// The interval between preferred leader elections, or `None` if they are disabled.
     pub balance_interval: Option<Duration>,
-    /// When to end.
+    /// The signal that stops the event loop.
     pub shutdown: Shutdown,
 }
 
-/// Why this controller no longer decides.
+/// The reason why this controller stopped being active, or did not become active.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum ResignReason {
-    /// It does not lead, or not surely.
+    /// The controller lost leadership or cannot confirm it.
     LeadershipLost,
-    /// It was asked to stop.
+    /// Shutdown was requested.
     Stopping,
-    /// Raft stopped by itself.
+    /// Raft failed.
     Failed,
 }
 
-/// A batch that was proposed.
+/// A proposed batch whose commit is in flight.
 struct InFlightBatch {
     batch: DecisionBatch,
     outcome: Pin<Box<dyn Future<Output = Result<MetadataOffset, CommitError>> + Send>>,
 }
 
-/// The times at which something is due without being asked.
+/// The timers for session deadlines and preferred leader elections.
 struct Timers {
     sleep: time::Sleep,
     balance: Option<Instant>,
 }
 
 impl ActiveController {
-    /// Runs until the shutdown.
+    /// Runs the event loop until shutdown.
     ///
     /// # Errors
-    /// Why Raft stopped by itself, if it did.
+    /// The failure reason, if Raft fails.
     pub async fn run(mut self) -> Result<(), String> {
         let mut leadership = self.raft.leadership();
         let mut last_term = None;
@@ -168,7 +168,8 @@ impl ActiveController {
         }
     }
 
-    /// Refuses everything until this controller leads and has applied everything before its term.
+    /// Rejects all requests until this controller is the leader and has applied all entries of earlier terms. Returns
+    /// its term.
     async fn become_active(&mut self, leadership: &mut LeadershipWatch) -> Result<u64, ResignReason> {
         loop {
             while !leadership.current().is_leader {
@@ -198,7 +199,7 @@ impl ActiveController {
         }
     }
 
-    /// Awaits something, refusing requests meanwhile.
+    /// Awaits a future and rejects requests with `NOT_CONTROLLER` in the meantime.
     async fn reject_until<F: Future>(&mut self, awaited: F) -> Result<F::Output, ResignReason> {
         let mut awaited = std::pin::pin!(awaited);
         loop {
@@ -210,7 +211,8 @@ impl ActiveController {
         }
     }
 
-    /// Decides until leadership is lost. What then is undecided is refused; what is proposed has an unknown outcome.
+    /// Processes requests until the controller resigns. Queued requests then fail with `NOT_CONTROLLER`, and proposed
+    /// ones, whose outcome is unknown, with `REQUEST_TIMED_OUT`.
     async fn run_active(&mut self, term: u64, leadership: &mut LeadershipWatch) -> ResignReason {
         let mut queue = RequestQueue::default();
         let mut in_flight = None;
@@ -238,13 +240,14 @@ impl ActiveController {
                 if !self.raft.quorum_acked_within(self.quorum_timeout) {
                     return ResignReason::LeadershipLost;
                 }
-                // Heartbeats that arrived during the last commit go into the next one, however much else waits.
+                // Drain the channel, so that heartbeats that arrived during the last commit join the next batch
+                // regardless of the backlog.
                 while queue.has_capacity() {
                     let Ok(command) = self.commands.try_recv() else { break };
                     self.handle_command(command, queue);
                 }
                 *in_flight = self.decide(term, queue);
-                // A controller that is never idle fences brokers too.
+                // Check the timers here too, so that a controller that is never idle still fences brokers.
                 self.arm_timer(&mut timers);
                 if in_flight.is_some() && self.commands.is_empty() && timers.sleep.deadline() <= time::now() {
                     self.tick(&mut timers, queue);
@@ -275,7 +278,8 @@ impl ActiveController {
         }
     }
 
-    /// Decides what is in the inbox. What changes nothing is answered at once; the rest is proposed as one entry.
+    /// Builds a batch from the queued requests. Responds immediately if it has no records, and otherwise proposes it as
+    /// one entry.
     fn decide(&mut self, term: u64, queue: &mut RequestQueue) -> Option<InFlightBatch> {
         let image = self.raft.applied().image();
         let first = image.offset();
@@ -296,7 +300,7 @@ impl ActiveController {
         Some(InFlightBatch { batch, outcome })
     }
 
-    /// Answers a batch whose outcome is known.
+    /// Responds to a batch's requests after its commit has succeeded or failed.
     fn complete_batch(
         &mut self,
         batch: Option<DecisionBatch>,
@@ -331,7 +335,7 @@ impl ActiveController {
     fn handle_command(&mut self, command: ControllerCommand, queue: &mut RequestQueue) {
         match command {
             ControllerCommand::Decide { request, responder } => {
-                // A heartbeat counts when it arrives, however long it waits for its decision.
+                // A heartbeat renews the session on arrival, however long it then waits in the queue.
                 if let ControlRequest::Heartbeat(heartbeat) = &request {
                     self.control.sessions_mut().heartbeat(&self.raft.applied().image(), heartbeat, now());
                 }
@@ -363,7 +367,7 @@ impl ActiveController {
         }
     }
 
-    /// Sets the alarm for whatever is due first.
+    /// Sets the timer to the earliest deadline.
     fn arm_timer(&self, timers: &mut Timers) {
         let session =
             self.control.sessions().next_deadline().map(|at| Instant::from_nanos(at.0.saturating_mul(1_000_000)));
@@ -391,7 +395,7 @@ impl ActiveController {
         }
     }
 
-    /// Asks a broker whether it lives, beside everything else.
+    /// Probes a broker's liveness in a background task.
     fn probe(&self, broker_id: BrokerId, broker_epoch: BrokerEpoch) {
         let image = self.raft.applied().image();
         let Some(broker) = image.broker(broker_id).filter(|broker| broker.epoch == broker_epoch).cloned() else {
@@ -403,13 +407,13 @@ impl ActiveController {
                 () = shutdown.requested() => return,
                 result = prober.probe(broker_id, &broker) => result,
             };
-            // Without a deciding task nobody wants to know.
+            // If the event loop has exited, the result is not needed.
             let _ = handle.0.send(ControllerCommand::Probed { broker_id, broker_epoch, result }).await;
         });
     }
 }
 
-/// S09 of the bug zoo: what was decided is answered before it is committed.
+/// Mutant S09: responds to a batch before it is committed.
 fn respond_early_if_mutant(batch: DecisionBatch) -> DecisionBatch {
     if !runtime::mutant!("S09") {
         return batch;
@@ -419,7 +423,7 @@ fn respond_early_if_mutant(batch: DecisionBatch) -> DecisionBatch {
     DecisionBatch::default()
 }
 
-/// Ready when this controller no longer leads, or (with a term) no longer in that term, or Raft has stopped.
+/// Completes when this controller loses leadership, leaves `term` (if given), or Raft stops.
 async fn leadership_lost(leadership: &mut LeadershipWatch, term: Option<u64>) {
     loop {
         let current = leadership.current();
@@ -429,7 +433,7 @@ async fn leadership_lost(leadership: &mut LeadershipWatch, term: Option<u64>) {
     }
 }
 
-/// The outcome of what is being committed; never ready when nothing is.
+/// Awaits the in-flight commit. Never completes if there is none.
 async fn outcome_of(in_flight: &mut Option<InFlightBatch>) -> Result<MetadataOffset, CommitError> {
     match in_flight {
         Some(in_flight) => in_flight.outcome.as_mut().await,
@@ -440,12 +444,12 @@ async fn outcome_of(in_flight: &mut Option<InFlightBatch>) -> Result<MetadataOff
 fn reject(command: ControllerCommand) {
     match command {
         ControllerCommand::Decide { responder, .. } => drop(responder.send(Err(ErrorCode::NotController))),
-        // Sessions are this controller's only while it is active.
+        // Only the active controller tracks broker sessions.
         ControllerCommand::Disconnected { .. } | ControllerCommand::Probed { .. } => {}
     }
 }
 
-/// This node's monotonic clock, as the machines want it.
+/// Returns this node's monotonic time in the form that the state machines take.
 fn now() -> MonotonicMillis {
     MonotonicMillis(time::now().as_millis())
 }

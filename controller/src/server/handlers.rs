@@ -1,7 +1,7 @@
-//! The controller plane's table: which request goes where, and what its answer looks like.
+//! Request dispatch for the controller plane.
 //!
-//! Every request is decoded, put in its context, throttled and authorized here, at one place each. What must be decided is
-//! handed to `decisions.rs`; what only reads is answered from what is committed and applied.
+//! Every request is decoded, given a context, throttled and authorized here. Requests that may change metadata go to
+//! the event loop in `decisions.rs`. Read-only requests are served from the committed and applied metadata.
 
 mod envelope;
 mod reads;
@@ -33,36 +33,37 @@ use protocol::{
 use runtime::time;
 use std::{sync::Arc, time::Duration};
 
-/// How long Raft may take to answer another controller, which waits less: the largest snapshot must reach the device.
+/// The timeout for handling a Raft RPC. It must allow the largest snapshot to be written to disk; the sender's own
+/// timeout is shorter.
 const RAFT_TIMEOUT: Duration = Duration::from_secs(3_600);
 
-/// What the handlers work with.
+/// The request handlers of the controller plane and their shared dependencies.
 pub struct ControllerApis {
-    /// The name of the listener, for contexts.
+    /// The listener name for request contexts.
     pub listener: Arc<str>,
-    /// Who this controller is, and who else there is.
+    /// This controller's identity and the configured voters.
     pub quorum: QuorumConfig,
-    /// The metadata log.
+    /// The replicated metadata log.
     pub raft: Raft,
-    /// The way to the one who decides.
+    /// The handle to the controller's event loop.
     pub controller: ControllerHandle,
-    /// Who may do what.
+    /// Authorizes each request.
     pub authorizer: Authorizer,
-    /// How long a request may take that names no time of its own.
+    /// The timeout for requests that do not specify one.
     pub request_timeout: Duration,
-    /// This node's static settings.
+    /// This node's static configuration.
     pub properties: Arc<Properties>,
 }
 
-/// A request that was begun.
+/// A decoded request whose response is pending.
 pub struct InFlightRequest {
-    /// Its answer.
+    /// The future of the encoded response.
     pub response: PendingResponse,
-    /// Whose heartbeat it is, if it is one.
+    /// The sending broker, if the request is a BrokerHeartbeat.
     pub heartbeat_of: Option<BrokerId>,
 }
 
-/// A decoded request.
+/// A decoded request of any API on the controller plane.
 enum DecodedRequest {
     ApiVersions(ApiVersionsRequest),
     DescribeCluster(DescribeClusterRequest),
@@ -95,7 +96,7 @@ impl DecodedRequest {
         })
     }
 
-    /// Who asks, where the request itself says so.
+    /// Returns the principal in the request body, or the anonymous principal if the API has no such field.
     fn principal(&self) -> Principal {
         match self {
             Self::MetadataFetch(request) => Principal::parse(&request.principal),
@@ -130,15 +131,15 @@ impl DecodedRequest {
 }
 
 impl ControllerApis {
-    /// Begins a request.
+    /// Decodes and authorizes a request, and returns the future of its response.
     ///
     /// # Errors
-    /// When it cannot be decoded, which closes the connection.
+    /// If the request cannot be decoded. The connection is then closed.
     pub fn handle(self: Arc<Self>, head: &RequestHead) -> Result<InFlightRequest, FrameError> {
         let call = DecodedRequest::decode(head)?;
         let mut context = RequestContext::new(self.listener.clone(), call.principal(), head, self.request_timeout);
         context.throttle = throttle(&context);
-        // Whoever connects may learn what is spoken here, before it says who it is.
+        // ApiVersions needs no authorization, because a client sends it before it identifies itself.
         let exempt = matches!(call, DecodedRequest::ApiVersions(_));
         let authorized = if exempt { Ok(()) } else { self.authorizer.authorize(&context) };
         let heartbeat_of = call.heartbeat_of();
@@ -226,7 +227,7 @@ impl ControllerApis {
         self.controller.decide(request, context.deadline).await
     }
 
-    /// Whether a message is from this cluster.
+    /// Returns `INCONSISTENT_CLUSTER_ID` unless `cluster_id` is this cluster's id.
     fn check_cluster_id(&self, cluster_id: &str) -> Result<(), ErrorCode> {
         if cluster_id == self.quorum.cluster_id {
             return Ok(());
@@ -257,13 +258,14 @@ impl ControllerApis {
     }
 }
 
-/// How long the sender should wait before it asks again. Requests among nodes are exempt from quotas, as in Kafka
-/// (`ClientRequestQuotaManager.maybeRecordExempt`), and forwarded ones were throttled by the broker that took them.
+/// Returns the throttle time, which is always zero. Requests between nodes are exempt from quotas, as in Kafka
+/// (`ClientRequestQuotaManager.maybeRecordExempt`), and throttling a forwarded request is up to the broker that
+/// received it.
 fn throttle(_context: &RequestContext) -> Duration {
     Duration::ZERO
 }
 
-/// The error of an answer that did not come, or came to another question.
+/// Returns the error code of a failed request. Panics on a response, which here is always of the wrong type.
 fn error_of(decided: Result<ControlResponse, ErrorCode>) -> ErrorCode {
     match decided {
         Ok(other) => unreachable!("a decision answers the request that it was made for, not with {other:?}"),

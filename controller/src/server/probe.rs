@@ -1,7 +1,7 @@
-//! Asks a broker whether it lives: evidence beside silence.
+//! Broker liveness probes, which detect a failed broker before its session expires.
 //!
-//! One attempt, and what it found. What follows from it, and whether to ask again, is [`Sessions`](crate::control::Sessions)'
-//! to say.
+//! A probe is a single attempt. [`BrokerSessions`](crate::control::BrokerSessions) interprets the result and decides
+//! whether to probe again.
 
 use crate::{ControllerConfig, control::ProbeResult, raft::applied::AppliedMetadata};
 use client::{ClientError, Connection, ConnectionOptions};
@@ -18,23 +18,23 @@ use runtime::{
 };
 use std::{collections::BTreeMap, io, time::Duration};
 
-/// The rank of the prober's lock. Nothing else is locked under it.
+/// The lock rank of the prober. No other lock is taken while this one is held.
 const RANK: u8 = 46;
-/// A broker that is still unfenced so long after it refused a connection was alive then.
+/// If a broker is still unfenced this long after it refused a connection, it was alive when it refused.
 const FENCED_WITHIN: Duration = Duration::from_secs(2);
-/// How long connecting may take, and asking.
+/// The connect timeout and the request timeout of a probe.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1_000);
 
-/// Whom to ask, and where.
+/// The broker to probe and its address.
 #[derive(Clone, Debug)]
 struct ProbeTarget {
     broker_id: BrokerId,
-    /// Its own listener, `host:port`.
+    /// The broker's listener, as `host:port`.
     address: String,
 }
 
 impl ProbeTarget {
-    /// A registered broker, at the listener that brokers reach each other by, or its first; none if it has no listener.
+    /// Selects the broker's inter-broker listener, or else its first listener. Returns `None` if it has no listener.
     fn new(broker_id: BrokerId, broker: &BrokerImage, inter_broker_listener: &str) -> Option<Self> {
         let named = broker.listeners.iter().find(|endpoint| endpoint.name == inter_broker_listener);
         let endpoint = named.or(broker.listeners.first())?;
@@ -47,7 +47,7 @@ impl ProbeTarget {
     }
 }
 
-/// What this controller's probes have found of one registration.
+/// Whether this controller's probes have ever reached a registered broker.
 #[derive(Clone, Copy, Debug)]
 enum Reachability {
     Unknown,
@@ -55,8 +55,8 @@ enum Reachability {
     Reached,
 }
 
-/// Probes brokers, and remembers which of them this controller can connect to: a firewall or a wrong advertised address refuses
-/// connections too.
+/// Probes brokers and tracks which of them this controller has reached, because a firewall or a wrong advertised
+/// address also causes refused connections.
 pub struct BrokerProber {
     request: BrokerProbeRequest,
     inter_broker_listener: String,
@@ -64,7 +64,7 @@ pub struct BrokerProber {
 }
 
 impl BrokerProber {
-    /// One that has probed no broker yet.
+    /// Creates a prober with no recorded results.
     pub fn new(config: &ControllerConfig) -> Self {
         let request = BrokerProbeRequest {
             principal: format!("User:controller-{}", config.node_id),
@@ -78,7 +78,8 @@ impl BrokerProber {
         }
     }
 
-    /// Probes each registration once, also on a standby controller, so that a refusal is evidence as soon as it becomes active.
+    /// Probes each new registration once. Standby controllers do so too, so that they can trust a refused connection as
+    /// soon as they become active.
     pub async fn probe_new_brokers(&self, applied: &AppliedMetadata) {
         let mut end = applied.watch_end();
         loop {
@@ -98,7 +99,7 @@ impl BrokerProber {
         }
     }
 
-    /// Connects to a broker and asks which incarnation it is.
+    /// Connects to a broker and requests its incarnation id.
     pub async fn probe(&self, broker_id: BrokerId, broker: &BrokerImage) -> ProbeResult {
         let result = match ProbeTarget::new(broker_id, broker, &self.inter_broker_listener) {
             Some(target) => probe(&target, &self.request).await,
@@ -145,7 +146,7 @@ async fn send_probe(target: &ProbeTarget, request: &BrokerProbeRequest) -> Resul
     };
     let connection = Connection::connect(&target.address, options).await?;
     let response = connection.call(request).await?;
-    // Somebody else's process at that address says nothing of this broker.
+    // A response from a different process at that address proves nothing about this broker.
     let is_alive = response.error_code == ErrorCode::None.code() && response.broker_id == target.broker_id;
     let incarnation_id = response.incarnation_id;
     Ok(if is_alive { ProbeResult::Alive { incarnation_id } } else { ProbeResult::Unreachable })

@@ -1,4 +1,4 @@
-//! A quorum of three controllers, on real sockets and files and in the simulated world: what was answered is kept.
+//! Tests of the controller quorum, on real sockets and files and in simulation: acknowledged changes are never lost.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 

@@ -1,4 +1,4 @@
-//! On real sockets and files, ports chosen by the system.
+//! Quorum tests on real sockets and files, with ephemeral ports.
 
 use crate::support::{
     CLUSTER, FakeBroker, RequestOutcome, connect, default_deadline, fetch_metadata, leader_reported_by,
@@ -18,7 +18,7 @@ use runtime::{
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// A directory of this test's own, removed at the end.
+/// A temporary directory for one test, deleted on drop.
 struct TempDir(String);
 
 impl TempDir {
@@ -42,7 +42,7 @@ fn config(id: BrokerId, voters: &BTreeMap<BrokerId, String>) -> ControllerConfig
     ControllerConfig::new(id, CLUSTER, "127.0.0.1:0", voters.clone(), Arc::new(Properties::new()))
 }
 
-/// Binds first, and then knows where everybody is.
+/// Starts `count` controllers. Binds all listeners first to learn the voters' addresses.
 async fn start(count: i32, dir: &TempDir) -> (BTreeMap<BrokerId, String>, BTreeMap<BrokerId, Controller>) {
     let mut listeners = BTreeMap::new();
     for id in 1..=count {
@@ -71,7 +71,7 @@ fn quorum_keeps_metadata_after_active_controller_stops() {
     task::block_on_real(async {
         let dir = TempDir::new();
         let (voters, mut controllers) = start(3, &dir).await;
-        // It accepts connections, so no probe can take the broker for dead.
+        // The listener accepts connections, so probes do not get the broker fenced.
         let listener = Listener::bind("127.0.0.1:0").await.unwrap();
         let mut broker = FakeBroker::new(101, &voters, "127.0.0.1", listener.local_address().port());
         broker.join(default_deadline()).await.unwrap();
@@ -94,7 +94,7 @@ fn quorum_keeps_metadata_after_active_controller_stops() {
         assert!(image.topic_by_name("after").is_some() && image.topic_by_name("before").is_none());
         assert_eq!(two[0].image().digest(), two[1].image().digest());
 
-        // The third comes back where it was, and catches up.
+        // The stopped controller restarts at the same address and catches up.
         let restarted_config = ControllerConfig { bind: voters[&active].clone(), ..config(active, &voters) };
         let restarted = Controller::start(restarted_config, dir.disk(active)).await.unwrap();
         eventually("the same image on the third", async || restarted.image() == image).await;
@@ -150,7 +150,7 @@ fn standby_controller_serves_metadata_fetch() {
         let registration = image.broker(broker.id).unwrap();
         assert_eq!((registration.epoch, registration.fenced), (broker.epoch, true));
 
-        // Nothing new: the answer waits as long as it may.
+        // With no new records, the fetch waits for the full `max_wait_ms`.
         let started = time::now();
         let response = fetch_metadata(&connection, CLUSTER, image.history().position(), 200).await;
         assert!(response.records.is_empty() && started.elapsed() >= Duration::from_millis(200));
@@ -180,7 +180,7 @@ fn standby_controller_returns_not_controller_and_reports_leader() {
         let response = connection.call(&BrokerHeartbeatRequest::default().with_broker_id(101.into())).await.unwrap();
         assert_eq!(response.error_code, ErrorCode::NotController.code());
 
-        // Another leader may be elected meanwhile, on a busy machine: in the end all say the same.
+        // On a busy host another election may occur, so retry until the controllers agree.
         eventually("all are told of, and the leader", async || {
             active = leader_reported_by(&voters[&BrokerId(1)]).await;
             let response = connection.call(&DescribeClusterRequest::default().with_endpoint_type(2)).await.unwrap();

@@ -1,4 +1,5 @@
-//! In the simulated world, with crashes and power losses: nothing answered is lost, and every node applies the same.
+//! Simulated quorum tests with crashes and power losses: no acknowledged change is lost, and all nodes apply the same
+//! records.
 
 use crate::support::{CLUSTER, FakeBroker, RequestOutcome, default_deadline};
 use controller::{Controller, ControllerConfig, QuorumOptions, event::ControllerEvent};
@@ -18,14 +19,14 @@ use std::{
     time::Duration,
 };
 
-/// What the controllers said about themselves, held against each other.
+/// Records the controllers' events and checks that they are consistent with each other.
 #[derive(Default)]
 struct Ledger {
-    /// The record at each offset, by whoever applied it first.
+    /// The record at each offset, as first applied by any node.
     committed: BTreeMap<MetadataOffset, Vec<u8>>,
-    /// Which node led in each term.
+    /// The active controller of each term.
     leaders: BTreeMap<u64, NodeId>,
-    /// How far each life of each node has come.
+    /// The next offset to apply, for each incarnation of each node.
     next: BTreeMap<(NodeId, u32), MetadataOffset>,
     snapshots: u64,
 }
@@ -62,7 +63,7 @@ struct SimulatedQuorum {
     disks: BTreeMap<BrokerId, disk::SimDisk>,
     voters: BTreeMap<BrokerId, String>,
     running: Running,
-    /// Whether a controller may stop by itself.
+    /// Whether the test allows a controller to fail.
     may_fail: bool,
 }
 
@@ -91,7 +92,7 @@ impl SimulatedQuorum {
     fn boot(&self, id: BrokerId) {
         let mut config =
             ControllerConfig::new(id, CLUSTER, &self.voters[&id], self.voters.clone(), Arc::new(Properties::new()));
-        // So small that segments roll, snapshots are taken and sent, and records are let go.
+        // Small limits, so that segments roll, snapshots are built and sent, and retained records are trimmed.
         config.quorum = QuorumOptions {
             snapshot_entries: 20,
             retained_entries: 4,
@@ -129,7 +130,7 @@ impl SimulatedQuorum {
         }
     }
 
-    /// Breaks something, and mends it again.
+    /// Injects one random fault and then heals it.
     async fn step(&self, seed: u64, step: u64) {
         let draw = |what: u64, below: u64| simulation::prf(seed, &[step, what]) % below;
         let id = BrokerId(1 + draw(1, 3) as i32);
@@ -142,7 +143,7 @@ impl SimulatedQuorum {
                 self.boot(id);
             }
             2 => {
-                // All of them at once: the log is all that is left.
+                // All controllers lose power at once, so only the state on disk survives.
                 self.nodes.keys().for_each(|id| self.crash(*id, CrashKind::Power));
                 time::sleep(duration).await;
                 self.nodes.keys().for_each(|id| self.boot(*id));
@@ -168,14 +169,14 @@ impl SimulatedQuorum {
     }
 }
 
-/// What the client was told.
+/// The client's history: the topics whose creation was acknowledged or has an unknown outcome.
 #[derive(Default)]
 struct ClientHistory {
     created: BTreeSet<String>,
     unknown: BTreeSet<String>,
 }
 
-/// Creates topics until told to stop, keeping the broker alive on the way.
+/// Creates topics until the time `until`, and sends heartbeats to keep the broker unfenced.
 async fn create_topics(voters: BTreeMap<BrokerId, String>, history: Arc<Mutex<ClientHistory>>, until: time::Instant) {
     let listener = Listener::bind("10.0.1.1:9092").await.unwrap();
     task::spawn(async move {
@@ -209,7 +210,7 @@ async fn create_topics(voters: BTreeMap<BrokerId, String>, history: Arc<Mutex<Cl
     }
 }
 
-/// What a run came to, for the test to add up.
+/// Statistics of one run, which the test sums over all seeds.
 #[derive(Debug)]
 struct Summary {
     created: usize,
@@ -240,7 +241,7 @@ async fn scenario(seed: u64) -> Summary {
         quorum.step(seed, step).await;
     }
 
-    // Everything is whole again: all agree, and on what was promised.
+    // All faults are healed. The controllers must converge on an image that has every acknowledged topic.
     let deadline = default_deadline();
     let controllers = loop {
         let running: Vec<Arc<Controller>> = quorum.running.lock().unwrap().values().cloned().collect();
@@ -341,7 +342,8 @@ fn idle_quorum_stays_below_step_budget() {
         time::sleep(Duration::from_secs(60)).await;
     });
     assert_eq!(outcome.result, Ok::<(), SimFailure>(()));
-    // Two followers, ten heartbeats a second, each there and back; the ticks of Raft's own clocks.
+    // The expected load is about ten heartbeat round trips per second to each of two followers, plus Raft's timer
+    // ticks.
     let per_second = outcome.steps / 60;
     assert!(per_second < 2_000, "{per_second} steps a second");
 }

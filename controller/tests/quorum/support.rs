@@ -1,4 +1,4 @@
-//! A broker as far as controllers can see: it registers, sends heartbeats, forwards clients' requests.
+//! A fake broker for controller tests: it registers, sends heartbeats and forwards client requests.
 
 use bytes::Bytes;
 use client::{Connection, ConnectionOptions};
@@ -24,7 +24,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 pub const CLUSTER: &str = "4L6g3nShT-eMCtK--X86sw";
 
-/// What became of something that was asked for.
+/// The outcome of a forwarded request, as the client sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RequestOutcome {
     Succeeded,
@@ -32,7 +32,7 @@ pub enum RequestOutcome {
     Unknown(String),
 }
 
-/// A broker without partitions.
+/// A broker that talks to the controllers but hosts no partitions.
 pub struct FakeBroker {
     pub id: BrokerId,
     pub incarnation_id: IncarnationId,
@@ -53,7 +53,7 @@ pub async fn connect(address: &str) -> Result<Connection, client::ClientError> {
     Connection::connect(address, options).await
 }
 
-/// Whom a controller takes for active.
+/// Returns the active controller according to the controller at `address`.
 pub async fn leader_reported_by(address: &str) -> Option<BrokerId> {
     let connection = connect(address).await.ok()?;
     let response = connection.call(&DescribeClusterRequest::default().with_endpoint_type(2)).await.ok()?;
@@ -74,12 +74,12 @@ impl FakeBroker {
         }
     }
 
-    /// The active controller, and who it is.
+    /// Returns the id of the controller that this broker is connected to as the active one.
     pub fn active(&self) -> Option<BrokerId> {
         self.active.as_ref().map(|(id, _)| *id)
     }
 
-    /// Drops the connection, as a process that dies does.
+    /// Drops the connection, as a process crash would.
     pub fn disconnect(&mut self) {
         self.active = None;
     }
@@ -97,7 +97,8 @@ impl FakeBroker {
         None
     }
 
-    /// Asks the active controller, and again until it answers with anything but `NOT_CONTROLLER`.
+    /// Sends a request to the active controller. Retries until the deadline on `NOT_CONTROLLER` or if the request was
+    /// not sent.
     pub async fn call<R: Request>(
         &mut self,
         request: &R,
@@ -110,7 +111,7 @@ impl FakeBroker {
                 match connection.call(request).await {
                     Ok(response) if error(&response) != ErrorCode::NotController.code() => return Ok(response),
                     Ok(_) => last = "not the controller".to_owned(),
-                    // It may have been acted on.
+                    // Do not retry: the controller may have processed the request.
                     Err(error) if !error.is_unsent() => {
                         self.active = None;
                         return Err(error.to_string());
@@ -124,7 +125,7 @@ impl FakeBroker {
         Err(last)
     }
 
-    /// Registers, until it is accepted.
+    /// Registers the broker, retrying until the controller accepts it or the deadline passes.
     pub async fn register(&mut self, deadline: Instant) -> Result<(), String> {
         let text = |text: &str| StrBytes::from_string(text.to_owned());
         let listener =
@@ -164,7 +165,7 @@ impl FakeBroker {
         self.call(&request, |response| response.error_code, deadline).await
     }
 
-    /// Registers, and sends heartbeats until it is unfenced.
+    /// Registers the broker and sends heartbeats until it is unfenced.
     pub async fn join(&mut self, deadline: Instant) -> Result<(), String> {
         self.register(deadline).await?;
         loop {
@@ -223,7 +224,7 @@ fn outcome(code: i16) -> RequestOutcome {
     }
 }
 
-/// Asks any controller for metadata.
+/// Sends a MetadataFetch request to an active or standby controller.
 pub async fn fetch_metadata(
     connection: &Connection,
     cluster_id: &str,
@@ -242,7 +243,7 @@ pub async fn fetch_metadata(
     connection.call(&request).await.unwrap()
 }
 
-/// The deadline of something that must not take long.
+/// Returns a deadline 20 seconds from now, for operations that should finish quickly.
 pub fn default_deadline() -> Instant {
     time::now() + Duration::from_secs(20)
 }

@@ -1,4 +1,4 @@
-//! Claims about settings that are changed.
+//! Tests of AlterConfigs and IncrementalAlterConfigs.
 
 use super::super::fixture::Fixture;
 use super::super::{ControlRequest, ControlResponse};
@@ -31,7 +31,7 @@ fn outcome(name: &StrBytes, code: i16, message: Option<StrBytes>) -> String {
     format!("{:?} {code} {message}", name.as_str()).trim_end().to_owned()
 }
 
-/// The outcome of each resource, a line each.
+/// Sends an IncrementalAlterConfigs request and returns one result line per resource.
 fn change(fixture: &mut Fixture, resources: Vec<AlterConfigsResource>) -> String {
     let request = IncrementalAlterConfigsRequest::default().with_resources(resources);
     let ControlResponse::IncrementalAlterConfigs(response) =
@@ -75,7 +75,7 @@ fn orders() -> ConfigResource {
     ConfigResource::Topic("orders".to_owned())
 }
 
-/// Three brokers, and a topic on all of them.
+/// Creates three brokers and a topic with a replica on each.
 fn fixture() -> Fixture {
     let mut fixture = Fixture::with_brokers(&[], 3);
     fixture.topic("orders", &[&[1, 2, 3]], &[("retention.ms", "1000"), ("min.insync.replicas", "2")]);

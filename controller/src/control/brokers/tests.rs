@@ -1,4 +1,4 @@
-//! Claims about registrations, heartbeats and leaving.
+//! Tests of broker registration, heartbeats, controlled shutdown and log directory failures.
 
 use super::super::fixture::{CLUSTER, Fixture, TIMEOUT};
 use super::super::{ControlRequest, ControlResponse};
@@ -27,7 +27,7 @@ fn broker_epoch_equals_offset_of_registration_record() {
     fixture.topic("orders", &[&[1, 2]], &[]);
     fixture.now = fixture.now.plus(TIMEOUT);
     let response = fixture.register(1, 2, None);
-    // A change of the partition comes first in the batch.
+    // The partition change precedes the registration in the batch.
     assert_eq!(fixture.records.iter().map(Record::name).collect::<Vec<_>>(), ["PartitionChange", "RegisterBroker"]);
     assert_eq!(response.broker_epoch, fixture.image.offset().0 - 1);
     assert_eq!(response.broker_epoch, fixture.epoch(1));
@@ -229,7 +229,7 @@ fn broker_stays_fenced_after_its_only_directory_fails() {
     assert!(fixture.records.is_empty());
 }
 
-/// Brokers 1 to 3, the first with two log directories, and four topics on all of them.
+/// Creates brokers 1 to 3 and four topics with a replica on each. Broker 1 has two log directories.
 fn two_directories() -> (Fixture, [Uuid; 2]) {
     let mut fixture = Fixture::new(&[]);
     let directories = [Uuid::from_u128(1001), Uuid::from_u128(2001)];
@@ -289,7 +289,7 @@ fn broker_keeps_leaderships_in_healthy_directory_when_another_fails() {
     let request = broken(&fixture);
     assert!(!fixture.send(request).is_fenced);
     assert!(fixture.records.is_empty(), "it is known");
-    // New replicas go elsewhere, and nobody else's death makes it lead there.
+    // New replicas go to the remaining directory. An offline replica is not elected when the other brokers are fenced.
     fixture.topic("e", &[&[1, 2]], &[]);
     fixture.fence(2);
     fixture.fence(3);
@@ -299,12 +299,12 @@ fn broker_keeps_leaderships_in_healthy_directory_when_another_fails() {
     assert!(fixture.send(request).is_fenced);
 }
 
-/// Broker 1 says that partition 0 of a topic is in a directory.
+/// Sends AssignReplicasToDirs from broker 1 for partition 0 of a topic.
 fn assign(fixture: &mut Fixture, epoch: i64, directory: Uuid, topic: Uuid) -> (ErrorCode, Vec<ErrorCode>) {
     assign_as(fixture, (1, epoch), directory, topic)
 }
 
-/// The same of any broker, under an epoch.
+/// Like [`assign`], for any broker id and broker epoch.
 fn assign_as(
     fixture: &mut Fixture,
     (broker_id, epoch): (i32, i64),
@@ -341,13 +341,13 @@ fn assign_replicas_to_dirs_validates_and_records_new_directory() {
     assert_eq!(foreign_dir, (ErrorCode::None, vec![ErrorCode::LogDirNotFound]), "that is another broker's");
     let unknown_topic = assign(&mut fixture, epoch, directories[0], Uuid::from_u128(77));
     assert_eq!(unknown_topic, (ErrorCode::None, vec![ErrorCode::UnknownTopicId]));
-    // What moved goes with its new directory.
+    // The moved replica goes offline when its new directory fails.
     let request = fixture.heartbeat_request(1).with_offline_log_dirs(vec![directories[1]]);
     fixture.send(request);
     assert_eq!(fixture.partition("a").leader, Some(BrokerId(2)));
 }
 
-/// A broker gives up what it has of `orders`, and what it is answered.
+/// Reports broker 1's replica of `orders` as lost, and returns the partition's error code.
 fn report_lost(fixture: &mut Fixture) -> ErrorCode {
     let (epoch, topic) = (fixture.epoch(1), fixture.isr_proposal("orders", &[1]).0.topic_id.0);
     let (top_level, each) = assign(fixture, epoch, DirectoryId::LOST.0, topic);
@@ -368,7 +368,7 @@ fn corrupt_replica_stays_out_of_isr_until_re_replicated() {
     assert_eq!((state.directories[0], state.leader_epoch.0), (DirectoryId::LOST, 1));
     let proposal = fixture.isr_proposal("orders", &[1, 2, 3]);
     assert_eq!(fixture.alter_as(2, proposal), ErrorCode::IneligibleReplica);
-    // Said again, and after a start of the broker, nothing is new.
+    // Neither a repeated report nor a broker restart changes the assignment.
     assert_eq!(report_lost(&mut fixture), ErrorCode::None);
     assert!(fixture.records.is_empty(), "{:?}", fixture.records);
     fixture.fence(1);
@@ -439,7 +439,7 @@ fn unclean_election_skips_replica_in_failed_directory() {
     assert_eq!(fixture.partition("b").leader, Some(BrokerId(2)));
 }
 
-/// A broker that was killed starts with an empty disk, which is another directory. Answers its id.
+/// Restarts a crashed broker with an empty disk, and returns the id of the new log directory.
 fn replace_disk(fixture: &mut Fixture, id: i32) -> Uuid {
     fixture.fence(id);
     fixture.now = fixture.now.plus(TIMEOUT);

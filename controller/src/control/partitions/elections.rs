@@ -1,4 +1,5 @@
-//! Pure. Elections that an operator asks for (`ReplicationControlManager.electLeaders`, KIP-183, KIP-460).
+//! Pure. ElectLeaders: preferred and unclean leader elections on request (`ReplicationControlManager.electLeaders`,
+//! KIP-183, KIP-460).
 
 use super::{
     Election, change_record, is_electable, new_change,
@@ -13,18 +14,18 @@ use protocol::ids::{PartitionIndex, TopicPartition};
 use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, StrBytes, TopicName, topic_name};
 
-/// The election types of the wire (`ElectionType.java`).
+/// The election types of the wire protocol (`ElectionType.java`).
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
-/// How many leaders one request may change (`QuorumController.MAX_RECORDS_PER_USER_OP`).
+/// The maximum number of leader changes per request (`QuorumController.MAX_RECORDS_PER_USER_OP`).
 const ELECTIONS_PER_REQUEST: usize = 10_000;
 
-/// Elects the preferred leader, or anybody where nobody leads, of the partitions that are named, or of all: then partitions
-/// that need no election are left out of the answer.
+/// Runs a preferred or unclean election for the requested partitions. If the list is null, it covers all partitions,
+/// and the response omits those that need no election.
 ///
-/// A partition's refusal is one of UNKNOWN_TOPIC_OR_PARTITION (3), ELECTION_NOT_NEEDED (84),
-/// PREFERRED_LEADER_NOT_AVAILABLE (80), ELIGIBLE_LEADERS_NOT_AVAILABLE (83). The request's is INVALID_REQUEST (42) for a
-/// type of election that there is not, and POLICY_VIOLATION (44) where it would change too many leaders at once.
+/// A partition fails with UNKNOWN_TOPIC_OR_PARTITION (3), ELECTION_NOT_NEEDED (84), PREFERRED_LEADER_NOT_AVAILABLE (80)
+/// or ELIGIBLE_LEADERS_NOT_AVAILABLE (83). The whole request fails with INVALID_REQUEST (42) for an unknown election
+/// type, and with POLICY_VIOLATION (44) if it would change too many leaders.
 pub(in crate::control) fn elect(
     draft: &mut MetadataDraft<'_>,
     recoveries: &RecoveryTracker,
@@ -120,8 +121,8 @@ fn elect_one(
     Ok(())
 }
 
-/// The same refusal for the request and for every partition that it names (`ElectLeadersRequest.getErrorResponse`). Before
-/// version 1 an answer has no error of its own.
+/// Returns a response with the same error at the top level and for every requested partition
+/// (`ElectLeadersRequest.getErrorResponse`). Version 0 has no top-level error code.
 fn error_response(request: &ElectLeadersRequest, version: i16, code: ErrorCode, why: &str) -> ElectLeadersResponse {
     let result = |partition: &i32| {
         PartitionResult::default()
@@ -159,7 +160,7 @@ mod tests {
         ElectLeadersRequest::default().with_election_type(election_type).with_topic_partitions(None)
     }
 
-    /// The outcome of each partition of a request, a line each, after the outcome of the whole.
+    /// Sends the request and returns the top-level error code, followed by one result line per partition.
     fn outcomes(fixture: &mut Fixture, request: ElectLeadersRequest, version: i16) -> String {
         let decided = fixture.decide(ControlRequest::ElectLeaders { request, version });
         let ControlResponse::ElectLeaders(response) = decided else { panic!("another request's response") };

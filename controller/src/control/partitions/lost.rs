@@ -1,4 +1,5 @@
-//! Pure. Replicas that have lost what they had: nobody is to follow them before they have copied it anew.
+//! Pure. Replicas that lost their data to corruption or a replaced disk. They must be re-replicated before they can
+//! lead.
 
 use super::{ChangeBuilder, change_record, is_electable, new_change, recovery};
 use crate::control::draft::MetadataDraft;
@@ -7,7 +8,7 @@ use metadata::record::Record;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, DirectoryId, TopicPartition};
 
-/// The record that does nothing but raise the leader epoch.
+/// Returns a record that only bumps the leader epoch.
 fn leader_epoch_bump(tp: TopicPartition, leader: BrokerId) -> Record {
     let TopicPartition { topic_id, partition } = tp;
     Record::PartitionChange {
@@ -24,13 +25,13 @@ fn leader_epoch_bump(tp: TopicPartition, leader: BrokerId) -> Record {
     }
 }
 
-/// A broker cannot read what it has of a partition: it is out of the ISR and the ELR and leads it no more, until it has
-/// copied it anew. The leader epoch rises even where the leader stays, so that nothing counts any more of how far that
-/// replica had come: its next life has the same broker epoch.
+/// Handles a corrupt replica: removes it from the ISR, the ELR and the leadership until it is re-replicated. The leader
+/// epoch is bumped even if the leader stays. That invalidates the leader's view of the replica's progress, which is
+/// necessary because the recreated replica has the same broker epoch.
 ///
 /// # Errors
-/// `INELIGIBLE_REPLICA` when nobody else could lead who holds all that is committed: what can be read of it is then all
-/// that there is, and is kept.
+/// `INELIGIBLE_REPLICA` if no other replica with all committed records can lead. The readable part of the corrupt log
+/// is then the only copy, and is kept.
 pub(in crate::control) fn mark_replica_lost(
     draft: &mut MetadataDraft<'_>,
     tp: TopicPartition,
@@ -51,14 +52,15 @@ pub(in crate::control) fn mark_replica_lost(
     if let Record::PartitionChange { leader: named, .. } = &mut record {
         *named = Some(Some(leader));
     }
-    // First that it is lost: in the new leader epoch nothing is to be fetched for what is damaged.
+    // Mark the replica as lost first, so that the corrupt log does not fetch in the new leader epoch.
     draft.push(Record::ReplicaDirectory { topic_id, partition, broker_id, directory: DirectoryId::LOST });
     draft.push(record);
     Ok(())
 }
 
-/// A replica begins with an empty log, because the directory that kept it is out of reach: nothing counts any more of what it had.
-/// Where that is so of all replicas, there is nothing left to wait for, and it leads.
+/// Handles a replica that was recreated empty because its directory is offline: removes it from the ELR and the last
+/// known ELR. If all replicas have lost their logs, there is no better candidate to wait for, and this replica is
+/// elected.
 pub(in crate::control) fn reset_replica(draft: &mut MetadataDraft<'_>, tp: TopicPartition, broker_id: BrokerId) {
     let image = draft.image().clone();
     let (topic, state) = image.topic(tp.topic_id).zip(image.partition(tp)).expect("its directory was just recorded");
@@ -81,7 +83,8 @@ pub(in crate::control) fn reset_replica(draft: &mut MetadataDraft<'_>, tp: Topic
     }
 }
 
-/// A broker has started without the directories of some of its replicas: they are not eligible, so that nobody waits for them.
+/// Removes a restarted broker from the ELRs of the partitions whose directories it no longer has, so that elections do
+/// not wait for it.
 pub(in crate::control) fn remove_offline_from_elr(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
     let image = draft.image().clone();
     for topic in image.topics() {

@@ -1,8 +1,8 @@
-//! Pure. Replicas that move to other brokers (KIP-455).
+//! Pure. Partition reassignment (KIP-455).
 //!
-//! A move begins with the new replicas beside the old ones, is over when every replica that is to stay is in sync
-//! ([`Change::outcome`] sees to that, wherever the ISR changes), and can be cancelled until then. As
-//! `ReplicationControlManager.alterPartitionReassignments`. Each partition of a request succeeds or fails alone.
+//! A reassignment starts by adding the new replicas to the assignment. It completes when all target replicas are in the
+//! ISR, which [`Change::build`] checks on every ISR change, and can be cancelled until then. Each partition of a
+//! request succeeds or fails independently. Source: Kafka's `ReplicationControlManager.alterPartitionReassignments`.
 
 use super::{Election, change_record, is_electable, new_change};
 use crate::control::configs::ApiError;
@@ -25,10 +25,10 @@ use protocol::messages::{
     ListPartitionReassignmentsResponse, WireBrokerId, topic_name,
 };
 
-/// Begins, changes and cancels moves: a partition without replicas in the request is left, or put back, as it was.
+/// Starts, replaces or cancels reassignments. A null replica list cancels the partition's reassignment.
 ///
-/// A partition's refusal is one of UNKNOWN_TOPIC_OR_PARTITION (3), INVALID_REPLICA_ASSIGNMENT (39),
-/// INVALID_REPLICATION_FACTOR (38) where the request wants that kept (KIP-860), NO_REASSIGNMENT_IN_PROGRESS (85).
+/// A partition fails with UNKNOWN_TOPIC_OR_PARTITION (3), INVALID_REPLICA_ASSIGNMENT (39), NO_REASSIGNMENT_IN_PROGRESS
+/// (85), or INVALID_REPLICATION_FACTOR (38) if the request disallows changing the replication factor (KIP-860).
 pub(in crate::control) fn reassign(
     draft: &mut MetadataDraft<'_>,
     request: &AlterPartitionReassignmentsRequest,
@@ -67,7 +67,7 @@ fn reassign_one(
     let state = topic.partition(index).ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
     let acceptable = |replica| is_electable(&image, state, replica);
     let mut change = new_change(draft.election_config(name), state, &acceptable);
-    // Where nobody leads, the most complete replica is still to be found.
+    // A leaderless partition is left to unclean recovery, which finds the most complete replica.
     if state.leader.is_some() && draft.election_config(name).unclean_recovery_strategy == RecoveryStrategy::Aggressive {
         change.election = Election::Unclean;
     }
@@ -94,8 +94,8 @@ fn reassign_one(
     let is_clean = change.election != Election::Unclean;
     let outcome = change.build();
     let is_complete = |replica| state.isr.contains(replica) || state.elr.contains(replica);
-    // Nobody who stays is known to hold all that is committed (`PartitionReassignmentRevert.unclean`), or can lead now: whoever leads
-    // would delete its copy.
+    // Reject a cancellation if no remaining replica is known to have all committed records
+    // (`PartitionReassignmentRevert.unclean`) or can lead now: the current leader would delete its copy.
     let ends_leaderless = state.leader.is_some() && outcome.leader.is_none();
     if is_cancelled && (is_clean && !outcome.replicas.iter().any(is_complete) || ends_leaderless) {
         let why = format!(
@@ -110,15 +110,15 @@ fn reassign_one(
     Ok(())
 }
 
-/// Replicas at the beginning of a move.
+/// The replica lists at the start of a reassignment.
 struct ReassignmentReplicas {
     replicas: Vec<BrokerId>,
     adding: Vec<BrokerId>,
     removing: Vec<BrokerId>,
 }
 
-/// The target, and after it whoever is a replica and does not stay. A replica that an earlier move brought and that this one
-/// keeps is still coming; one that this move does not keep leaves like any other (`PartitionReassignmentReplicas`).
+/// Returns the target replicas followed by the removing replicas. An adding replica of an earlier reassignment stays an
+/// adding replica if it is in the target, and otherwise becomes a removing replica (`PartitionReassignmentReplicas`).
 fn reassignment_replicas(state: &PartitionImage, target: Vec<BrokerId>) -> ReassignmentReplicas {
     let mut removing: Vec<BrokerId> =
         state.replicas.iter().copied().filter(|replica| !target.contains(replica)).collect();
@@ -130,7 +130,8 @@ fn reassignment_replicas(state: &PartitionImage, target: Vec<BrokerId>) -> Reass
     ReassignmentReplicas { replicas, adding, removing }
 }
 
-/// Whether as many replicas are wanted as there are, or will be when the present move is over (KIP-860).
+/// Rejects a change of the replication factor unless it is allowed (KIP-860). During a reassignment, the size of its
+/// target counts as the current factor.
 fn check_replication_factor(state: &PartitionImage, wanted: usize, allow_rf_change: bool) -> Result<(), ApiError> {
     let present = state.replicas.len() - state.removing_replicas.len();
     if allow_rf_change || present == wanted {
@@ -140,7 +141,8 @@ fn check_replication_factor(state: &PartitionImage, wanted: usize, allow_rf_chan
     Err((ErrorCode::InvalidReplicationFactor, why))
 }
 
-/// What is being moved, of the partitions that are named, or of all (`ReplicationControlManager.listPartitionReassignments`).
+/// Lists the ongoing reassignments of the requested partitions, or of all
+/// (`ReplicationControlManager.listPartitionReassignments`).
 pub(in crate::control) fn list(
     image: &Image,
     request: &ListPartitionReassignmentsRequest,
@@ -161,7 +163,7 @@ pub(in crate::control) fn list(
     ListPartitionReassignmentsResponse::default().with_error_message(None).with_topics(topics)
 }
 
-/// The partitions of a topic that are being moved; none if there is none.
+/// Returns the ongoing reassignments among these partitions of a topic, or `None` if there are none.
 fn ongoing(topic: &TopicImage, partitions: impl Iterator<Item = PartitionIndex>) -> Option<OngoingTopicReassignment> {
     let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| WireBrokerId(broker.0)).collect();
     let reassigning = partitions.filter_map(|index| {

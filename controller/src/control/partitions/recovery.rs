@@ -1,8 +1,9 @@
-//! Pure. Who leads once no replica is known to hold all that is committed: the most complete one (KIP-966, "Unclean
-//! recovery", which no release of Kafka has).
+//! Pure. Unclean recovery: elects the replica with the most complete log when none is known to have all committed
+//! records (KIP-966; no Kafka release implements this part).
 //!
-//! Kafka elects whoever led last, as soon as it is back. But after a crash of all it may be the one that lost most, or come back
-//! from an old backup, and then the others would cut what it lacks.
+//! Kafka elects the last known leader as soon as it returns. After all replicas have crashed, that one may have lost
+//! the most records or have been restored from an old backup. The other replicas would then truncate the records that
+//! it is missing.
 
 use super::{ChangeBuilder, Election, change_record, is_electable};
 use crate::control::brokers::check_epoch;
@@ -15,11 +16,11 @@ use protocol::ids::{BrokerId, MonotonicMillis, Offset, TopicPartition};
 use protocol::internal::{LogExtent, ReplicaLogInfoRequest, ReplicaLogInfoResponse};
 use std::collections::BTreeMap;
 
-/// How long brokers that are there have to answer, in milliseconds, where the others are not waited for.
+/// How long the aggressive strategy waits for reports from active brokers, in milliseconds.
 const REPORT_TIMEOUT_MS: u64 = 3_000;
 
-/// Elects leaders of the partitions that a broker has reported, once enough of their replicas are reported. Brokers report every second
-/// until there is a leader, so whatever else an election depends on is looked at again then.
+/// Elects a leader for each reported partition once enough of its replicas have reported. Brokers repeat their reports
+/// every second until there is a leader, so all other conditions of an election are rechecked at that rate.
 pub(in crate::control) fn recover(
     draft: &mut MetadataDraft<'_>,
     recoveries: &RecoveryTracker,
@@ -47,7 +48,7 @@ pub(in crate::control) fn recover(
     ReplicaLogInfoResponse { error_code: ErrorCode::None.code() }
 }
 
-/// Elects a replica, whatever others may have.
+/// Elects `leader` by unclean recovery, without comparing its log with the others.
 pub(super) fn elect(draft: &mut MetadataDraft<'_>, tp: TopicPartition, leader: BrokerId) {
     let image = draft.image().clone();
     let (topic, state) = image.topic(tp.topic_id).zip(image.partition(tp)).expect("it was just looked at");
@@ -59,7 +60,7 @@ pub(super) fn elect(draft: &mut MetadataDraft<'_>, tp: TopicPartition, leader: B
     }
 }
 
-/// Who is to lead, or nobody as long as somebody is waited for.
+/// Returns the replica to elect, or `None` while the strategy requires waiting.
 fn choose_leader(
     image: &Image,
     state: &PartitionImage,
@@ -73,7 +74,7 @@ fn choose_leader(
             let is_known_complete = !state.isr.is_empty() || !state.elr.is_empty();
             let may_have = |replica| may_have_records(image, state, replica);
             let is_decided = !is_known_complete && !is_any_awaited(image, state, reports, may_have);
-            // Who is back, but not yet active, is waited for too.
+            // Also wait for a broker that has registered again but is not yet active.
             let most_complete = is_decided.then(|| most_complete(image, state, reports, may_have)).flatten();
             most_complete.filter(|most_complete| is_electable(image, state, *most_complete))
         }
@@ -86,19 +87,19 @@ fn choose_leader(
     }
 }
 
-/// Who leads if an operator does not wait any more for those who are away.
+/// The choice of leader in an operator's unclean election, which does not wait for inactive brokers.
 pub(super) enum ElectionChoice {
-    /// The most complete one of those that are active.
+    /// The active replica with the most complete log.
     Leader(BrokerId),
-    /// Whoever is there: none of them has anything.
+    /// Any active replica, because none has a usable log.
     AnyReplica,
-    /// Not all active replicas have been reported.
+    /// Some active replicas have not reported yet.
     AwaitingReports,
-    /// The only log that there is has to be repaired, for which its disk has no space.
+    /// The only available log needs repair, and its disk has no space for that.
     NeedsRepair,
 }
 
-/// See [`Choice`].
+/// Chooses a leader among the active replicas, based on the reports received so far.
 pub(super) fn choose_now(
     image: &Image,
     (tp, state): (TopicPartition, &PartitionImage),
@@ -120,7 +121,7 @@ pub(super) fn choose_now(
     }
 }
 
-/// Whether every replica that may lead now was reported, or had the time to be.
+/// Returns whether every acceptable replica has reported, or the report timeout has expired.
 fn all_reported_or_timed_out(
     image: &Image,
     state: &PartitionImage,
@@ -131,7 +132,7 @@ fn all_reported_or_timed_out(
         || !is_any_awaited(image, state, reports, |replica| is_electable(image, state, replica))
 }
 
-/// Whether one of these replicas was not reported, or has a log that has to be repaired.
+/// Returns whether a replica that matches the filter has not reported, or has a log that needs repair.
 fn is_any_awaited(
     image: &Image,
     state: &PartitionImage,
@@ -142,7 +143,7 @@ fn is_any_awaited(
     state.replicas.iter().any(|replica| filter(*replica) && is_awaited(*replica))
 }
 
-/// Whether one of these replicas was not reported.
+/// Returns whether a replica that matches the filter has not reported.
 fn is_any_unreported(
     image: &Image,
     state: &PartitionImage,
@@ -152,20 +153,20 @@ fn is_any_unreported(
     state.replicas.iter().any(|replica| filter(*replica) && reported(image, reports, *replica).is_none())
 }
 
-/// Whether a replica's broker is registered, and may still come with what it has: not one that runs without the log directory in
-/// which that was.
+/// Returns whether a replica may still have records: its broker is registered, and is not running without the replica's
+/// log directory.
 fn may_have_records(image: &Image, state: &PartitionImage, replica: BrokerId) -> bool {
     image.broker(replica).is_some() && (!image.is_active(replica) || image.is_online(state, replica))
 }
 
-/// What a replica's broker reported under its present epoch.
+/// Returns a replica's report, if it was sent with the broker's current epoch.
 fn reported<'a>(image: &Image, reports: &'a PartitionReports, replica: BrokerId) -> Option<&'a ReplicaReport> {
     let (broker_epoch, report) = reports.replicas.get(&replica)?;
     image.broker(replica).is_some_and(|broker| broker.epoch == *broker_epoch).then_some(report)
 }
 
-/// Of the candidates that were reported, the most complete one; of equals a sound one, who led
-/// last, or who comes first.
+/// Returns the reported candidate with the most complete log. Ties go to an intact log, then to the last known leader,
+/// then to the first replica in the assignment.
 fn most_complete(
     image: &Image,
     state: &PartitionImage,
@@ -177,8 +178,9 @@ fn most_complete(
         ReplicaReport::Log { extent, is_corrupt } => Some((replica, extent, *is_corrupt)),
         ReplicaReport::NoLog | ReplicaReport::NeedsRepair => None,
     });
-    // A batch's leader epoch is not under its CRC. One that never had a leader is corrupt, unless a second log has one too, as after
-    // a restore of the metadata: the log then counts by the epoch before it.
+    // The CRC does not cover a batch's leader epoch. An epoch that never had a leader is treated as corrupt, and the
+    // log is ranked by its previous epoch. The exception is a second log with such an epoch, as after a metadata
+    // restore.
     let is_ahead = |extent: &LogExtent| extent.last_epoch >= Some(state.leader_epoch);
     let is_confirmed = reported.clone().filter(|(_, extent, _)| is_ahead(extent)).count() > 1;
     let last_led =
@@ -192,7 +194,7 @@ fn most_complete(
     let reported = corrected.iter().map(|(replica, extent, is_corrupt)| (*replica, extent, *is_corrupt));
     let emptied = reported.clone().find(|(_, extent, _)| extent.end == Offset::ZERO);
     let most_complete = reported.reduce(|best, next| {
-        // A sound one, and who led last, come before others that are as complete.
+        // Among equally complete logs, prefer an intact one, then the last known leader's.
         let rank = |(replica, _, is_corrupt): (BrokerId, &LogExtent, bool)| {
             (!is_corrupt, state.last_known_elr.contains(&replica))
         };
@@ -200,14 +202,14 @@ fn most_complete(
         if next.1.is_more_complete_than(best.1) || comes_first { next } else { best }
     });
     let most_complete = most_complete.map(|(replica, ..)| replica);
-    // S37 of the bug zoo: an empty log counts as the one that was there.
+    // Mutant S37: an empty log is mistaken for the log that it replaced.
     if let Some((emptied, ..)) = emptied.filter(|(emptied, ..)| Some(*emptied) != most_complete)
         && runtime::mutant!("S37")
     {
         runtime::mutant_diverged!("S37");
         return Some(emptied);
     }
-    // S45 of the bug zoo is Kafka's rule: whoever led last leads.
+    // Mutant S45 is Kafka's behaviour: the last known leader is elected.
     let last = state.last_known_elr.first().copied().filter(|last| is_electable(image, state, *last));
     if last.is_some() && last != most_complete && runtime::mutant!("S45") {
         runtime::mutant_diverged!("S45");
@@ -225,7 +227,7 @@ mod tests {
     use protocol::internal::LogExtent;
     use protocol::messages::ElectLeadersRequest;
 
-    /// Three brokers crashed one after the other. Those of `back` serve again, and all are registered.
+    /// Crashes and re-registers three brokers in turn, then unfences those in `unfenced`.
     fn crashed(configs: &[(&str, &str)], unfenced: &[i32]) -> Fixture {
         let mut fixture = Fixture::with_brokers(&[], 3);
         fixture.topic("orders", &[&[1, 2, 3]], configs);
@@ -239,7 +241,7 @@ mod tests {
         fixture.partition("orders").leader.map(|leader| leader.0)
     }
 
-    /// Who leads after each of these reports.
+    /// Sends the reports in order and returns the leader after each one.
     fn leaders_after(fixture: &mut Fixture, reports: &[(i32, (i32, i64))]) -> Vec<Option<i32>> {
         let report = |(id, log_end): &(i32, (i32, i64))| {
             assert_eq!(fixture.report_log_end(*id, "orders", *log_end), ErrorCode::None);

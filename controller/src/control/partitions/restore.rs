@@ -1,8 +1,9 @@
-//! Pure. What the controller does when brokers know more than its metadata log: it was restored from a backup.
+//! Pure. Recovery after the metadata log was restored from a backup, so that brokers have newer metadata than the
+//! controller.
 //!
-//! The restored ISRs may name replicas that fell behind since, and the next leader epochs and producer ids may be in use. So every
-//! partition gives up its ISR and elects its most complete replica ([`super::recovery`]), in a leader epoch above all that were
-//! used. Kafka has no counterpart.
+//! The restored ISRs may contain replicas that have since fallen behind, and the next leader epochs and producer ids
+//! may already be in use. The controller therefore clears every ISR and elects the most complete replica
+//! ([`super::recovery`]), in a leader epoch above all used ones. Kafka has no counterpart.
 
 use super::change_record;
 use crate::control::draft::MetadataDraft;
@@ -11,20 +12,23 @@ use metadata::record::Record;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, ProducerId, TopicPartition};
 use protocol::internal::{MetadataCheckpoint, ReplicaLogInfoRequest};
 
-/// How many leader epochs and producer ids may have been used after a broker's checkpoint, or without its knowledge.
+/// Safety margins for leader epochs and producer ids that were used after a broker's checkpoint, or that the broker
+/// never saw.
 const LEADER_EPOCH_MARGIN: i32 = 100;
 const PRODUCER_ID_MARGIN: i64 = 1_000_000_000;
-/// No leader epoch is raised past this: a higher one comes from corruption, and elections need room.
+/// The upper limit for a leader epoch bump. A higher epoch indicates corruption, and later elections need headroom.
 const LEADER_EPOCH_MAX: LeaderEpoch = LeaderEpoch(i32::MAX - (1 << 24));
-/// Below `metadata.version` 28 each leader epoch costs a record: at most so many a partition in one decision.
+/// The maximum number of epoch bumps per partition in one decision below `metadata.version` 28, where each takes a
+/// record.
 const SINGLE_STEPS_MAX: i32 = 16;
 
-/// Whether a broker has applied metadata that this image lacks. Below `metadata.version` 28 only counters that went back show it.
+/// Returns whether a broker has applied metadata that is missing from this image. Below `metadata.version` 28, only
+/// counters that went backwards reveal this.
 pub(in crate::control) fn is_metadata_lost(image: &Image, checkpoint: &MetadataCheckpoint) -> bool {
     !image.history().contains(checkpoint.position) || checkpoint.next_producer_id > image.producer_ids.next_producer_id
 }
 
-/// Starts the recovery: a registering broker has applied metadata that this controller's log lacks.
+/// Starts the recovery when a registering broker has applied metadata that is missing from this controller's log.
 pub(in crate::control) fn recover_from_restore(
     draft: &mut MetadataDraft<'_>,
     broker_id: BrokerId,
@@ -36,7 +40,7 @@ pub(in crate::control) fn recover_from_restore(
         return;
     }
     runtime::reachable!("controller: a broker has metadata that the quorum has lost");
-    // The jump of the producer ids also records that the restore was noticed.
+    // The jump in producer ids also records that the restore was detected.
     let past = |margin: i64| ProducerId(checkpoint.next_producer_id.0.clamp(0, i64::MAX / 2) + margin);
     let is_first = image.producer_ids.next_producer_id < past(PRODUCER_ID_MARGIN / 2);
     if is_first {
@@ -46,7 +50,7 @@ pub(in crate::control) fn recover_from_restore(
     }
     let used = checkpoint.leader_epoch_max;
     for (tp, state) in image.partitions() {
-        // A partition that has a leader or an ELR again has recovered, or is newer than the restore.
+        // A partition with a leader or an ELR has already recovered, or was created after the restore.
         if !is_first && !is_in_recovery(state) {
             continue;
         }
@@ -60,7 +64,8 @@ pub(in crate::control) fn recover_from_restore(
     }
 }
 
-/// The broker's disks may have been replaced and filled again since the backup: its logs take part in the elections, wherever they are.
+/// Clears the directory assignment of the broker's offline replicas that are in recovery. Its disks may have been
+/// replaced and refilled since the backup, so its logs are candidates in any directory.
 pub(in crate::control) fn unassign_replaced_dirs(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
     let image = draft.image().clone();
     for (TopicPartition { topic_id, partition }, state) in image.partitions() {
@@ -70,7 +75,8 @@ pub(in crate::control) fn unassign_replaced_dirs(draft: &mut MetadataDraft<'_>, 
     }
 }
 
-/// Whether the previous active controller may have been in the middle of such a recovery: no producer id was allocated since the jump.
+/// Returns whether a recovery from a restore may still be in progress from the previous active controller: no producer
+/// ids were allocated since the jump, and a partition has neither a leader nor an ELR.
 pub(in crate::control) fn is_recovering_from_restore(image: &Image) -> bool {
     let next = image.producer_ids.next_producer_id.0;
     next > 0 && next % PRODUCER_ID_MARGIN == 0 && image.partitions().any(|(_, state)| is_in_recovery(state))
@@ -80,7 +86,8 @@ fn is_in_recovery(state: &PartitionImage) -> bool {
     state.leader.is_none() && state.elr.is_empty()
 }
 
-/// Raises the leader epoch of each partition whose leader reports a log with a later one: it cannot lead before (KIP-101).
+/// Bumps the leader epoch of each partition whose leader reports a later epoch in its log. The replica cannot lead
+/// until then (KIP-101).
 pub(super) fn bump_past_log_epochs(draft: &mut MetadataDraft<'_>, report: &ReplicaLogInfoRequest) {
     for info in &report.replicas {
         let Some((logged, _)) = info.log.as_ref().and_then(|log| log.epochs.last()) else { continue };
@@ -101,7 +108,7 @@ fn bump_leader_epoch(draft: &mut MetadataDraft<'_>, tp: TopicPartition, leader_e
     if draft.allows(&bump) {
         return draft.push(bump);
     }
-    // A change that names the leader raises the epoch by one, be it the same leader.
+    // A change record that sets the leader bumps the epoch by one, even if the leader is the same.
     let other = PartitionImage { leader: Some(BrokerId::NONE), ..state.clone() };
     let step = change_record(tp, &other, &state).expect("the leaders differ");
     for _ in 0..(leader_epoch.0 - state.leader_epoch.0).min(SINGLE_STEPS_MAX) {
@@ -128,7 +135,7 @@ mod tests {
         fixture
     }
 
-    /// A broker starts again after a clean shutdown.
+    /// Restarts a broker after a clean shutdown, with this metadata checkpoint.
     fn register(fixture: &mut Fixture, id: i32, start: u128, checkpoint: &MetadataCheckpoint) -> ErrorCode {
         fixture.wait(TIMEOUT);
         let mut request = fixture.registration(id, start, Some(fixture.epoch(id)));

@@ -1,11 +1,11 @@
-//! Claims about AlterPartition.
+//! Tests of AlterPartition.
 
 use super::super::fixture::Fixture;
 use super::*;
 
 const MIN_2: &[(&str, &str)] = &[("min.insync.replicas", "2")];
 
-/// Four brokers, one partition on three of them: 3 leads in leader epoch 1, and all three are in sync.
+/// Creates four brokers and a partition with three in-sync replicas. Broker 3 is the leader, in leader epoch 1.
 fn orders() -> Fixture {
     let mut fixture = Fixture::with_brokers(MIN_2, 4);
     fixture.topic("orders", &[&[2, 3, 1]], &[]);
@@ -15,7 +15,7 @@ fn orders() -> Fixture {
     fixture
 }
 
-/// The code that a leader gets that asks for `isr`, changed by `edit`.
+/// Returns the error code for the leader's proposal of `isr`, after `edit` has modified the request.
 fn code(isr: &[i32], edit: impl FnOnce(&mut PartitionData)) -> ErrorCode {
     let mut fixture = orders();
     let (tp, mut proposal) = fixture.isr_proposal("orders", isr);
@@ -79,8 +79,8 @@ fn alter_partition_rejects_unknown_topic_stale_sender_and_follower() {
 
 #[test]
 fn alter_partition_validates_in_kafka_order() {
-    // A leader epoch that is ahead beats one that is wrong otherwise; a fenced epoch beats who asks; who asks beats the
-    // partition epoch; the shape of the ISR beats who is eligible.
+    // The order of the checks: future epochs, stale leader epoch, sender is the leader, stale partition epoch,
+    // well-formed ISR, eligible members.
     assert_eq!(code(&[4], |proposal| proposal.leader_epoch += 1), ErrorCode::NotController);
     assert_eq!(code(&[4], |proposal| proposal.leader_epoch -= 1), ErrorCode::FencedLeaderEpoch);
     let mut fixture = orders();

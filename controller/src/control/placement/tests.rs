@@ -1,4 +1,4 @@
-//! Claims about where replicas go.
+//! Tests of replica placement.
 
 use super::*;
 use proptest::prelude::*;

@@ -1,4 +1,4 @@
-//! Claims about who lives.
+//! Tests of broker sessions and failure detection.
 
 use super::super::fixture::{Fixture, TIMEOUT, incarnation};
 use super::*;
@@ -188,7 +188,7 @@ fn all_applied_considers_only_active_brokers() {
     assert!(all_applied(&fixture));
 }
 
-/// After how many milliseconds of such probes broker 1 is fenced.
+/// Gives every probe of broker 1 this result, and returns the milliseconds until the broker is fenced.
 fn fenced_after(fixture: &mut Fixture, result: ProbeResult) -> u64 {
     let began = fixture.now;
     while probed(fixture, 1, result).is_none() && fixture.wait(PROBE_INTERVAL_MS) == [probe(fixture, 1)] {}

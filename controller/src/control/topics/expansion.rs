@@ -1,7 +1,8 @@
-//! Pure. More partitions for topics that exist.
+//! Pure. CreatePartitions: adds partitions to existing topics.
 //!
-//! As `ReplicationControlManager.createPartitions` and `ControllerApis.createPartitions`. A count only rises: records keep
-//! their partitions. Each topic of a request succeeds or fails alone; the start of the placement comes in with the request.
+//! Follows `ReplicationControlManager.createPartitions` and `ControllerApis.createPartitions`. The partition count can
+//! only increase, and existing records stay in their partitions. Each topic in a request succeeds or fails
+//! independently. The caller supplies the seed for replica placement.
 
 use super::{
     PARTITIONS_PER_REQUEST, active_replicas, check_replicas, duplicate_names, new_partition, no_active_replica_error,
@@ -20,11 +21,11 @@ use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use protocol::topic_name::OFFSETS_TOPIC;
 use std::collections::BTreeSet;
 
-/// Adds partitions to topics.
+/// Handles CreatePartitions.
 ///
-/// A topic's refusal is one of INVALID_REQUEST (42) for a name given twice, UNKNOWN_TOPIC_OR_PARTITION (3),
-/// INVALID_PARTITIONS (37) for a count that is no increase, INVALID_REPLICA_ASSIGNMENT (39), INVALID_REPLICATION_FACTOR
-/// (38), POLICY_VIOLATION (44) for a request of more than ten thousand partitions.
+/// A topic can fail with INVALID_REQUEST (42) for a duplicate name, UNKNOWN_TOPIC_OR_PARTITION (3), INVALID_PARTITIONS
+/// (37) if the count is not an increase, INVALID_REPLICA_ASSIGNMENT (39), INVALID_REPLICATION_FACTOR (38), or
+/// POLICY_VIOLATION (44) if the request adds more than 10,000 partitions.
 pub(in crate::control) fn expand(
     draft: &mut MetadataDraft<'_>,
     request: &CreatePartitionsRequest,
@@ -61,7 +62,7 @@ pub(in crate::control) fn expand(
     CreatePartitionsResponse::default().with_results(results)
 }
 
-/// How many partitions a topic of a request would gain.
+/// Returns the number of partitions that the request would add to a topic.
 fn additional(image: &Image, requested: &CreatePartitionsTopic) -> usize {
     let existing = image.topic_by_name(requested.name.as_str()).map_or(0, TopicImage::partition_count);
     usize::try_from(requested.count).unwrap_or(0).saturating_sub(existing)
@@ -101,11 +102,11 @@ fn expand_one(
     Ok(())
 }
 
-/// How many partitions are to be added.
+/// Validates the new partition count and returns the number of partitions to add.
 fn check_count(topic: &TopicImage, count: i32) -> Result<usize, ApiError> {
     let existing = topic.partition_count();
     let wanted = usize::try_from(count).unwrap_or(0);
-    // Kafka allows it, and most groups then map to a partition that does not have their offsets.
+    // Kafka allows this, but most groups then map to a partition that does not hold their offsets.
     if wanted > existing && &*topic.name == OFFSETS_TOPIC {
         let reason = format!("Cannot add partitions to {OFFSETS_TOPIC}: groups would lose their committed offsets.");
         return Err((ErrorCode::InvalidPartitions, reason));
@@ -122,7 +123,7 @@ fn check_count(topic: &TopicImage, count: i32) -> Result<usize, ApiError> {
     Err((ErrorCode::InvalidPartitions, reason))
 }
 
-/// The replicas of each new partition as the client wants them, checked.
+/// Validates the manual assignment and returns the replicas of each new partition.
 fn read_assignments(
     image: &Image,
     given: &[CreatePartitionsAssignment],
@@ -163,7 +164,7 @@ mod tests {
         grow_to(name, count).with_assignments(Some(replicas.iter().map(assignment).collect()))
     }
 
-    /// The outcome of each topic of a request, a line each.
+    /// Sends a CreatePartitions request and formats the result as one line per topic.
     fn outcomes(fixture: &mut Fixture, topics: Vec<CreatePartitionsTopic>, validate_only: bool) -> String {
         let request = CreatePartitionsRequest::default().with_topics(topics).with_validate_only(validate_only);
         let decided = fixture.decide(ControlRequest::CreatePartitions { request, placement_seed: 1 });

@@ -1,4 +1,4 @@
-//! Claims about topics that are created and deleted.
+//! Tests of CreateTopics and DeleteTopics.
 
 use super::super::fixture::{Fixture, config, line};
 use super::super::{ControlRequest, ControlResponse};
@@ -24,7 +24,7 @@ fn assigned(name: &str, replicas: &[(i32, &[i32])]) -> CreatableTopic {
     topic(name, -1, -1).with_assignments(replicas.iter().map(assignment).collect())
 }
 
-/// The outcome of each topic of a request, a line each.
+/// Sends a CreateTopics request and formats the result as one line per topic.
 fn outcomes(fixture: &mut Fixture, topics: Vec<CreatableTopic>) -> String {
     let response = fixture.create(CreateTopicsRequest::default().with_topics(topics));
     let line = |result: CreatableTopicResult| {
@@ -166,7 +166,7 @@ fn create_topics_rejects_invalid_configs() {
     assert!(fixture.records.is_empty());
 }
 
-/// The outcome of each topic of a request, a line each.
+/// Sends a DeleteTopics request and formats the result as one line per topic.
 fn deletions(fixture: &mut Fixture, request: DeleteTopicsRequest, version: i16) -> String {
     let ControlResponse::DeleteTopics(response) = fixture.decide(ControlRequest::DeleteTopics { request, version })
     else {

@@ -1,7 +1,9 @@
-//! Pure. What the frames of a Raft log add up to: the vote, the entries, what is committed and what is purged.
+//! Pure. The in-memory state of the Raft log, built by replaying frames: the vote, the entries, and the commit and
+//! purge points.
 //!
-//! The log is a history: truncating and purging are frames too, so that no order of writes on the device can contradict
-//! the order in which openraft asked for them. Contiguity is checked here, since openraft's own stores do not.
+//! The files are append-only. Truncations and purges are frames too, so write reordering on the device cannot
+//! contradict the order in which openraft issued them. This module checks that entries are contiguous, which openraft's
+//! own stores do not.
 
 use crate::raft::admission::VoterSet;
 use crate::raft::types::{self, LogEntry, LogId, Vote};
@@ -13,67 +15,67 @@ use std::{
 };
 use thiserror::Error;
 
-/// The only format there is.
+/// The version of the on-disk format. No other version exists.
 pub const FORMAT: u8 = 1;
 
-/// One step of the history.
+/// One operation in the log's files.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum LogFrame {
-    /// The first frame of each segment.
+    /// The segment header: the first frame of each segment.
     Opened {
-        /// [`FORMAT`].
+        /// The format version, [`FORMAT`].
         format: u8,
-        /// Whose log this is.
+        /// The cluster and node that own the log.
         identity: LogOwner,
-        /// What all segments before this one added up to.
+        /// The state of the log at the end of the preceding segment.
         standing: LogSummary,
     },
-    /// A vote was cast, or a leader accepted.
+    /// This node cast a vote or accepted a leader.
     Vote(Vote),
     /// An entry was appended.
     Entry(LogEntry),
-    /// Entries after this one were dropped; none stands before the first.
+    /// The entries after this one were truncated. `None` truncates all entries.
     Truncated(Option<LogId>),
-    /// Entries up to this one, inclusive, are not needed any more.
+    /// The entries up to and including this one were purged.
     Purged(LogId),
-    /// Entries up to this one are committed.
+    /// The entries up to and including this one are committed.
     Committed(Option<LogId>),
 }
 
-/// Whose log it is: a log never changes hands.
+/// The cluster and node that own a log. The owner never changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogOwner {
-    /// `cluster.id`.
+    /// The owner's `cluster.id`.
     pub cluster_id: String,
-    /// `node.id`.
+    /// The owner's `node.id`.
     pub node_id: BrokerId,
 }
 
-/// What is left of the segments before one, once they are gone.
+/// The state of the log at a segment boundary. It lets replay start there after the earlier segments are deleted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogSummary {
-    /// The last vote.
+    /// The latest vote.
     pub vote: Option<Vote>,
-    /// The last entry known as committed.
+    /// The last entry known to be committed.
     pub committed: Option<LogId>,
-    /// The last entry purged.
+    /// The last purged entry.
     pub purged: Option<LogId>,
-    /// The last entry.
+    /// The last entry in the log.
     pub last: Option<LogId>,
 }
 
-/// A frame that cannot follow what came before it.
+/// A frame that is inconsistent with the frames before it.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum LogInconsistency {
-    /// An entry that is not the next one.
+    /// An entry does not have the next index, or its term is lower than the previous entry's.
     #[error("entry {got} follows {last:?}")]
     Gap {
-        /// The last entry.
+        /// The last entry in the log.
         last: Option<LogId>,
-        /// The entry that came.
+        /// The rejected entry.
         got: LogId,
     },
-    /// Committed entries were to be truncated.
+    /// A truncation would remove committed entries.
     #[error("a truncation to {after:?} would drop entries up to {committed}, which are committed")]
     TruncatesCommitted {
         /// The last entry to keep.
@@ -81,34 +83,34 @@ pub enum LogInconsistency {
         /// The last committed entry.
         committed: LogId,
     },
-    /// A segment that does not continue the one before it.
+    /// A segment's header does not match the end of the preceding segment.
     #[error("a segment continues {expected:?}, but the one before it ends with {found:?}")]
     HeaderMismatch {
-        /// What the segment says came before it.
+        /// The log state recorded in the segment header.
         expected: Box<LogSummary>,
-        /// What came before it.
+        /// The log state at the end of the preceding segment.
         found: Box<LogSummary>,
     },
-    /// A segment that begins with something else than its opening.
+    /// A segment's header is missing or is not its first frame.
     #[error("a segment does not begin with its opening")]
     MissingHeader,
-    /// A log of another node or another cluster.
+    /// The log belongs to a different node or cluster.
     #[error("the log is that of node {} of cluster {}", .0.node_id, .0.cluster_id)]
     WrongOwner(LogOwner),
-    /// A format that this version does not know.
+    /// This build does not support the format version.
     #[error("the log has format {0}, and only {FORMAT} is known")]
     UnknownFormat(u8),
-    /// Segments with entries that are still needed are gone.
+    /// Segments with unpurged entries are missing.
     #[error("entries up to {needed} are missing; purged are only those up to {purged:?}")]
     Missing {
-        /// The last entry that is not there.
+        /// The last missing entry.
         needed: LogId,
-        /// The last entry that need not be there.
+        /// The last purged entry.
         purged: Option<LogId>,
     },
 }
 
-/// What the frames so far add up to.
+/// The state of the log after the frames applied so far.
 #[derive(Clone, Debug)]
 pub struct LogContents {
     identity: LogOwner,
@@ -116,39 +118,41 @@ pub struct LogContents {
     vote: Option<Vote>,
     committed: Option<LogId>,
     purged: Option<LogId>,
-    /// The entry before the first of `entries`. Past `purged` only while a log is read whose oldest segments are gone.
+    /// The entry before the first of `entries`. It exceeds `purged` only during replay of a log whose oldest segments
+    /// were deleted.
     base: Option<LogId>,
     entries: VecDeque<LogEntry>,
 }
 
 impl LogContents {
-    /// An empty log of this node.
+    /// Creates an empty log owned by `identity`.
     pub fn new(identity: LogOwner) -> Self {
         let (vote, committed, purged, base) = (None, None, None, None);
         Self { identity, has_header: false, vote, committed, purged, base, entries: VecDeque::new() }
     }
 
-    /// The last vote.
+    /// Returns the latest vote.
     pub fn vote(&self) -> Option<Vote> {
         self.vote
     }
 
-    /// The last entry known as committed.
+    /// Returns the last entry known to be committed.
     pub fn committed(&self) -> Option<LogId> {
         self.committed
     }
 
-    /// The last entry purged.
+    /// Returns the last purged entry.
     pub fn purged(&self) -> Option<LogId> {
         self.purged
     }
 
-    /// The last entry, or the last one purged.
+    /// Returns the last entry, or the last purged entry if the log holds none.
     pub fn last(&self) -> Option<LogId> {
         self.entries.back().map(|entry| entry.log_id).or(self.base)
     }
 
-    /// Replaces the voters in entry 0, the only one that names any, and returns those that it had; `None` if the log lacks it.
+    /// Replaces the voter set in entry 0, the only membership entry, and returns the previous set. Returns `None` if
+    /// the log does not hold that entry.
     pub fn replace_voters(&mut self, voters: &VoterSet) -> Option<VoterSet> {
         let openraft::EntryPayload::Membership(membership) = &mut self.entries.front_mut()?.payload else {
             return None;
@@ -156,13 +160,13 @@ impl LogContents {
         Some(types::replace_voters(membership, voters))
     }
 
-    /// Whether another entry than `id` is committed at its index.
+    /// Returns whether a different entry is committed at the index of `id`.
     pub fn contradicts_committed(&self, id: LogId) -> bool {
         let Some(committed) = self.committed.filter(|committed| id.index <= committed.index) else { return false };
         id > committed || self.entries(id.index..=id.index).any(|entry| entry.log_id != id)
     }
 
-    /// What a segment that begins here says in its first frame.
+    /// Returns the header frame for a segment that starts at the current log end.
     pub fn segment_header(&self) -> LogFrame {
         LogFrame::Opened { format: FORMAT, identity: self.identity.clone(), standing: self.summary() }
     }
@@ -171,7 +175,7 @@ impl LogContents {
         LogSummary { vote: self.vote, committed: self.committed, purged: self.purged, last: self.last() }
     }
 
-    /// The entries with these indices, in order; those that are not there are left out.
+    /// Returns the entries in the index range, in order. Skips indexes that the log does not hold.
     pub fn entries(&self, range: impl RangeBounds<u64>) -> impl Iterator<Item = &LogEntry> {
         let first = self.entries.front().map_or(0, |entry| entry.log_id.index);
         let place = |index: u64| index.saturating_sub(first).min(self.entries.len() as u64) as usize;
@@ -188,10 +192,10 @@ impl LogContents {
         self.entries.range(begin..end.max(begin))
     }
 
-    /// Takes the next frame.
+    /// Applies the next frame.
     ///
     /// # Errors
-    /// When it cannot follow; nothing has changed then.
+    /// If the frame is inconsistent with the log, which then remains unchanged.
     pub fn apply(&mut self, frame: LogFrame) -> Result<(), LogInconsistency> {
         if !self.has_header && !matches!(frame, LogFrame::Opened { .. }) {
             return Err(LogInconsistency::MissingHeader);
@@ -252,10 +256,10 @@ impl LogContents {
         Ok(())
     }
 
-    /// Whether everything after the purged entries is there. Asked when the last frame has been read.
+    /// Checks that the log holds every entry after the purge point. Called at the end of replay.
     ///
     /// # Errors
-    /// [`Inconsistency::Missing`].
+    /// [`LogInconsistency::Missing`].
     pub fn check_complete(&self) -> Result<(), LogInconsistency> {
         match self.base {
             Some(needed) if self.purged.is_none_or(|purged| purged.index < needed.index) => {

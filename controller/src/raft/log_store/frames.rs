@@ -1,45 +1,45 @@
-//! Pure. Checksummed frames in a file that is only appended to, and the judgement of how such a file ends.
+//! Pure. Checksummed frames in an append-only file, and detection of torn writes and corruption.
 //!
 //! ```text
 //! magic "gRft" | length u32 | crc32c u32 | durable u64 | payload        (little endian)
 //!                             `-- of ----' `---------'   `-----' length bytes
 //! ```
-//! `durable` is how many bytes of the same file were known to be on the device when the frame was written. A power loss
-//! may leave any part of what was not synced, so a file may end in a broken frame, with whole ones behind it. That is a
-//! torn tail, and cutting it loses nothing that was promised. But if a later frame says that the broken place had been
-//! on the device, then the device lost it, and nothing may be cut.
+//! `durable` is the number of bytes of the file that were known to be synced when the frame was written. A power loss
+//! can drop any part of the unsynced data, so an invalid frame may be followed by valid ones. That is a torn tail, and
+//! truncating it loses no acknowledged write. If a later frame shows that the invalid bytes had been synced, the file
+//! is corrupt and must not be truncated.
 
 use protocol::record_batch::crc32c;
 
 const MAGIC: [u8; 4] = *b"gRft";
 const HEADER_BYTES: usize = 20;
 
-/// A file taken apart.
+/// The result of scanning a file for frames.
 #[derive(Debug, PartialEq, Eq)]
 pub struct FrameScan<'a> {
-    /// The payloads of the frames before the first broken one.
+    /// The payloads of the frames before the first invalid one.
     pub payloads: Vec<&'a [u8]>,
-    /// How many bytes those frames take.
+    /// The total size of those frames in bytes.
     pub valid_bytes: usize,
-    /// What follows them.
+    /// The state of the file after those frames.
     pub end: FileTail,
 }
 
-/// How a file ends.
+/// The state of a file after its last valid frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileTail {
-    /// With a whole frame.
+    /// The file ends with a complete frame, or is empty.
     Intact,
-    /// With bytes that had not been on the device.
+    /// Invalid bytes follow, and no later frame shows that they were synced.
     Torn,
-    /// With bytes that had been on the device and are not what was written.
+    /// Invalid bytes follow, and a later frame shows that they were synced.
     Corrupt,
 }
 
-/// Appends a frame. `durable_bytes` is how much of the file is known to be on the device.
+/// Appends a frame. `durable_bytes` is the length of the file's prefix that is known to be synced.
 ///
 /// # Panics
-/// When the payload has 4 GiB or more.
+/// If the payload is 4 GiB or larger.
 pub fn write(into: &mut Vec<u8>, durable_bytes: u64, payload: &[u8]) {
     let length = u32::try_from(payload.len()).expect("a frame is far smaller than 4 GiB");
     into.extend_from_slice(&MAGIC);
@@ -52,7 +52,7 @@ pub fn write(into: &mut Vec<u8>, durable_bytes: u64, payload: &[u8]) {
     into[crc_at..crc_at + 4].copy_from_slice(&crc.to_le_bytes());
 }
 
-/// Takes a file apart into its frames and judges its end.
+/// Splits a file into frames and classifies its tail.
 pub fn scan(file: &[u8]) -> FrameScan<'_> {
     let mut payloads = Vec::new();
     let mut at = 0;
@@ -70,7 +70,7 @@ pub fn scan(file: &[u8]) -> FrameScan<'_> {
     FrameScan { payloads, valid_bytes: at, end }
 }
 
-/// The frame at the beginning of `bytes`: what it says is durable, and its payload.
+/// Parses the frame at the start of `bytes`, and returns its `durable` field and its payload.
 fn parse_frame(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let (header, rest) = bytes.split_first_chunk::<HEADER_BYTES>()?;
     let word = |at: usize| u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
@@ -81,7 +81,7 @@ fn parse_frame(bytes: &[u8]) -> Option<(u64, &[u8])> {
     Some((u64::from(word(12)) | u64::from(word(16)) << 32, payload))
 }
 
-/// The most that any whole frame behind a broken one says was durable.
+/// Returns the largest `durable` field of any valid frame after an invalid one.
 fn max_durable_bytes(broken: &[u8]) -> u64 {
     let candidates = broken.windows(MAGIC.len()).enumerate().filter(|(_, window)| *window == MAGIC);
     candidates.filter_map(|(at, _)| parse_frame(&broken[at..])).map(|(durable, _)| durable).max().unwrap_or(0)
@@ -92,7 +92,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// Frames that were each synced before the next was written, unless `lazy`.
+    /// Builds a file and returns the frames' positions. Unless `lazy` is set, each frame is synced before the next is
+    /// written.
     fn file(payloads: &[Vec<u8>], lazy: bool) -> (Vec<u8>, Vec<usize>) {
         let (mut bytes, mut starts) = (Vec::new(), Vec::new());
         for payload in payloads {
@@ -134,7 +135,7 @@ mod tests {
             let broken = starts.iter().rposition(|start| *start <= position).unwrap();
             let scan = scan(&bytes);
             prop_assert_eq!(scan.payloads.len(), broken);
-            // With nothing behind it, or only what was written before it was synced, it cannot be told from a torn tail.
+            // Corruption looks like a torn tail unless a later frame was written after the sync.
             let proven = !lazy && broken + 1 < payloads.len();
             prop_assert_eq!(scan.end, if proven { FileTail::Corrupt } else { FileTail::Torn });
         }

@@ -1,7 +1,9 @@
-//! The files of a Raft log: `00000000000000000007.raft`, numbered without gaps, only the last one written to.
+//! Segment files of the Raft log, such as `00000000000000000007.raft`. They are numbered consecutively, and only the
+//! last one is written.
 //!
-//! A segment is on the device as a whole before the next one is created, so only the last can have a torn tail. It opens
-//! the log, creates and removes segments; what the frames mean is [`Contents`]' business, when to sync the log store's.
+//! A segment is fully synced before the next is created, so only the last can have a torn tail. This module recovers
+//! the log at startup, and creates and deletes segments. [`LogContents`] interprets the frames, and the log store
+//! decides when to sync.
 
 use super::{
     contents::{LogContents, LogFrame, LogInconsistency, LogOwner},
@@ -11,85 +13,86 @@ use runtime::disk::{Disk, File, OpenMode};
 use std::{collections::VecDeque, io};
 use thiserror::Error;
 
-/// The file with the number of the newest segment, from the second one on.
+/// The file that records the number of the newest segment. It is first written when the log rolls.
 const NEWEST_SEGMENT: &str = "newest-segment";
 
-/// Why a log could not be opened. None of it is repaired by itself: that could lose what was promised.
+/// An error that prevents the log from opening. None is repaired automatically, because a repair could lose
+/// acknowledged writes.
 #[derive(Debug, Error)]
 pub enum LogOpenError {
-    /// The disk does not work.
+    /// A disk operation failed.
     #[error("the disk of the metadata log")]
     Io(#[from] io::Error),
-    /// Bytes that were on the device are not what was written.
+    /// Data that had been synced is corrupt.
     #[error(
         "{file} is damaged at byte {position}; if other controllers run, move its directory away, else restore a backup"
     )]
     Corrupt {
-        /// The segment.
+        /// The path of the segment.
         file: String,
-        /// Where its first broken frame begins.
+        /// The byte position of the first invalid frame.
         position: usize,
     },
-    /// The end of the log is gone, with votes and entries that were promised.
+    /// The newest segment is missing, so acknowledged votes and entries may be lost.
     #[error(
         "the newest segment in {directory} is missing; if other controllers run, move the directory away, else restore a backup"
     )]
     NewestSegmentMissing {
-        /// The log's directory.
+        /// The path of the log directory.
         directory: String,
     },
-    /// A frame with a right checksum that this version cannot read.
+    /// A frame has a valid checksum, but this build cannot decode it.
     #[error("{file} holds a frame that this version cannot read: {reason}")]
     Unreadable {
-        /// The segment.
+        /// The path of the segment.
         file: String,
-        /// What the decoder said.
+        /// The decoder's error message.
         reason: String,
     },
-    /// Frames that contradict each other.
+    /// Replay found a frame that contradicts the log's state.
     #[error("{file} does not fit what comes before it")]
     Inconsistent {
-        /// The segment.
+        /// The path of the segment.
         file: String,
-        /// What does not fit.
+        /// The inconsistency that replay found.
         #[source]
         inconsistency: LogInconsistency,
     },
 }
 
-/// A segment that is no longer written to.
+/// A segment that has been rolled and is read-only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SealedSegment {
     ordinal: u64,
     last_index: Option<u64>,
 }
 
-/// The segment that is written to.
+/// The segment that receives appends.
 #[derive(Debug)]
 pub struct ActiveSegment {
-    /// Its number.
+    /// The segment's sequence number.
     pub ordinal: u64,
-    /// Its file.
+    /// The open segment file.
     pub file: File,
-    /// How many bytes were written.
+    /// The number of bytes written to the file.
     pub written_bytes: u64,
-    /// How many of them are known to be on the device.
+    /// The number of bytes known to be synced.
     pub durable_bytes: u64,
-    /// The greatest index of an entry in it.
+    /// The highest entry index in the segment.
     pub last_index: Option<u64>,
 }
 
-/// A log just opened.
+/// The result of log recovery.
 pub struct RecoveredLog {
-    /// What it says.
+    /// The replayed state of the log.
     pub contents: LogContents,
-    /// The segment to go on in.
+    /// The segment to append to.
     pub active: ActiveSegment,
-    /// Those before it, oldest first.
+    /// The earlier segments, oldest first.
     pub sealed: VecDeque<SealedSegment>,
 }
 
-/// The directory that the segments are in.
+/// The directory that holds the segments.
 #[derive(Clone, Debug)]
 pub struct SegmentDirectory {
     disk: Disk,
@@ -97,10 +100,10 @@ pub struct SegmentDirectory {
 }
 
 impl SegmentDirectory {
-    /// A directory of this disk, created if need be, its name made durable.
+    /// Creates the directory if it does not exist, and syncs the disk's root directory.
     ///
     /// # Errors
-    /// When the disk does not work.
+    /// If a disk operation fails.
     pub async fn create(disk: &Disk, path: &str) -> io::Result<Self> {
         disk.create_directory(path)?;
         disk.sync_directory("").await?;
@@ -115,12 +118,12 @@ impl SegmentDirectory {
         self.disk.sync_directory(&self.path).await
     }
 
-    /// Reads all segments, cuts a torn tail, and begins the first segment of an empty log.
+    /// Recovers the log: replays all segments, truncates a torn tail, and creates the first segment of an empty log.
     ///
-    /// Everything that it read is on the device when it returns.
+    /// All replayed data is durable when this returns.
     ///
     /// # Errors
-    /// [`OpenError`].
+    /// [`LogOpenError`].
     pub async fn open(&self, identity: &LogOwner) -> Result<RecoveredLog, LogOpenError> {
         let (purged, ordinals) = self.ordinals()?;
         if ordinals.last().copied() < self.newest_at_least()? {
@@ -145,7 +148,7 @@ impl SegmentDirectory {
         }
         let inconsistent = |inconsistency| LogOpenError::Inconsistent { file: self.file(*last), inconsistency };
         if valid_bytes == 0 && earlier.is_empty() && !purged.is_empty() {
-            // A segment is created only behind one that is there.
+            // This is not an interrupted roll: a roll requires the preceding segment, which is missing.
             return Err(LogOpenError::Corrupt { file: self.file(*last), position: 0 });
         }
         let active = if valid_bytes == 0 {
@@ -164,20 +167,21 @@ impl SegmentDirectory {
             ActiveSegment { ordinal, file, written_bytes: bytes, durable_bytes: bytes, last_index }
         };
         contents.check_complete().map_err(inconsistent)?;
-        // Not before: with a segment missing between them, they are all that there is of their entries.
+        // Delete only after the check: if the gap is a lost segment, these files hold the only copy of their entries.
         self.remove(purged).await?;
         Ok(RecoveredLog { contents, active, sealed })
     }
 
-    /// Records that a segment exists, before anything is promised in it: no other segment shows that the newest one is gone.
+    /// Durably records that a segment exists. Called before any write to it is acknowledged, because the other segments
+    /// cannot reveal the loss of the newest one.
     ///
     /// # Errors
-    /// When the disk does not work.
+    /// If a disk operation fails.
     pub async fn record_newest(&self, ordinal: u64) -> io::Result<()> {
         self.disk.write_atomically(&format!("{}/{NEWEST_SEGMENT}", self.path), ordinal.to_string().as_bytes()).await
     }
 
-    /// The number of a segment that is known to have existed. A snapshot proves the first one.
+    /// Returns a lower bound on the newest segment's number. A snapshot proves that segment 1 existed.
     fn newest_at_least(&self) -> io::Result<Option<u64>> {
         match self.disk.read(&format!("{}/{NEWEST_SEGMENT}", self.path)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -187,8 +191,8 @@ impl SegmentDirectory {
         }
     }
 
-    /// The numbers of the segments that make up the log, and before them those of segments that must have been purged, though a power
-    /// loss forgot their removal.
+    /// Returns the segment numbers before and after the last gap in the numbering. Those after it form the log. Those
+    /// before it should be purged segments whose deletion a power loss undid.
     fn ordinals(&self) -> io::Result<(Vec<u64>, Vec<u64>)> {
         let entries = self.disk.list(&self.path)?;
         let names = entries.iter().filter_map(|entry| entry.name.strip_suffix(".raft"));
@@ -199,7 +203,7 @@ impl SegmentDirectory {
         Ok((purged, ordinals))
     }
 
-    /// Applies a segment's frames; says how it ends and where its last whole frame does.
+    /// Replays a segment. Also returns the state of its tail and the end position of its last valid frame.
     fn replay(
         &self,
         ordinal: u64,
@@ -225,7 +229,7 @@ impl SegmentDirectory {
         Ok((SealedSegment { ordinal, last_index }, scan.end, scan.valid_bytes))
     }
 
-    /// Begins a segment, and the log if it is the first.
+    /// Creates a segment and applies its header to `contents`, which initializes an empty log.
     async fn initialize_segment(&self, ordinal: u64, contents: &mut LogContents) -> io::Result<ActiveSegment> {
         let header = contents.segment_header();
         let active = self.create_segment(ordinal, &header).await?;
@@ -233,10 +237,10 @@ impl SegmentDirectory {
         Ok(active)
     }
 
-    /// Creates a segment with its first frame, durably. What an interrupted attempt left is overwritten.
+    /// Durably creates a segment with its header frame. Overwrites any file left by an interrupted attempt.
     ///
     /// # Errors
-    /// When the disk does not work.
+    /// If a disk operation fails.
     pub async fn create_segment(&self, ordinal: u64, header: &LogFrame) -> io::Result<ActiveSegment> {
         let mut bytes = Vec::new();
         frames::write(&mut bytes, 0, &encode(header));
@@ -249,10 +253,10 @@ impl SegmentDirectory {
         Ok(ActiveSegment { ordinal, file, written_bytes: length, durable_bytes: length, last_index: None })
     }
 
-    /// Removes segments, oldest first, durably.
+    /// Deletes segments, oldest first, and syncs the directory.
     ///
     /// # Errors
-    /// When the disk does not work.
+    /// If a disk operation fails.
     pub async fn remove(&self, ordinals: Vec<u64>) -> io::Result<()> {
         if ordinals.is_empty() {
             return Ok(());
@@ -265,21 +269,21 @@ impl SegmentDirectory {
 }
 
 impl ActiveSegment {
-    /// This segment, now that it is no longer written to.
+    /// Returns the metadata to keep for this segment after it rolls.
     pub fn seal(&self) -> SealedSegment {
         SealedSegment { ordinal: self.ordinal, last_index: self.last_index }
     }
 }
 
 impl SealedSegment {
-    /// Takes the segments from the front that hold no entry past `index`.
+    /// Removes the leading segments that have no entry above `index`, and returns their numbers.
     pub fn take_purged(sealed: &mut VecDeque<Self>, index: u64) -> Vec<u64> {
         let count = sealed.iter().take_while(|segment| segment.last_index.is_none_or(|last| last <= index)).count();
         sealed.drain(..count).map(|segment| segment.ordinal).collect()
     }
 }
 
-/// A frame's payload.
+/// Serializes a frame's payload.
 pub fn encode(frame: &LogFrame) -> Vec<u8> {
     postcard::to_stdvec(frame).expect("a frame has no type that postcard cannot encode")
 }

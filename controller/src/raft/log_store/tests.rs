@@ -1,4 +1,5 @@
-//! The log store on simulated disks: what it said was durable is there after any crash, and nothing else is made up.
+//! Tests of the log store on simulated disks: acknowledged writes survive any crash, and recovery returns only data
+//! that was written.
 
 use super::*;
 use crate::raft::types::{EncodedBytes, MetadataBatch, log_id};
@@ -15,7 +16,7 @@ use runtime::{
 use std::{collections::BTreeMap, time::Duration};
 
 const PATH: &str = "__cluster_metadata-0";
-/// Small enough for several segments in each test.
+/// Small enough that each test rolls several segments.
 const SEGMENT_BYTES: u64 = 700;
 
 fn owner() -> LogOwner {
@@ -32,14 +33,14 @@ async fn open(disk: &disk::SimDisk) -> Result<LogStore, LogOpenError> {
     LogStore::open(&Disk::simulated(disk.clone()), PATH, &owner(), SEGMENT_BYTES).await
 }
 
-/// Appends, and waits for the callback.
+/// Appends entries and waits for the flush callback.
 async fn append(log: &mut LogStore, entries: Vec<LogEntry>) -> io::Result<()> {
     let (sender, receiver) = RaftTypes::oneshot();
     log.append(entries, IOFlushed::signal(sender)).await?;
     receiver.await.map_err(io::Error::other)?
 }
 
-/// What a log says, for comparison.
+/// The observable state of a log, for comparison with the model.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct LogView {
     vote: Option<Vote>,
@@ -66,7 +67,7 @@ impl LogView {
     }
 }
 
-/// One thing that openraft asks of a log.
+/// One log storage operation that openraft can issue.
 #[derive(Clone, Debug)]
 enum Step {
     Append(Vec<LogEntry>),
@@ -76,7 +77,8 @@ enum Step {
     Committed(Option<LogId>),
 }
 
-/// Steps as a node lives through them: terms rise, uncommitted tails are truncated, what is committed may be purged.
+/// Generates a valid sequence of operations: terms increase, only uncommitted entries are truncated, and only committed
+/// entries are purged.
 fn steps(seed: u64, count: usize) -> Vec<Step> {
     let mut draws = 0;
     let mut draw = |below: u64| {
@@ -115,7 +117,7 @@ fn steps(seed: u64, count: usize) -> Vec<Step> {
     steps
 }
 
-/// What a log may say after some steps: after each frame of the last one, too.
+/// Returns the state of the log after each frame that `step` writes.
 fn outcomes(view: &LogView, step: &Step) -> Vec<LogView> {
     let mut view = view.clone();
     match step {
@@ -150,7 +152,7 @@ async fn apply_step(log: &mut LogStore, step: Step) -> io::Result<()> {
     }
 }
 
-/// Runs all steps, breaks the power while step `victim` is on its way, and checks what is left.
+/// Runs the steps, injects a power loss shortly after step `victim` starts, and checks the recovered log.
 async fn crash_during(seed: u64, victim: usize) {
     let steps = steps(seed, 60);
     let disk = disk::SimDisk::new(seed);
@@ -185,7 +187,7 @@ async fn crash_during(seed: u64, victim: usize) {
     let recovered = LogView::read_from(&mut log).await;
     assert!(possible.contains(&recovered), "after step {started} ({:?}) the log says {recovered:?}", steps[started]);
 
-    // It goes on from there, and a second reading says the same.
+    // The recovered log accepts appends, and they survive a second power loss.
     let next = recovered.next();
     append(&mut log, vec![entry(1_000, next), entry(1_000, next + 1)]).await.unwrap();
     let before = LogView::read_from(&mut log).await;
@@ -220,7 +222,7 @@ fn unsynced_writes_survive_process_crash() {
         let mut log = open(&disk).await.unwrap();
         assert_eq!(log.read_committed().await.unwrap(), Some(log_id(1, 3)));
         assert_eq!(log.get_log_state().await.unwrap().last_log_id, Some(log_id(1, 4)));
-        // And what was read is on the device by now.
+        // Recovery synced everything that it replayed.
         drop(log);
         disk.power_loss();
         assert_eq!(open(&disk).await.unwrap().get_log_state().await.unwrap().last_log_id, Some(log_id(1, 4)));
@@ -274,7 +276,7 @@ fn open_fails_when_synced_data_is_corrupt() {
         for (key, file, position) in [(1, 0, 100), (2, 1, 300), (3, -1, 40)] {
             let disk = disk::SimDisk::new(key);
             let mut log = open(&disk).await.unwrap();
-            // The last segment holds more than its opening.
+            // The last segment holds more than its header.
             for index in 0..23 {
                 append(&mut log, vec![entry(1, index)]).await.unwrap();
             }
@@ -303,7 +305,7 @@ fn open_fails_and_deletes_nothing_when_segment_is_missing() {
             let remaining = disk.files();
             assert!(matches!(open(&disk).await, Err(LogOpenError::Inconsistent { .. })), "{missing}");
             assert_eq!(disk.files(), remaining, "{missing}");
-            // Nor does an interrupted start of the last segment make a new log of it.
+            // A torn header in the last segment must not reinitialize the log either.
             assert!(disk.corrupt(&segments[4], FileCorruption::LoseTail { length: 3 }));
             assert!(open(&disk).await.is_err(), "{missing}");
             assert_eq!(disk.files(), remaining, "{missing}");

@@ -1,4 +1,4 @@
-//! The state machine on a simulated disk: what it applies, what it refuses, and its snapshots.
+//! Tests of the Raft state machine on a simulated disk: applying entries, skipping stale batches, and snapshots.
 
 use super::*;
 use crate::raft::types::{EncodedBytes, LogEntry, log_id};
@@ -97,7 +97,7 @@ fn snapshot_plus_log_suffix_equals_full_replay() {
         let taken = first.get_snapshot_builder().await.build_snapshot().await.unwrap();
         disk.power_loss();
 
-        // Restored from the disk, as openraft does it.
+        // Restore the snapshot from disk, as openraft does at startup.
         let mut restarted = machine(&disk);
         let found = restarted.get_current_snapshot().await.unwrap().unwrap();
         assert_eq!((&found.meta, &found.snapshot), (&taken.meta, &taken.snapshot));
@@ -106,7 +106,7 @@ fn snapshot_plus_log_suffix_equals_full_replay() {
         assert_eq!(restarted.applied().image().digest(), whole.applied().image().digest());
         assert_eq!(restarted.applied().image(), whole.applied().image());
 
-        // Received from a leader.
+        // Install the snapshot as a follower that received it from the leader.
         let mut follower = machine(&disk::SimDisk::new(3));
         apply(&mut follower, all[..2].to_vec()).await;
         follower.install_snapshot(&taken.meta, taken.snapshot.clone()).await.unwrap();

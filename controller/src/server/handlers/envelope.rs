@@ -1,7 +1,8 @@
-//! Envelope (58): a client's request that a broker forwards, with whom it asks for (KIP-590).
+//! Request forwarding: Envelope (58) wraps a client's request and principal, which a broker forwards to the controller
+//! (KIP-590).
 //!
-//! `request_data` is the client's request as it came, header included; `response_data` is the answer likewise, in the
-//! client's version and with its correlation id. Both without the length before a frame.
+//! `request_data` is the client's unmodified request, including its header. `response_data` is the response, including
+//! its header, in the client's API version and with the client's correlation id. Neither has a length prefix.
 
 mod cluster;
 mod configs;
@@ -27,14 +28,14 @@ use protocol::{
 use runtime::{rand, time};
 use std::time::Duration;
 
-/// Whom the broker asks for.
+/// Returns the principal of the client whose request is forwarded.
 pub(super) fn principal(request: &EnvelopeRequest) -> Principal {
     let text = request.request_principal.as_deref().and_then(|bytes| std::str::from_utf8(bytes).ok());
     Principal::parse(text.unwrap_or_default())
 }
 
-/// Unwraps, decides, wraps. `NOT_CONTROLLER` is the envelope's own error, so that the broker looks for the active controller
-/// and the client never sees it.
+/// Handles the embedded request and wraps its response. `NOT_CONTROLLER` is returned on the envelope, so that the
+/// broker finds the active controller and the client never sees the error.
 pub(super) async fn handle(
     handlers: &ControllerApis,
     context: &RequestContext,
@@ -82,8 +83,8 @@ fn wrap<T: Encodable + HeaderVersion>(head: &RequestHead, response: &T) -> Resul
     Ok(frame.freeze().slice(LENGTH_BYTES..))
 }
 
-/// Decides within the client's own deadline, past which the client is told that it timed out. The outer error is the
-/// envelope's, the inner one the client's.
+/// Submits a request to the event loop, and fails it with `REQUEST_TIMED_OUT` after the client's timeout. The outer
+/// error is for the envelope and the inner error is for the client.
 async fn decide(
     handlers: &ControllerApis,
     context: &RequestContext,
@@ -97,14 +98,14 @@ async fn decide(
     let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
     let deadline = time::now() + timeout;
     let (mut slice_deadline, mut merged) = (context.deadline, None::<ControlResponse>);
-    // One slice at a time, so that the requests of others are decided in between.
+    // Submit one slice at a time, so that other requests are processed in between.
     for slice in request.into_slices(&handlers.properties) {
         match (handlers.controller.decide(slice, deadline.min(slice_deadline)).await, &mut merged) {
             (Ok(response), Some(merged)) => merged.append(response),
             (Ok(response), None) => merged = Some(response),
             (Err(ErrorCode::NotController), None) => return Err(ErrorCode::NotController),
             (Err(code), None) => return Ok(Err(code)),
-            // A part is done: the broker must not send the request again.
+            // Earlier slices are committed, so the broker must not retry the request.
             (Err(_), Some(_)) => return Ok(Err(ErrorCode::RequestTimedOut)),
         }
         slice_deadline = time::now() + handlers.request_timeout;
@@ -159,8 +160,8 @@ async fn delete_topics(
     wrap(head, &response.with_throttle_time_ms(context.throttle_time_ms()))
 }
 
-/// A random identity. Like Kafka's own (`Uuid.randomUuid`), its text never begins with a dash, which command lines would
-/// take for an option.
+/// Generates a random topic id. As in Kafka (`Uuid.randomUuid`), its string form never starts with a dash, which
+/// command-line tools would parse as an option.
 fn random_topic_id() -> TopicId {
     loop {
         let id = TopicId(rand::uuid());

@@ -1,4 +1,4 @@
-//! Requests that decide nothing: answered from what is committed and applied on this node.
+//! Read-only requests, served from the committed metadata that this node has applied.
 
 use super::ControllerApis;
 use crate::server::context::RequestContext;
@@ -16,17 +16,17 @@ use protocol::{
 use runtime::time;
 use std::time::Duration;
 
-/// The most that one answer carries, unless a single record is larger.
+/// The maximum bytes of records in a MetadataFetch response, unless a single record is larger.
 const BYTES_MAX: usize = 16 << 20;
 
 /// The endpoint types of DescribeCluster (KIP-919).
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-/// `cluster_authorized_operations` when they were not asked for.
+/// The value of `cluster_authorized_operations` when the operations are not reported.
 const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 
-/// ApiVersions (18): what this plane speaks, and the finalized features.
+/// Handles ApiVersions (18): returns the controller plane's APIs and the finalized features.
 pub(super) fn api_versions(
     handlers: &ControllerApis,
     context: &RequestContext,
@@ -44,8 +44,9 @@ pub(super) fn api_versions(
         .with_throttle_time_ms(context.throttle_time_ms())
 }
 
-/// DescribeCluster (60) about controllers: who they are, and which is active. Any controller answers. Asked for brokers:
-/// `MISMATCHED_ENDPOINT_TYPE`; for anything else: `UNSUPPORTED_ENDPOINT_TYPE` (`AuthHelper.computeDescribeClusterResponse`).
+/// Handles DescribeCluster (60) on any controller: returns the controllers and the active one. Fails with
+/// `MISMATCHED_ENDPOINT_TYPE` for the broker endpoint type and `UNSUPPORTED_ENDPOINT_TYPE` for an unknown one
+/// (`AuthHelper.computeDescribeClusterResponse`).
 pub(super) fn describe_cluster(
     handlers: &ControllerApis,
     context: &RequestContext,
@@ -85,9 +86,9 @@ pub(super) fn describe_cluster(
         .with_brokers(controllers.collect())
 }
 
-/// MetadataFetch (20001): committed records from an offset on, or a snapshot where they are gone. Waits for news: records,
-/// or another leader. A broker gets records only if it has a prefix of this controller's history; the leader answers any other one
-/// with `OFFSET_OUT_OF_RANGE`.
+/// Handles MetadataFetch (20001): returns committed records from an offset, or a snapshot if they are no longer
+/// retained. Long-polls until there are new records or the leader changes. A broker gets records only if its history is
+/// a prefix of this controller's; otherwise the leader returns `OFFSET_OUT_OF_RANGE`.
 pub(super) async fn metadata_fetch(
     handlers: &ControllerApis,
     context: &RequestContext,
@@ -113,7 +114,7 @@ pub(super) async fn metadata_fetch(
     let (mut end, mut leadership) = (applied.watch_end(), handlers.raft.leadership());
     let leader = leadership.current().leader;
     let is_prefix = || has_prefix(handlers, MetadataPosition { offset: from, term_id: request.term_id });
-    // Only a commit proves that no other leader has written what the broker has.
+    // Only a successful commit proves that the broker did not get its records from a newer leader.
     if !is_prefix() && leadership.current().is_leader {
         let barrier = time::timeout_at(context.deadline, handlers.raft.barrier()).await;
         if matches!(barrier, Ok(Ok(_))) && !is_prefix() {
@@ -121,7 +122,7 @@ pub(super) async fn metadata_fetch(
         }
     }
     let update = async {
-        // Both watches were made before the first look, so nothing is missed between looking and waiting.
+        // Both watches exist before the first check, so no change is missed between the check and the wait.
         while (applied.end() <= from || !is_prefix()) && leadership.current().leader == leader {
             runtime::select! {
                 changed = end.changed() => if changed.is_err() { return },
@@ -129,7 +130,7 @@ pub(super) async fn metadata_fetch(
             }
         }
     };
-    // No news in time is an answer too.
+    // A timeout is not an error: the response is then empty.
     let _ = time::timeout_at(until, update).await;
     if !is_prefix() {
         return MetadataFetchResponse { end: applied.end(), ..empty(ErrorCode::None, leadership.current().leader) };

@@ -1,4 +1,4 @@
-//! Claims about replicas that move.
+//! Tests of partition reassignment.
 
 use super::*;
 use crate::control::fixture::Fixture;
@@ -7,7 +7,7 @@ use protocol::messages::list_partition_reassignments_request::ListPartitionReass
 
 const DONE: (ErrorCode, String) = (ErrorCode::None, String::new());
 
-/// Six brokers, one partition on the first three.
+/// Creates six brokers and one partition with replicas on the first three.
 fn orders(configs: &[(&str, &str)]) -> Fixture {
     let mut fixture = Fixture::with_brokers(&[("min.insync.replicas", "2")], 6);
     fixture.topic("orders", &[&[1, 2, 3]], configs);

@@ -1,4 +1,4 @@
-//! What clients ask about the cluster's nodes: the quorum, brokers that are gone for good, the levels of features.
+//! Forwarded cluster administration requests: DescribeQuorum, UnregisterBroker and UpdateFeatures.
 
 use super::{ControllerApis, invalid, partitions::decide_for_cluster, wrap};
 use crate::{
@@ -19,12 +19,12 @@ use protocol::{
 use runtime::time;
 use std::time::Duration;
 
-/// The topic and the partition that stand for the metadata log (`Topic.CLUSTER_METADATA_TOPIC_PARTITION`).
+/// The topic-partition that represents the metadata log (`Topic.CLUSTER_METADATA_TOPIC_PARTITION`).
 const METADATA_LOG: (&str, i32) = ("__cluster_metadata", 0);
-/// The first version that tells where the voters are (KIP-853).
+/// The first DescribeQuorum version that returns the voters' endpoints (KIP-853).
 const NODES_SINCE: i16 = 2;
 
-/// UnregisterBroker (64).
+/// Handles UnregisterBroker (64).
 pub(super) async fn unregister_broker(
     handlers: &ControllerApis,
     context: &RequestContext,
@@ -48,7 +48,7 @@ pub(super) async fn unregister_broker(
     wrap(head, &response.with_throttle_time_ms(context.throttle_time_ms()))
 }
 
-/// UpdateFeatures (57).
+/// Handles UpdateFeatures (57).
 pub(super) async fn update_features(
     handlers: &ControllerApis,
     context: &RequestContext,
@@ -71,9 +71,9 @@ pub(super) async fn update_features(
     wrap(head, &response.with_throttle_time_ms(context.throttle_time_ms()))
 }
 
-/// DescribeQuorum (55), as `KafkaRaftClient.handleDescribeQuorumRequest`: the leader alone answers. Offsets are those of the
-/// Raft log, whose entries are batches of records. Brokers read the log from any controller, so the leader knows of none,
-/// and no observers are told.
+/// Handles DescribeQuorum (55), following `KafkaRaftClient.handleDescribeQuorumRequest`: only the leader responds.
+/// Offsets are Raft log indexes; each entry is a batch of records. The response lists no observers, because brokers
+/// fetch from any controller and the leader does not track them.
 pub(super) fn describe_quorum(
     handlers: &ControllerApis,
     head: &RequestHead,
@@ -121,7 +121,7 @@ fn millis(duration: Duration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Where the voters are.
+/// Returns the voters' endpoints.
 fn nodes(handlers: &ControllerApis) -> Vec<Node> {
     let node = |(id, address): (&protocol::ids::BrokerId, &String)| {
         let (host, port) = address.rsplit_once(':')?;
@@ -134,7 +134,7 @@ fn nodes(handlers: &ControllerApis) -> Vec<Node> {
     handlers.quorum.voters.iter().filter_map(node).collect()
 }
 
-/// Only the metadata log has a quorum.
+/// Returns `UNKNOWN_TOPIC_OR_PARTITION` for all requested partitions. Only the metadata log has a quorum.
 fn unknown_partitions(requested: &[(TopicName, i32)]) -> DescribeQuorumResponse {
     let code = ErrorCode::UnknownTopicOrPartition;
     let topics = requested.iter().map(|(topic, partition)| {

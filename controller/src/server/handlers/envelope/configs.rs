@@ -1,4 +1,5 @@
-//! Forwarded alterations of settings (33, 44). Neither request names a timeout, so the envelope's holds.
+//! Forwarded AlterConfigs (33) and IncrementalAlterConfigs (44) requests. Neither has a timeout field, so the
+//! envelope's timeout applies.
 
 use super::{ControllerApis, RequestContext, RequestHead, decide, invalid, wrap};
 use crate::{
@@ -18,7 +19,7 @@ use protocol::{
 /// `ConfigResource.Type.TOPIC`
 const TOPIC: i8 = 2;
 
-/// What a resource is told when nothing was decided about it.
+/// Returns the error code and message for one resource when the whole request failed.
 fn resource_error(code: ErrorCode, resource_type: i8) -> (i16, Option<StrBytes>) {
     let code = match code {
         ErrorCode::TopicAuthorizationFailed if resource_type != TOPIC => ErrorCode::ClusterAuthorizationFailed,

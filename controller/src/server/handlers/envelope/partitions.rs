@@ -1,4 +1,4 @@
-//! What clients ask about partitions: how many there are, who leads them, who keeps them.
+//! Forwarded partition administration requests: partition creation, leader election and reassignment.
 
 use super::{ControllerApis, decide, invalid, wrap};
 use crate::{
@@ -19,7 +19,7 @@ use protocol::{
 };
 use runtime::rand;
 
-/// As [`decide`], where it is the cluster that is administered: a client that may not is told so.
+/// Like [`decide`], for operations on the cluster resource: an unauthorized client gets `CLUSTER_AUTHORIZATION_FAILED`.
 pub(super) async fn decide_for_cluster(
     handlers: &ControllerApis,
     context: &RequestContext,
@@ -33,7 +33,7 @@ pub(super) async fn decide_for_cluster(
     }
 }
 
-/// CreatePartitions (37).
+/// Handles CreatePartitions (37).
 pub(super) async fn create(
     handlers: &ControllerApis,
     context: &RequestContext,
@@ -55,7 +55,7 @@ pub(super) async fn create(
     wrap(head, &response.with_throttle_time_ms(context.throttle_time_ms()))
 }
 
-/// ElectLeaders (43).
+/// Handles ElectLeaders (43).
 pub(super) async fn elect(
     handlers: &ControllerApis,
     context: &RequestContext,
@@ -74,7 +74,7 @@ pub(super) async fn elect(
                 let partitions = topic.partitions.into_iter().map(failed).collect();
                 ReplicaElectionResult::default().with_topic(topic.topic).with_partition_result(partitions)
             });
-            // Before version 1 an answer has no error of its own.
+            // Version 0 of the response has no top-level error code.
             ElectLeadersResponse::default()
                 .with_error_code(if head.api_version >= 1 { code } else { 0 })
                 .with_replica_election_results(results.collect())
@@ -83,7 +83,7 @@ pub(super) async fn elect(
     wrap(head, &response.with_throttle_time_ms(context.throttle_time_ms()))
 }
 
-/// AlterPartitionReassignments (45).
+/// Handles AlterPartitionReassignments (45).
 pub(super) async fn reassign(
     handlers: &ControllerApis,
     context: &RequestContext,
@@ -105,7 +105,7 @@ pub(super) async fn reassign(
     wrap(head, &response.with_throttle_time_ms(context.throttle_time_ms()))
 }
 
-/// ListPartitionReassignments (46).
+/// Handles ListPartitionReassignments (46).
 pub(super) async fn list_reassignments(
     handlers: &ControllerApis,
     context: &RequestContext,
