@@ -1,59 +1,58 @@
-//! What a broker is started with, and the settings that its parts read from it.
+//! Broker configuration: the startup parameters, and the typed values that the server and the handlers read.
 //!
-//! It reads no file and no environment: whoever starts the broker has done that.
+//! This module reads no file and no environment variable: the caller that starts the broker does that.
 
 use metadata::{config::Properties, image::supported_metadata_versions, record::FeatureRange};
 use protocol::ids::BrokerId;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// The name under which a broker registers its clients' listener where the configuration gives one name to both: the name
-/// itself stays with the listener for brokers, by which controllers and other brokers look for it. Clients never see names
-/// of listeners.
+/// The name under which a broker registers its client listener if the configuration uses one listener for both clients
+/// and brokers. The inter-broker listener keeps the configured name, because controllers and other brokers look it up
+/// by that name. Clients never see listener names.
 pub const CLIENT_LISTENER: &str = "GREGOR_CLIENT";
 
-/// Bytes of requests that connections may hold, all together, before they are handled, where `queued.max.request.bytes`
-/// sets no limit.
+/// The total bytes of unhandled requests that all connections may buffer, if `queued.max.request.bytes` sets no limit.
 const QUEUED_BYTES_MAX: usize = 256 << 20;
 
-/// One listener.
+/// The bind address and the advertised address of one listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListenerConfig {
-    /// Its name, as `listeners` gives it.
+    /// The listener name, as configured in `listeners`.
     pub name: String,
-    /// Where it listens, `host:port`; port 0 lets the system choose.
+    /// The bind address, `host:port`. With port 0 the operating system chooses the port.
     pub bind: String,
-    /// The host that others are told to connect to.
+    /// The host that clients and other nodes connect to.
     pub advertised_host: String,
-    /// The port that others are told to connect to; 0 means the one that it listens on.
+    /// The port that clients and other nodes connect to; 0 means the bound port.
     pub advertised_port: u16,
 }
 
-/// What a broker is started with.
+/// The startup configuration of a broker.
 #[derive(Clone, Debug)]
 pub struct BrokerConfig {
-    /// Its id: `node.id`.
+    /// The broker id: `node.id`.
     pub node_id: BrokerId,
-    /// The cluster that it belongs to.
+    /// The id of the cluster that the broker belongs to.
     pub cluster_id: String,
-    /// Its rack: `broker.rack`.
+    /// The broker's rack: `broker.rack`.
     pub rack: Option<String>,
-    /// Where clients connect.
+    /// The listener for clients.
     pub client_listener: ListenerConfig,
-    /// Where other brokers and the controllers connect. If it is the clients' listener (it has the same name), the broker
-    /// opens another one instead: see [`BrokerConfig::listeners`].
+    /// The listener for other brokers and the controllers. If it has the same name as the client listener, the broker
+    /// opens a separate one instead: see [`BrokerConfig::listeners`].
     pub inter_broker_listener: ListenerConfig,
     /// The address of every controller, `host:port`.
     pub controllers: BTreeMap<BrokerId, String>,
-    /// The static settings.
+    /// The static broker configuration.
     pub properties: Arc<Properties>,
 }
 
 impl BrokerConfig {
-    /// The clients' listener and the brokers', which are never the same: what brokers say to each other (follower fetches,
-    /// probes) does not exist for clients.
+    /// Returns the client listener and the inter-broker listener. They are always distinct, so that clients cannot send
+    /// inter-broker requests (follower fetches, probes).
     ///
-    /// Where the configuration gives one listener for both, the brokers' one listens on the same host, at a port of the
-    /// system's choice, and keeps the name; the clients' is registered as [`CLIENT_LISTENER`].
+    /// If the configuration uses one listener for both, the inter-broker listener binds to an ephemeral port on the
+    /// same host and keeps the name. The client listener is then registered as [`CLIENT_LISTENER`].
     pub fn listeners(&self) -> (ListenerConfig, ListenerConfig) {
         let (client, inter_broker) = (&self.client_listener, &self.inter_broker_listener);
         if client.name != inter_broker.name {
@@ -70,16 +69,16 @@ impl BrokerConfig {
     }
 }
 
-/// The settings that the server and the handlers read, typed.
+/// The parsed configuration values that the server and the handlers read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerConfig {
-    /// `max.connections`, over the clients' listener.
+    /// `max.connections`, applied to the client listener.
     pub connections_max: usize,
-    /// `connections.max.idle.ms`; `None` where it is negative: never closed for idleness.
+    /// `connections.max.idle.ms`; `None` if it is negative: idle connections are never closed.
     pub connections_idle_max: Option<Duration>,
     /// `socket.request.max.bytes`
     pub request_bytes_max: usize,
-    /// `queued.max.requests`: here, the requests of one connection that may be unanswered.
+    /// `queued.max.requests`: in gregor, the maximum number of in-flight requests per connection.
     pub queued_requests_max: usize,
     /// `queued.max.request.bytes`
     pub queued_bytes_max: usize,
@@ -93,7 +92,7 @@ pub struct ServerConfig {
     pub fetch_bytes_max: usize,
     /// `max.incremental.fetch.session.cache.slots`
     pub fetch_session_slots: usize,
-    /// `max.request.partition.size.limit`: partitions in one answer to DescribeTopicPartitions.
+    /// `max.request.partition.size.limit`: the maximum number of partitions in one DescribeTopicPartitions response.
     pub described_partitions_max: i32,
     /// `broker.heartbeat.interval.ms`
     pub heartbeat_interval: Duration,
@@ -114,7 +113,7 @@ pub struct ServerConfig {
 }
 
 impl ServerConfig {
-    /// Reads them.
+    /// Reads the values from the static broker configuration.
     pub fn new(properties: &Properties) -> Self {
         let size = |name| usize::try_from(properties.long(name)).unwrap_or(usize::MAX);
         let idle_ms = u64::try_from(properties.long("connections.max.idle.ms"));

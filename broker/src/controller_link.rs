@@ -1,7 +1,9 @@
-//! The way to the active controller: finds it, keeps one connection to it, and looks again when it has moved.
+//! The broker-to-controller channel: discovers the active controller, keeps one connection to it, and rediscovers it
+//! after a controller failover.
 //!
-//! It never decides what a refusal means beyond `NOT_CONTROLLER`, and keeps no queue: whoever calls waits. Driven by the
-//! broker's lifecycle (registration, heartbeats), by ISR updates, and by handlers that forward to the controller.
+//! The link interprets no error code except `NOT_CONTROLLER`, and has no request queue: each caller awaits its own
+//! response. Used by the broker lifecycle (registration, heartbeats), by ISR updates, and by handlers that forward to
+//! the controller.
 
 use client::{ClientError, Connection, ConnectionOptions};
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -18,27 +20,27 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The rank of the link's lock: taken under no other, and no other under it.
+/// The rank of the link's lock, which is never held together with another lock.
 const RANK: u8 = 30;
 
-/// How long opening a connection to a controller may take, its versions included: a controller that is slower than this
-/// while another one answers is not the one to talk to.
+/// The timeout for connecting to a controller, including version negotiation. A slower controller is skipped in favour
+/// of one that responds.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 
-/// How long a call may wait for one controller before the others are asked who leads now.
+/// How long one attempt waits for a controller before the link rediscovers the active controller.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(2_000);
 
-/// How long to wait before the controllers are asked again, at first and at most.
+/// The initial and the maximum retry backoff.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(200);
 
-/// An answer of the controller, as far as the link must understand it.
+/// A controller response in which the link can detect `NOT_CONTROLLER`.
 pub trait ControllerResponse {
-    /// The error of the answer as a whole, as Kafka numbers it.
+    /// Returns the top-level Kafka error code of the response.
     fn error_code(&self) -> i16;
 }
 
-/// Answers whose error code is a field of that name.
+/// Implements [`ControllerResponse`] for responses that have an `error_code` field.
 macro_rules! controller_responses {
     ($($response:ty),* $(,)?) => {
         $(impl ControllerResponse for $response {
@@ -59,58 +61,59 @@ controller_responses!(
     EnvelopeResponse,
 );
 
-/// Why the controller gave no answer in time.
+/// The reason why a call got no response from the controller in time.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ControllerLinkError {
-    /// No controller said that it is active, or named one that is.
+    /// No controller reported itself or another controller as active.
     #[error("no active controller was found among {known} known in time")]
     NoActiveController {
-        /// How many controllers are configured.
+        /// The number of configured controllers.
         known: usize,
     },
-    /// The active controller was found, and the call to it failed. What it asked for may have happened.
+    /// The call to the active controller failed. The request may have taken effect.
     #[error("the active controller {controller} gave no answer")]
     NoResponse {
-        /// The controller that was asked last.
+        /// The controller that the last attempt was sent to.
         controller: BrokerId,
-        /// What went wrong.
+        /// The error of the last attempt.
         #[source]
         cause: ClientError,
     },
-    /// While the active controller gave no answer, the link left it for another. What was asked for may have happened.
+    /// The link abandoned the controller while the call waited for a response. The request may have taken effect.
     #[error("controller {controller} gave no answer and may not be the active one any more")]
     Replaced {
-        /// The controller that was asked last.
+        /// The controller that the last attempt was sent to.
         controller: BrokerId,
     },
 }
 
-/// Which calls may be sent again when it is not known whether the controller acted on them.
+/// Whether a failed call is retried when the controller may already have processed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RetryPolicy {
-    /// Always: twice is as good as once.
+    /// Always retry: the request is idempotent.
     Always,
-    /// Only when the controller has certainly not acted.
+    /// Retry only if the controller has certainly not processed the request.
     IfUnsent,
 }
 
-/// A connection to the active controller, found again whenever it moves.
+/// A connection to the active controller that follows controller failovers.
 pub struct ControllerLink {
     controllers: BTreeMap<BrokerId, String>,
     client_id: String,
     state: Lock<LinkState>,
-    /// Held by whoever is asking around, so that only one does.
+    /// Held during controller discovery, so that only one task runs it at a time.
     discovery: AsyncMutex<()>,
-    /// Other links of the same broker, which hear of each controller that this one finds.
+    /// Other links of the same broker. They are notified of each active controller that this link discovers.
     siblings: Vec<Arc<ControllerLink>>,
-    /// Rung when the link leaves a controller.
+    /// Notified when the link abandons a controller.
     abandoned: Notify,
 }
 
 #[derive(Default)]
 struct LinkState {
     active: Option<ActiveConnection>,
-    /// The controller that failed us last. Others may still name it out of habit: only its own word counts.
+    /// The controller that failed last. Other controllers may still report it as active, so only its own report is
+    /// trusted.
     suspect: Option<BrokerId>,
     round_trip: Duration,
 }
@@ -122,10 +125,10 @@ struct ActiveConnection {
 }
 
 impl ControllerLink {
-    /// A link to the controllers at these addresses (`host:port`), which connects when first used.
+    /// Creates a link to the controllers at the given addresses (`host:port`). It connects on first use.
     ///
     /// # Panics
-    /// When there is no controller.
+    /// If `controllers` is empty.
     pub fn new(controllers: BTreeMap<BrokerId, String>, client_id: impl Into<String>) -> Self {
         assert!(!controllers.is_empty(), "a broker needs at least one controller");
         Self {
@@ -138,28 +141,29 @@ impl ControllerLink {
         }
     }
 
-    /// The same, and whatever it finds the other is told, which may be asked too seldom to notice by itself.
+    /// Makes this link notify `sibling` of each active controller that it discovers. The sibling may be used too rarely
+    /// to detect a failover itself.
     pub fn notifying(mut self, sibling: Arc<ControllerLink>) -> Self {
         self.siblings.push(sibling);
         self
     }
 
-    /// The controllers that were configured.
+    /// Returns the address of each configured controller.
     pub fn controllers(&self) -> &BTreeMap<BrokerId, String> {
         &self.controllers
     }
 
-    /// The controller that the link is connected to, if it is to any.
+    /// Returns the controller that the link is connected to, if any.
     pub fn active_controller(&self) -> Option<BrokerId> {
         self.state.lock().active.as_ref().map(|active| active.id)
     }
 
-    /// How long the active controller's last response took; zero before the first one.
+    /// Returns the round-trip time of the last response from the active controller; zero before the first response.
     pub fn round_trip(&self) -> Duration {
         self.state.lock().round_trip
     }
 
-    /// Waits until the present connection breaks; for ever if there is none.
+    /// Waits until the current connection closes. Never completes if there is no connection.
     pub async fn disconnected(&self) {
         let closed = self.state.lock().active.as_ref().map(|active| active.connection.closed());
         match closed {
@@ -168,12 +172,12 @@ impl ControllerLink {
         }
     }
 
-    /// Asks the active controller, and again, at whichever controller is active then, until it answers with anything but
-    /// `NOT_CONTROLLER`. For requests that may be repeated: the controller may have acted on an attempt whose answer was
-    /// lost.
+    /// Sends the request to the active controller, and retries across failovers until the response is not
+    /// `NOT_CONTROLLER`. The request must be idempotent: the controller may have processed an attempt whose response
+    /// was lost.
     ///
     /// # Errors
-    /// When the deadline passes first.
+    /// If the deadline passes first.
     pub async fn call<R>(&self, request: &R, deadline: Instant) -> Result<R::Response, ControllerLinkError>
     where
         R: Request,
@@ -182,12 +186,12 @@ impl ControllerLink {
         self.call_with_retry(request, deadline, RetryPolicy::Always).await
     }
 
-    /// As [`Self::call`], but asks again only when the controller has certainly not acted: it refused with
-    /// `NOT_CONTROLLER`, or never saw the request. One attempt may then last as long as the deadline allows, and as this
-    /// controller is the active one.
+    /// Like [`Self::call`], but retries only if the controller has certainly not processed the request: it returned
+    /// `NOT_CONTROLLER`, or the request was never sent. One attempt may last until the deadline, as long as that
+    /// controller stays active.
     ///
     /// # Errors
-    /// When the deadline passes, the connection breaks after the request has left, or another controller becomes active.
+    /// If the deadline passes, the connection closes after the request was sent, or another controller becomes active.
     pub async fn call_once<R>(&self, request: &R, deadline: Instant) -> Result<R::Response, ControllerLinkError>
     where
         R: Request,
@@ -239,17 +243,18 @@ impl ControllerLink {
         }
     }
 
-    /// The connection to the active controller, opened if need be. For callers with requests of their own shape; one that
-    /// learns that the controller is not active (or that the connection hangs) says so by [`Self::not_active`].
+    /// Returns the connection to the active controller, connecting if necessary, for callers that send requests
+    /// themselves. A caller that finds the controller inactive, or the connection hung, reports that with
+    /// [`Self::mark_inactive`].
     ///
     /// # Errors
-    /// [`ControllerLinkError::NoActiveController`] when none is found before the deadline.
+    /// [`ControllerLinkError::NoActiveController`] if none is found before the deadline.
     pub async fn connection(&self, deadline: Instant) -> Result<(BrokerId, Connection), ControllerLinkError> {
         self.active(deadline).await.map(|active| (active.id, active.connection))
     }
 
-    /// Says that this controller is not active, or not reachable: the next call looks for another. Harmless when the link
-    /// has moved on.
+    /// Reports that `controller` is inactive or unreachable, so that the next call starts discovery. Does nothing if
+    /// the link is no longer connected to that controller.
     pub fn mark_inactive(&self, controller: BrokerId) {
         let active = self.state.lock().active.clone();
         if let Some(active) = active.filter(|active| active.id == controller) {
@@ -257,8 +262,8 @@ impl ControllerLink {
         }
     }
 
-    /// Another link found this controller active. The one that this link is connected to may be gone without a word, and
-    /// whoever waits for it may have no time to find out.
+    /// Abandons the current controller if a sibling link found another one active. The current one may have failed
+    /// without closing the connection, and a caller's deadline may be too short to detect that.
     fn on_active_discovered(&self, found: BrokerId) {
         let active = self.state.lock().active.clone();
         if let Some(active) = active.filter(|active| active.id != found) {
@@ -270,7 +275,8 @@ impl ControllerLink {
         }
     }
 
-    /// Ends when the link has left a controller for as long as one that lives takes to say that it is not the active one.
+    /// Completes one attempt timeout after the link abandons a controller, which gives a live controller time to return
+    /// `NOT_CONTROLLER`.
     async fn wait_until_abandoned(&self) {
         self.abandoned.notified().await;
         time::sleep(ATTEMPT_TIMEOUT).await;
@@ -302,12 +308,12 @@ impl ControllerLink {
         time::timeout_at(deadline, self.discover()).await.map_err(|_| none)
     }
 
-    /// Asks every controller at once who is active, until one names one that can be reached.
+    /// Queries all controllers concurrently, with backoff, until one reports a reachable active controller.
     async fn discover(&self) -> ActiveConnection {
         let _discovery = self.discovery.lock().await;
         let mut backoff = BACKOFF_MIN;
         loop {
-            // Somebody else may have found it while we waited for our turn.
+            // Another task may have connected while this one waited for the lock.
             if let Some(active) = self.connected() {
                 return active;
             }
@@ -341,11 +347,11 @@ impl ControllerLink {
         None
     }
 
-    /// Whom this controller takes for active, with the connection on which it said so.
+    /// Returns the active controller as reported by controller `id`, with the connection used for the query.
     async fn query(&self, id: BrokerId) -> (BrokerId, Option<(Connection, BrokerId)>) {
         let response = async {
             let connection = self.connect(id).await?;
-            // Endpoint type 2 asks a controller about controllers (KIP-919).
+            // Endpoint type 2 selects the controller endpoints (KIP-919).
             let request = DescribeClusterRequest::default().with_endpoint_type(2);
             let response = connection.call_with_timeout(&request, CONNECT_TIMEOUT).await.ok()?;
             let reported = BrokerId::from_wire(response.controller_id.0)?;

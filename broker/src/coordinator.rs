@@ -1,8 +1,8 @@
-//! The group coordinator of this broker: for each partition of `__consumer_offsets` that it leads, the groups that live there.
+//! The group coordinator: manages the groups of each `__consumer_offsets` partition that this broker leads.
 //!
-//! It finds the shard of a group, starts one when this broker begins to lead such a partition and ends it when that is over.
-//! What a group may do is decided in the crate `groups`; how records and answers go is in `shard`. Driven by the handlers of
-//! the group APIs and by the metadata.
+//! It maps a group to its shard, loads a shard when this broker becomes the partition's leader, and unloads it when the
+//! leader epoch ends. The `groups` crate holds the group logic; `shard` appends the records and releases the responses.
+//! Called by the group API handlers and on metadata updates.
 
 mod loading;
 mod shard;
@@ -42,23 +42,23 @@ use std::{
 };
 use timeouts::TimeoutLimits;
 
-/// The rank of the list of shards: a shard's own lock is never taken under it.
+/// The rank of the shard map's lock. A shard's lock is never taken while it is held.
 const RANK: u8 = 3;
 
-/// What a broker's settings say of groups.
+/// The group coordinator's part of the broker configuration.
 #[derive(Clone, Debug)]
 pub struct CoordinatorConfig {
-    /// Of the groups themselves.
+    /// The configuration of the group state machines.
     pub groups: GroupCoordinatorConfig,
-    /// Whether consumer groups (KIP-848) are served: `group.coordinator.rebalance.protocols`.
+    /// Whether the consumer group protocol (KIP-848) is enabled: `group.coordinator.rebalance.protocols`.
     pub consumer_groups: bool,
-    /// How much is read at a time when they are loaded, in bytes: `offsets.load.buffer.size`.
+    /// The size of each read while a shard loads, in bytes: `offsets.load.buffer.size`.
     pub load_bytes: usize,
     timeout_limits: TimeoutLimits,
 }
 
 impl CoordinatorConfig {
-    /// Reads them.
+    /// Reads the values from the static broker configuration.
     pub fn new(properties: &Properties) -> Self {
         let minutes = properties.int("offsets.retention.minutes");
         let groups = GroupCoordinatorConfig {
@@ -103,12 +103,13 @@ fn consumer_groups(properties: &Properties) -> ConsumerGroupConfig {
     }
 }
 
-/// What members may fill of a segment; the names of the group itself take the rest.
+/// Returns the share of a segment that member data may fill, in bytes. The rest is reserved for the group's own name
+/// fields.
 fn record_bytes_max(properties: &Properties) -> usize {
     usize::try_from(properties.int("offsets.topic.segment.bytes")).unwrap_or(0) / 4 * 3
 }
 
-/// See the module.
+/// The group coordinator: one shard for each `__consumer_offsets` partition that this broker leads.
 pub struct GroupCoordinator {
     node_id: BrokerId,
     config: CoordinatorConfig,
@@ -117,18 +118,18 @@ pub struct GroupCoordinator {
 }
 
 impl GroupCoordinator {
-    /// One that coordinates nothing yet.
+    /// Creates a coordinator without shards.
     pub fn new(node_id: BrokerId, config: CoordinatorConfig, partitions: Arc<ReplicaManager>) -> Self {
         Self { node_id, config, partitions, shards: Lock::new(RANK, BTreeMap::new()) }
     }
 
-    /// What it was started with.
+    /// Returns the configuration that the coordinator was started with.
     pub fn config(&self) -> &CoordinatorConfig {
         &self.config
     }
 
-    /// Takes the next image: which partitions of the topic this broker leads, which topics are gone, and which groups have
-    /// other settings.
+    /// Applies a metadata update: leader changes of `__consumer_offsets`, group configuration changes, and created,
+    /// changed or deleted topics.
     pub fn apply(&self, image: &Image, changes: &MetadataChanges) {
         let topic = image.topic_by_name(OFFSETS_TOPIC);
         let is_offsets_partition = |tp: &TopicPartition| topic.is_some_and(|topic| topic.id == tp.topic_id);
@@ -154,7 +155,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Starts and ends shards, so that there is one for each partition that this broker leads, in its leader epoch.
+    /// Starts and closes shards so that each partition that this broker leads has one, for its current leader epoch.
     fn reconcile_shards(&self, topic: Option<&TopicImage>) {
         let mut closed = Vec::new();
         {
@@ -185,21 +186,22 @@ impl GroupCoordinator {
         closed.iter().for_each(|shard| shard.close());
     }
 
-    /// Every shard is over: the broker stops.
+    /// Closes all shards during broker shutdown.
     pub fn stop(&self) {
         let all = std::mem::take(&mut *self.shards.lock());
         all.values().for_each(|shard| shard.close());
     }
 
-    /// Every shard, in the order of their partitions.
+    /// Returns all shards in partition order.
     pub fn all(&self) -> Vec<Arc<Shard>> {
         self.shards.lock().values().cloned().collect()
     }
 
-    /// The shard in which a group lives.
+    /// Returns the shard that coordinates `group`.
     ///
     /// # Errors
-    /// `COORDINATOR_NOT_AVAILABLE` while the topic does not exist, `NOT_COORDINATOR` where another broker leads.
+    /// `COORDINATOR_NOT_AVAILABLE` if `__consumer_offsets` does not exist; `NOT_COORDINATOR` if this broker does not
+    /// lead the group's partition.
     pub fn shard_for(&self, image: &Image, group: &str) -> Result<Arc<Shard>, ErrorCode> {
         let topic = image.topic_by_name(OFFSETS_TOPIC).ok_or(ErrorCode::CoordinatorNotAvailable)?;
         let partition = partition_for(image, group, topic.partition_count());
@@ -207,8 +209,8 @@ impl GroupCoordinator {
     }
 }
 
-/// The partition of `__consumer_offsets` in which a group lives: Java's hash of its name, without the sign
-/// (`GroupCoordinatorService.partitionFor`, `Utils.abs`).
+/// Returns the `__consumer_offsets` partition of a group: the non-negative Java hash of the group id, modulo the
+/// partition count (`GroupCoordinatorService.partitionFor`, `Utils.abs`).
 pub fn partition_for(image: &Image, group: &str, partitions: usize) -> PartitionIndex {
     let hash = group.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
     let count = i32::try_from(partitions).expect("as many partitions as there are").max(1);
@@ -217,10 +219,11 @@ pub fn partition_for(image: &Image, group: &str, partitions: usize) -> Partition
     PartitionIndex(unsigned % count)
 }
 
-/// What a decision comes to: an answer for whoever asked, and what is to be done.
+/// The result of an operation: the response for the caller, and the effects (records to append, responses to waiting
+/// requests).
 pub type CoordinatorResult<T> = (T, Effects<DelayedResponse>);
 
-/// A decision about the groups of one shard, at one instant.
+/// An operation on the groups of one shard, run at a single clock reading.
 pub trait WriteOperation<T>: FnOnce(&mut GroupShard, CoordinatorTime) -> CoordinatorResult<T> {}
 
 impl<T, F: FnOnce(&mut GroupShard, CoordinatorTime) -> CoordinatorResult<T>> WriteOperation<T> for F {}
@@ -230,7 +233,8 @@ mod tests {
     use super::*;
     use metadata::{delta::Delta, image::METADATA_VERSION, record::Record};
 
-    /// A cluster that finalized these levels in turn, as loaded from its snapshot.
+    /// Returns the image of a cluster that finalized these `metadata.version` levels in order, reloaded from its
+    /// snapshot.
     fn finalized(levels: &[i16]) -> Image {
         let empty = Image::default();
         let mut delta = Delta::new(&empty);
@@ -242,7 +246,7 @@ mod tests {
 
     #[test]
     fn partition_for_matches_kafka_group_hash() {
-        // The hash of "my-group" is negative, and that of "polygenelubricants" is Integer.MIN_VALUE.
+        // The hash of "my-group" is negative, and the hash of "polygenelubricants" is Integer.MIN_VALUE.
         for (group, partition) in [
             ("", 0),
             ("a", 47),

@@ -1,139 +1,139 @@
-//! What a replica says about itself, for whoever observes: the trace, invariants, metrics.
+//! The events that a broker and its replicas emit for observers such as the simulator's trace and invariants.
 
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, MetadataOffset, Offset, PartitionEpoch, TopicPartition};
 use runtime::observe::{Digest, Event};
 use std::{collections::BTreeSet, sync::Arc};
 
-/// Something that a broker did or decided.
+/// A state change or an action of a broker.
 #[derive(Clone, Debug)]
 pub enum ReplicaEvent {
-    /// The broker's registration was accepted: from here on it acts under this epoch.
+    /// The controller accepted the broker's registration. The broker uses this broker epoch from now on.
     Registered {
         /// The metadata offset of the registration.
         broker_epoch: BrokerEpoch,
     },
-    /// A committed metadata record reached this broker's image.
+    /// The broker applied a committed metadata record to its image.
     MetadataApplied {
-        /// The record's ordinal.
+        /// The record's offset in the metadata log.
         offset: MetadataOffset,
-        /// The record itself.
+        /// The applied record.
         record: Arc<metadata::record::Record>,
     },
-    /// The broker took a snapshot of the metadata instead of records.
+    /// The broker loaded a metadata snapshot instead of replaying records.
     MetadataSnapshot {
         /// The next offset after the snapshot.
         next: MetadataOffset,
-        /// The digest of the image that it holds.
+        /// The digest of the image in the snapshot.
         digest: u64,
     },
-    /// The broker has the image that the records so far make.
+    /// The broker built a new metadata image from the records applied so far.
     MetadataImage {
-        /// The next offset after it.
+        /// The next offset after the image.
         next: MetadataOffset,
-        /// Its digest.
+        /// The digest of the image.
         digest: u64,
     },
-    /// This replica leads, and is ready to serve.
+    /// This replica became the leader and is ready to serve.
     BecameLeader {
-        /// Which partition.
+        /// The replica's partition.
         partition: TopicPartition,
-        /// In which leader epoch.
+        /// The new leader epoch.
         leader_epoch: LeaderEpoch,
-        /// At which partition epoch.
+        /// The partition epoch at the transition.
         partition_epoch: PartitionEpoch,
-        /// The committed in-sync replicas.
+        /// The committed ISR.
         isr: BTreeSet<BrokerId>,
-        /// The log end offset when it became leader.
+        /// The log end offset when the replica became the leader.
         leader_epoch_start_offset: Offset,
-        /// The high watermark it starts from; may be stale.
+        /// The initial high watermark, which may be stale.
         high_watermark: Offset,
     },
-    /// This replica follows.
+    /// This replica became a follower.
     BecameFollower {
-        /// Which partition.
+        /// The replica's partition.
         partition: TopicPartition,
-        /// In which leader epoch.
+        /// The leader epoch in which the replica follows.
         leader_epoch: LeaderEpoch,
-        /// Whom it follows, if there is a leader.
+        /// The partition's leader, if it has one.
         leader: Option<BrokerId>,
-        /// Its log end offset.
+        /// The follower's log end offset.
         log_end_offset: Offset,
-        /// Its high watermark.
+        /// The follower's high watermark.
         high_watermark: Offset,
     },
-    /// The high watermark moved, on the leader or on a follower.
+    /// The high watermark changed, on the leader or on a follower.
     HighWatermark {
-        /// Which partition.
+        /// The replica's partition.
         partition: TopicPartition,
-        /// In which leader epoch.
+        /// The current leader epoch.
         leader_epoch: LeaderEpoch,
-        /// Whether this replica leads.
+        /// Whether this replica is the leader.
         leading: bool,
-        /// Its new value.
+        /// The new high watermark.
         high_watermark: Offset,
         /// The replica's log end offset at that moment.
         log_end_offset: Offset,
-        /// The committed in-sync replicas as this replica knows them (empty on a follower).
+        /// The committed ISR as known to this replica (empty on a follower).
         isr: BTreeSet<BrokerId>,
-        /// The maximal in-sync replicas (empty on a follower).
+        /// The maximal ISR (empty on a follower).
         maximal_isr: BTreeSet<BrokerId>,
         /// `min(min.insync.replicas, replicas)`.
         effective_min_isr: usize,
     },
-    /// The leader counted a follower's fetch.
+    /// The leader recorded a follower's fetch position.
     FollowerFetched {
-        /// Which partition.
+        /// The fetched partition.
         partition: TopicPartition,
-        /// In which leader epoch.
+        /// The current leader epoch.
         leader_epoch: LeaderEpoch,
-        /// Who fetched.
+        /// The follower that sent the fetch.
         follower: BrokerId,
-        /// Under which broker epoch.
+        /// The follower's broker epoch.
         broker_epoch: BrokerEpoch,
         /// The follower's log end offset.
         fetch_offset: Offset,
     },
-    /// The leader asks the controller for other in-sync replicas.
+    /// The leader proposed an ISR change to the controller.
     IsrProposed {
-        /// Which partition.
+        /// The partition whose ISR is to change.
         partition: TopicPartition,
-        /// In which leader epoch.
+        /// The current leader epoch.
         leader_epoch: LeaderEpoch,
-        /// The committed in-sync replicas.
+        /// The committed ISR.
         isr: BTreeSet<BrokerId>,
-        /// The proposed ones.
+        /// The proposed ISR.
         proposed: BTreeSet<BrokerId>,
     },
-    /// The leader learned that other in-sync replicas are committed.
+    /// The leader learned that an ISR change is committed.
     IsrCommitted {
-        /// Which partition.
+        /// The partition whose ISR changed.
         partition: TopicPartition,
-        /// In which leader epoch.
+        /// The current leader epoch.
         leader_epoch: LeaderEpoch,
-        /// At which partition epoch.
+        /// The partition epoch of the new ISR.
         partition_epoch: PartitionEpoch,
-        /// The committed in-sync replicas.
+        /// The new committed ISR.
         isr: BTreeSet<BrokerId>,
     },
-    /// A produce with acks=all begins to wait.
+    /// A produce with acks=all started to wait for the high watermark.
     ProduceDelayed {
-        /// Which partition.
+        /// The partition that was appended to.
         partition: TopicPartition,
-        /// For the high watermark to reach this.
+        /// The offset that the high watermark must reach.
         required: Offset,
-        /// For so long at most.
+        /// The timeout of the wait, in milliseconds.
         within_ms: u64,
     },
-    /// A produce with acks=all waits no longer, for whatever reason.
+    /// A produce with acks=all stopped waiting, successfully or not.
     ProduceDelayEnded {
-        /// Which partition.
+        /// The partition that was appended to.
         partition: TopicPartition,
-        /// What it waited for.
+        /// The offset that the high watermark had to reach.
         required: Offset,
     },
-    /// A producer was told that its batch is written.
+    /// The leader acknowledged a batch to its producer.
     Acknowledged {
-        /// Which partition.
+        /// The partition that was appended to.
         partition: TopicPartition,
         /// The leader epoch in which the batch was appended.
         leader_epoch: LeaderEpoch,
@@ -141,75 +141,75 @@ pub enum ReplicaEvent {
         base_offset: Offset,
         /// Last offset of the batch.
         last_offset: Offset,
-        /// -1 (all) or 1.
+        /// The request's acks: -1 (all) or 1.
         acks: i16,
         /// The high watermark at that moment.
         high_watermark: Offset,
         /// Whether the batch was a duplicate of one appended earlier.
         duplicate: bool,
     },
-    /// A reader was told that there is nothing at this offset and will not be: it must look for another position.
+    /// A fetch failed with `OFFSET_OUT_OF_RANGE`: the fetcher must reset its position.
     OutOfRange {
-        /// Which partition.
+        /// The fetched partition.
         partition: TopicPartition,
-        /// Where it wanted to read.
+        /// The fetch offset.
         offset: Offset,
-        /// Whether this replica leads.
+        /// Whether this replica is the leader.
         leading: bool,
     },
-    /// A follower cut its log where it differs from the leader's.
+    /// A follower truncated its log at the point where it diverges from the leader's.
     Diverged {
-        /// Which partition.
+        /// The replica's partition.
         partition: TopicPartition,
-        /// In which leader epoch the divergence was found.
+        /// The leader epoch in which the divergence was detected.
         leader_epoch: LeaderEpoch,
         /// The new log end offset.
         truncated_to: Offset,
     },
-    /// Records that a follower is about to truncate are on the device under another name.
+    /// Records that a follower is about to truncate were durably quarantined in a `-stray` directory.
     Quarantined {
-        /// Which partition.
+        /// The replica's partition.
         partition: TopicPartition,
-        /// All from this offset on.
+        /// The offset from which all records are quarantined.
         from: Offset,
     },
-    /// Stored bytes of this replica were found not to be what was written.
+    /// This replica detected corruption in its stored data.
     CorruptionFound {
-        /// Which partition.
+        /// The partition whose log is corrupt.
         partition: TopicPartition,
     },
-    /// A leader sent this replica what is no batch as it was written, and nothing of it was appended.
+    /// This follower received a corrupt batch from the leader and appended none of it.
     CorruptBatch {
-        /// Which partition.
+        /// The fetched partition.
         partition: TopicPartition,
     },
-    /// This broker coordinates the groups of a partition from now on, in this leader epoch: it has read them all.
+    /// The group coordinator finished loading a partition, and serves its groups for this leader epoch.
     CoordinatorLoaded {
-        /// Which partition.
+        /// The `__consumer_offsets` partition.
         partition: TopicPartition,
-        /// In which leader epoch.
+        /// The leader epoch of the shard.
         leader_epoch: LeaderEpoch,
-        /// Where the log ended when it began to read.
+        /// The log end offset when loading started.
         end: Offset,
-        /// What it made of what it read.
+        /// The group state that was rebuilt from the log.
         recorded: Arc<groups::shard::ReplayedState>,
     },
-    /// The coordinator of a partition's groups has appended what it decided.
+    /// The group coordinator appended a batch of records.
     GroupsWritten {
-        /// Which partition.
+        /// The `__consumer_offsets` partition.
         partition: TopicPartition,
-        /// In which leader epoch.
+        /// The leader epoch in which the batch was appended.
         leader_epoch: LeaderEpoch,
         /// The first offset of the batch.
         base_offset: Offset,
-        /// One past its last offset.
+        /// The offset after the last record of the batch.
         end: Offset,
-        /// What is in it.
+        /// The records in the batch.
         records: Arc<[groups::record::Record]>,
     },
-    /// The replica is no longer served by this broker.
+    /// This broker stopped serving the replica.
     Stopped {
-        /// Which partition.
+        /// The replica's partition.
         partition: TopicPartition,
     },
 }

@@ -1,32 +1,35 @@
-//! Pure. What time it is for whatever is deleted because it is old: records, producers, tombstones, the offsets of groups.
+//! Pure. The clock for time-based retention and expiration of records, producer state, tombstones and committed
+//! offsets.
 //!
-//! A wall clock that is set ahead by mistake would delete all of them at once, and the followers' with them. So a jump ahead counts
-//! only once the clock has kept it for a while; until then time goes on as before it. Kafka believes the clock at once.
+//! A wall clock that is set forward by mistake would expire all of them at once, on the followers too. A forward jump
+//! is therefore accepted only after it has persisted for an hour; until then, time advances as if there had been no
+//! jump. Kafka trusts the wall clock immediately.
 
 use protocol::ids::{MonotonicMillis, WallMillis};
 
-/// What a clock gains on the other between two looks is a jump if it is more.
+/// The wall clock has jumped if it gains more than this on the monotonic clock between two readings.
 const JUMP_MS: i64 = 1_000;
-/// For how long a clock must have been ahead before it is believed.
+/// How long a forward jump must persist before it is accepted.
 const ACCEPT_AFTER_MS: u64 = 3_600_000;
 
-/// Watches the wall clock beside the monotonic one, which never jumps.
+/// Detects forward jumps of the wall clock by comparing it with the monotonic clock.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ExpiryClock {
-    /// By how much the wall clock is ahead of the monotonic one, as believed.
+    /// The accepted offset of the wall clock from the monotonic clock, in milliseconds.
     offset_ms: Option<i64>,
-    /// A jump that is not believed yet: the offset since, and since when.
+    /// A jump that is not accepted yet: the new offset, and the time at which it was first observed.
     jumped: Option<(i64, MonotonicMillis)>,
 }
 
 impl ExpiryClock {
-    /// What time it is. Ask at least every few seconds: what passes between two looks cannot be told from a jump that is as small.
+    /// Returns the time to use for expiration. Call it at least every few seconds: drift that accumulates between two
+    /// calls is indistinguishable from a jump of the same size.
     pub fn now(&mut self, wall: WallMillis, monotonic: MonotonicMillis) -> WallMillis {
         let since_start = i64::try_from(monotonic.0).unwrap_or(i64::MAX);
         let offset_ms = wall.0.saturating_sub(since_start);
         let accepted = *self.offset_ms.get_or_insert(offset_ms);
         let is_near = |other: i64| offset_ms.saturating_sub(other) <= JUMP_MS;
-        // S42 of the bug zoo believes the clock, as Kafka does.
+        // Mutant S42 trusts the wall clock, as Kafka does.
         if !is_near(accepted) && runtime::mutant!("S42") {
             runtime::mutant_diverged!("S42");
             return wall;
@@ -55,7 +58,8 @@ mod tests {
 
     const DAY: i64 = 86_400_000;
 
-    /// What the clock says a second after the last look, with the wall clock ahead by this.
+    /// Reads the clock after `seconds` with the wall clock `ahead_ms` ahead, and returns how far the result is ahead,
+    /// in milliseconds.
     fn ahead(clock: &mut ExpiryClock, seconds: u64, ahead_ms: i64) -> i64 {
         let passed = seconds * 1_000;
         clock.now(WallMillis(7 * DAY + passed as i64 + ahead_ms), MonotonicMillis(passed)).0 - 7 * DAY - passed as i64
@@ -76,7 +80,7 @@ mod tests {
         let mut clock = ExpiryClock::default();
         let readings = [(1, 0), (2, 30 * DAY), (10, 0), (11, 0)].map(|(at, by)| ahead(&mut clock, at, by));
         assert_eq!(readings, [0; 4]);
-        // Another jump has to last as long as the first.
+        // A later jump must again persist for the full period.
         assert_eq!(ahead(&mut clock, 3_700, 30 * DAY), 0);
     }
 

@@ -1,34 +1,36 @@
-//! Why a running broker cannot go on.
+//! The fatal errors of a running broker.
 
 use protocol::{error_code::ErrorCode, ids::BrokerId, internal::MetadataPosition};
 
-/// The file in each log directory that says which metadata the broker has followed.
+/// The file in each log directory that records the broker's position in the metadata log.
 pub(crate) const METADATA_CHECKPOINT: &str = "metadata-checkpoint";
 
-/// What [`Broker::failed`](crate::Broker::failed) returns. The message says what an operator can do.
+/// A fatal error, as returned by [`Broker::failed`](crate::Broker::failed). The message states what an operator can do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BrokerFailure {
-    /// No log directory is left (KIP-112).
+    /// All log directories are offline (KIP-112).
     #[error("every log directory has failed: see the log for the first error of each")]
     LogDirectories,
-    /// The controllers have lost records that the broker has applied. It must be stopped and started again, without an operator.
+    /// The controllers have lost records that the broker has applied. The broker must be restarted, which needs no
+    /// operator.
     #[error(
         "the metadata log has diverged: this broker is at {0}, which the active controller does not have; the controllers were \
          restored from a backup, or lost their metadata"
     )]
     MetadataDiverged(MetadataPosition),
-    /// A committed record or snapshot is of a newer version. The broker would serve stale metadata for ever.
+    /// A committed record or snapshot has a newer version than this broker supports. Continuing would serve stale
+    /// metadata indefinitely.
     #[error("this broker cannot apply the metadata log: {0}")]
     UnknownMetadata(String),
-    /// The task that follows the metadata, or the one that sends heartbeats, has panicked.
+    /// The metadata task or the heartbeat task panicked.
     #[error("a task that the broker cannot do without has panicked: see the log")]
     Panicked,
-    /// The controller has refused the registration for two session timeouts.
+    /// The controller has rejected the registration for two session timeouts.
     #[error("the controller refuses the registration of broker {broker_id} with {code}: {}", advice(*code))]
     RegistrationRejected {
         /// `node.id`.
         broker_id: BrokerId,
-        /// The last refusal.
+        /// The error code of the last rejection.
         code: ErrorCode,
     },
 }

@@ -1,7 +1,7 @@
-//! Pure. The leader's half of incremental fetch sessions (KIP-227): which partitions a fetcher asks for, and what it was last
-//! told of each, so that a request names only what changed and an answer leaves out what did not.
+//! Pure. The leader side of incremental fetch sessions (KIP-227). A session caches a fetcher's partitions and the state
+//! last sent for each, so that requests and responses carry only what changed.
 //!
-//! It reads no partition. Driven by the handler of Fetch; the follower's half is `replication::session`.
+//! This module reads no partition. The Fetch handler calls it; the follower side is `replication::session`.
 
 use protocol::{
     error_code::ErrorCode,
@@ -9,71 +9,73 @@ use protocol::{
 };
 use std::{collections::BTreeMap, sync::Arc};
 
-/// The epoch of a request that asks for a new session (`FetchMetadata.INITIAL_EPOCH`).
+/// The session epoch of a request that creates a session (`FetchMetadata.INITIAL_EPOCH`).
 const INITIAL_EPOCH: i32 = 0;
-/// The epoch of a request that wants none (`FetchMetadata.FINAL_EPOCH`).
+/// The session epoch of a sessionless request (`FetchMetadata.FINAL_EPOCH`).
 const FINAL_EPOCH: i32 = -1;
-/// How long a session must have been idle, or have lived, before another may take its place
+/// The idle time or age after which a session may be evicted
 /// (`FetchSession.MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`).
 const EVICTION_MS: u64 = 120_000;
-/// Partitions in all sessions together. Kafka sets no limit; without one, a client that goes on naming partitions takes all
-/// memory.
+/// The maximum number of partitions in all sessions together. Kafka has no such limit; without it, a client that keeps
+/// adding partitions exhausts memory.
 const PARTITIONS_MAX: usize = 500_000;
-/// Abandoned sessions up to this size wait for the limit on slots. Larger ones would reach [`PARTITIONS_MAX`] long before.
+/// Abandoned sessions up to this size stay until the slot limit evicts them. Larger ones would reach [`PARTITIONS_MAX`]
+/// long before that.
 const SMALL_SESSION_PARTITIONS_MAX: usize = 200;
 
-/// A topic as a session names it: one of both ways for all of its life (KIP-516).
+/// A topic in a session, identified by id or by name. A session uses one form for its whole lifetime (KIP-516).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SessionTopic {
-    /// By its identity, from version 13 on.
+    /// The topic id, since Fetch version 13.
     Id(TopicId),
-    /// By its name.
+    /// The topic name, in older versions.
     Name(Arc<str>),
 }
 
-/// A partition as a session names it.
+/// The key of a partition in a session.
 pub type SessionPartition = (SessionTopic, PartitionIndex);
 
-/// What a fetcher asks of a partition, as the request says it (`FetchRequest.PartitionData`).
+/// The fetch parameters of one partition, as sent in the request (`FetchRequest.PartitionData`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionFetchParams {
-    /// The epoch in which it believes the leader to be; -1 for any.
+    /// The leader epoch that the fetcher expects; -1 skips the check.
     pub current_leader_epoch: i32,
-    /// From which offset on.
+    /// The first offset to read.
     pub fetch_offset: i64,
-    /// The epoch of its last record; -1 if it does not say.
+    /// The leader epoch of the fetcher's last record; -1 if not provided.
     pub last_fetched_epoch: i32,
-    /// A follower's first offset.
+    /// The follower's log start offset.
     pub log_start_offset: i64,
-    /// At most so many bytes.
+    /// The maximum number of bytes to return for this partition.
     pub partition_max_bytes: i32,
-    /// A follower's high watermark; the largest number if it does not say (KIP-1166).
+    /// The follower's high watermark; `i64::MAX` if not provided (KIP-1166).
     pub high_watermark: i64,
 }
 
-/// What an answer says of a partition, as far as it matters for leaving it out.
+/// The part of a partition's response that a session tracks to decide whether an incremental response can omit the
+/// partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastSent {
-    /// The high watermark.
+    /// The high watermark in the response.
     pub high_watermark: Offset,
-    /// The first offset kept.
+    /// The log start offset in the response.
     pub log_start_offset: Offset,
-    /// Whether there is more than that: records, a log that parts from the fetcher's, a replica to prefer.
+    /// Whether the response carries more than these offsets: records, a diverging epoch, or a preferred read replica.
     pub has_more: bool,
 }
 
-/// What a request means.
+/// The relation of a fetch request to a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FetchContext {
-    /// It is whole, and nothing of it is kept.
+    /// A full fetch that uses no session.
     Sessionless,
-    /// It is whole, and begins a session if there is room for one.
+    /// A full fetch that creates a session if the cache has room.
     Full,
-    /// It goes on with a session, whose epoch is now this one.
+    /// An incremental fetch in an existing session.
     Incremental {
-        /// The session.
+        /// The id of the session.
         session_id: i32,
-        /// The epoch that the session has until its next request.
+        /// The session epoch after this request, valid until the next request.
         epoch: i32,
     },
 }
@@ -82,25 +84,27 @@ pub enum FetchContext {
 struct CachedPartition {
     tp: SessionPartition,
     params: PartitionFetchParams,
-    /// What it was last told; nothing after an error, which is told each time, and so is its end.
+    /// The high watermark and log start offset last sent. `None` after an error, so that the next response includes the
+    /// partition.
     last_sent: Option<(Offset, Offset)>,
 }
 
 #[derive(Debug)]
 struct Session {
-    /// The follower that owns it. A consumer's session never evicts an active follower's.
+    /// The follower that owns the session. A consumer's session never evicts an active follower's.
     follower: Option<BrokerId>,
     by_id: bool,
     epoch: i32,
     created: MonotonicMillis,
     last_used: MonotonicMillis,
-    /// In the order in which they are read: what got records goes to the end, so that none starves (KIP-227).
+    /// The partitions in read order. A partition that returned records moves to the end, so that none starves
+    /// (KIP-227).
     partitions: BTreeMap<u64, CachedPartition>,
     positions: BTreeMap<SessionPartition, u64>,
     next_position: u64,
 }
 
-/// All sessions of a broker (`FetchSessionCache`).
+/// All fetch sessions of a broker, with their eviction policy (Kafka's `FetchSessionCache`).
 #[derive(Debug)]
 pub struct FetchSessionCache {
     slots: usize,
@@ -139,9 +143,11 @@ impl Session {
         self.partitions.insert(*position, cached);
     }
 
-    /// Notes what is told of a partition. Returns whether it is told at all (`CachedPartition.maybeUpdateResponseData`).
+    /// Records a partition's response state, and returns whether the response must include it
+    /// (`CachedPartition.maybeUpdateResponseData`).
     ///
-    /// A follower whose high watermark is smaller is always told: what was sent earlier may not have been taken.
+    /// It is always included if the follower's high watermark lags: the follower may have discarded an earlier
+    /// response.
     fn update_response(&mut self, tp: &SessionPartition, result: Result<LastSent, ErrorCode>) -> bool {
         let Some(cached) = self.positions.get(tp).and_then(|position| self.partitions.get_mut(position)) else {
             return false;
@@ -162,37 +168,37 @@ impl Session {
 }
 
 impl FetchSessionCache {
-    /// None yet, and room for so many (`max.incremental.fetch.session.cache.slots`).
+    /// Creates an empty cache for up to `slots` sessions (`max.incremental.fetch.session.cache.slots`).
     pub fn new(slots: usize) -> Self {
         Self { slots, partitions_max: PARTITIONS_MAX, sessions: BTreeMap::new(), partitions: 0, evictions: 0 }
     }
 
-    /// How many there are.
+    /// Returns the number of sessions.
     pub fn len(&self) -> usize {
         self.sessions.len()
     }
 
-    /// Whether there is none.
+    /// Returns whether the cache holds no session.
     pub fn is_empty(&self) -> bool {
         self.sessions.is_empty()
     }
 
-    /// How many partitions they ask for, all together.
+    /// Returns the total number of partitions in all sessions.
     pub fn partitions(&self) -> usize {
         self.partitions
     }
 
-    /// How many had to go for others.
+    /// Returns the number of sessions evicted so far.
     pub fn evictions(&self) -> u64 {
         self.evictions
     }
 
-    /// Takes a request (`FetchManager.newContext`). `named` becomes all that it asks for. Each epoch of a session is taken
-    /// once, so that a request that comes twice counts once.
+    /// Applies a request to its session (`FetchManager.newContext`), and expands `requested` to all partitions to read.
+    /// Each session epoch is accepted once, so a duplicate request has no effect.
     ///
     /// # Errors
-    /// `FETCH_SESSION_ID_NOT_FOUND`, `INVALID_FETCH_SESSION_EPOCH`, and `FETCH_SESSION_TOPIC_ID_ERROR` when a session that
-    /// began with names goes on with ids, or the other way round.
+    /// `FETCH_SESSION_ID_NOT_FOUND`, `INVALID_FETCH_SESSION_EPOCH`, or `FETCH_SESSION_TOPIC_ID_ERROR` if a session
+    /// switches between topic names and topic ids.
     pub fn new_context(
         &mut self,
         (session_id, epoch): (i32, i32),
@@ -235,8 +241,8 @@ impl FetchSessionCache {
         Ok(FetchContext::Incremental { session_id, epoch })
     }
 
-    /// Keeps what a whole request asked for and was told, under the first of `ids` that is free. Returns the session's id,
-    /// or 0 if there is no room (`FetchSessionCache.maybeCreateSession`).
+    /// Creates a session from a full fetch and its response, with the first unused id from `ids`. Returns the session
+    /// id, or 0 if the cache has no room (`FetchSessionCache.maybeCreateSession`).
     pub fn open(
         &mut self,
         follower: Option<BrokerId>,
@@ -278,8 +284,8 @@ impl FetchSessionCache {
         id
     }
 
-    /// What of an incremental answer is sent: of each partition, in the order given, whether. Nothing if the session is gone
-    /// or has gone on (`IncrementalFetchContext.updateAndGenerateResponseData`).
+    /// Returns, for each partition in the given order, whether the incremental response includes it. Returns `None` if
+    /// the session was removed or its epoch has advanced (`IncrementalFetchContext.updateAndGenerateResponseData`).
     pub fn filter_response(
         &mut self,
         session_id: i32,
@@ -290,15 +296,16 @@ impl FetchSessionCache {
         Some(result.into_iter().map(|(tp, result)| session.update_response(&tp, result)).collect())
     }
 
-    /// Takes the session away, as if another had needed its place.
+    /// Removes a session. Its fetcher sees the same error as after an eviction.
     pub fn remove(&mut self, session_id: i32) {
         if let Some(session) = self.sessions.remove(&session_id) {
             self.partitions -= session.positions.len();
         }
     }
 
-    /// Removes a follower's sessions except the last used: a follower has one fetcher for each leader, and abandons a session with
-    /// each connection. The last used may be live, because an abandoned request also opens a session when its wait ends.
+    /// Removes a follower's sessions except the most recently used: a follower has one fetcher per leader, and abandons
+    /// a session with each connection. The most recent one may be live, because an abandoned request also creates a
+    /// session when its wait ends.
     fn remove_abandoned(&mut self, follower: BrokerId) {
         let owned = self.sessions.iter().filter(|(_, session)| session.follower == Some(follower));
         let mut owned: Vec<_> = owned.map(|(id, session)| (session.last_used, *id)).collect();
@@ -307,8 +314,8 @@ impl FetchSessionCache {
         owned.into_iter().for_each(|(_, id)| self.remove(id));
     }
 
-    /// Whether `size` more partitions fit, after evicting idle sessions and, for a follower, those of consumers. The least recently
-    /// used go first, and none goes in vain.
+    /// Returns whether `size` more partitions fit after evicting idle sessions and, for a follower, consumer sessions.
+    /// Evicts the least recently used first, and evicts nothing if that would not free enough.
     fn make_room_for_partitions(&mut self, privileged: bool, size: usize, now: MonotonicMillis) -> bool {
         let excess = (self.partitions + size).saturating_sub(self.partitions_max);
         if excess == 0 {
@@ -333,9 +340,10 @@ impl FetchSessionCache {
         true
     }
 
-    /// Whether there is a free slot, or one can be freed: of a session that has been idle for long; else of the least worth
-    /// one, if the new one is worth more. A follower's is worth more than a consumer's, then one with more partitions; one
-    /// that is young stays, but a consumer's for a follower's (`FetchSessionCache.tryEvict`).
+    /// Returns whether a slot is free or can be freed. Evicts a stale session, or else the lowest-priority session if
+    /// the new one outranks it. Followers outrank consumers, then larger sessions outrank smaller ones. A recently
+    /// created session is evicted only if it is a consumer's and the new one is a follower's
+    /// (`FetchSessionCache.tryEvict`).
     fn make_room_for_session(&mut self, privileged: bool, size: usize, now: MonotonicMillis) -> bool {
         if self.sessions.len() < self.slots {
             return true;

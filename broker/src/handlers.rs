@@ -1,7 +1,7 @@
-//! The table: which handler serves which API; and what holds for every request before it gets there.
+//! Request dispatch: maps each API to its handler, and runs the steps common to all requests.
 //!
-//! A handler validates, calls one thing below, and shapes the answer. It runs on the task of its connection and must not
-//! block; what has to wait is returned as a future ([`context::Outcome`]).
+//! A handler validates the request, calls one lower layer, and builds the response. It runs on its connection's task
+//! and must not block; work that has to wait is returned as a future ([`context::HandlerResult`]).
 
 pub(crate) mod context;
 
@@ -101,28 +101,28 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use topic_configs::TopicConfigCache;
 use tracing::Instrument;
 
-/// The rank of the sessions' lock: nothing else is held with it.
+/// The rank of the fetch session cache's lock, which is never held together with another lock.
 const SESSIONS_RANK: u8 = 90;
 
-/// What handlers work with.
+/// The broker components that all request handlers share.
 pub struct Services {
-    /// What the broker was started with.
+    /// The startup configuration.
     pub config: BrokerConfig,
-    /// The settings that are read for each request.
+    /// The parsed configuration values that requests read.
     pub server_config: ServerConfig,
-    /// The cluster's metadata.
+    /// The cached cluster metadata.
     pub metadata: MetadataCache,
-    /// Every replica on this broker.
+    /// All replicas on this broker.
     pub partitions: Arc<ReplicaManager>,
-    /// The groups that this broker coordinates.
+    /// The group coordinator.
     pub coordinator: Arc<GroupCoordinator>,
-    /// The way to the active controller.
+    /// The link to the active controller for the broker's own requests.
     pub controllers: Arc<ControllerLink>,
-    /// The same for the requests of clients, which may be large.
+    /// A separate link for forwarded client requests, which may be large.
     pub forwarding: Arc<ControllerLink>,
-    /// What this broker is to the controller.
+    /// The broker's registration and heartbeat state.
     pub lifecycle: BrokerLifecycle,
-    /// What it counts.
+    /// The broker's request and connection counters.
     pub metrics: BrokerMetrics,
     /// The incremental fetch sessions of followers and consumers.
     pub fetch_sessions: Lock<FetchSessionCache>,
@@ -132,7 +132,7 @@ pub struct Services {
     auto_creation: AutoTopicCreation,
 }
 
-/// The elements of a request without repeats: a client could otherwise multiply a large response by repeating one name.
+/// Removes duplicate elements from a request: a client could otherwise multiply a large response by repeating one name.
 fn distinct<T, K: Ord>(mut elements: Vec<T>, key: impl Fn(&T) -> K) -> Vec<T> {
     let mut seen = BTreeSet::new();
     elements.retain(|element| seen.insert(key(element)));
@@ -140,7 +140,7 @@ fn distinct<T, K: Ord>(mut elements: Vec<T>, key: impl Fn(&T) -> K) -> Vec<T> {
 }
 
 impl Services {
-    /// Puts them together; the metadata is still to be learned.
+    /// Creates the shared components. The metadata cache starts empty.
     pub fn new(
         config: BrokerConfig,
         partitions: Arc<ReplicaManager>,
@@ -171,7 +171,7 @@ impl Services {
         }
     }
 
-    /// `max.connections.per.ip`, as it is now: it may change while the broker runs.
+    /// Returns the current value of `max.connections.per.ip`, which is a dynamic configuration.
     pub(crate) fn connections_per_ip_max(&self) -> usize {
         let (image, config) = (self.metadata.image(), &self.config);
         let layers = ConfigLayers::for_broker(&image, &config.properties, Some(config.node_id));
@@ -188,7 +188,7 @@ macro_rules! table {
             match key {
                 $(<$request as Request>::KEY => Some(|services, context, head| {
                     let request = decode_body::<$request>(&head)?;
-                    // The request is now the only one that holds its memory.
+                    // After this drop, only the request references the frame's buffer.
                     drop(head);
                     Ok($module::handle(services, context, request))
                 }),)*
@@ -248,10 +248,10 @@ table! {
     ProducerSnapshotRequest => producer_snapshot,
 }
 
-/// Handles one request to its end, or until it has to wait.
+/// Handles one request until it completes or has to wait.
 ///
 /// # Errors
-/// The bytes are not the request that their header announces: the connection closes.
+/// If the body cannot be decoded as the request that the header declares. The connection is then closed.
 pub(crate) fn handle(
     services: &Arc<Services>,
     mut context: RequestContext,
@@ -276,13 +276,13 @@ pub(crate) fn handle(
     })
 }
 
-/// Whether this principal may ask this at all. Without an authorizer (`authorizer.class.name` is empty) everybody may do
-/// everything that its listener serves, as in Kafka.
+/// Returns whether the principal may send this request. Without an authorizer (`authorizer.class.name` is empty) every
+/// principal may use every API of its listener, as in Kafka.
 fn authorize(context: &RequestContext) -> bool {
     context.api.is_on(context.connection.plane)
 }
 
-/// For how long this client is to send nothing. Without quotas, not at all.
+/// Returns the client's throttle time. It is always zero, because there are no quotas.
 fn throttle(_context: &RequestContext) -> Duration {
     Duration::ZERO
 }

@@ -1,9 +1,9 @@
-//! A broker: serves Kafka's APIs, keeps and replicates partitions.
+//! The broker: serves the Kafka APIs, and stores and replicates partitions.
 //!
-//! This file is the assembly, and nothing else. From the top floor down, and never up: `server` reads requests and sends
-//! answers; `handlers` know what each API means; `replication` copies from leaders and tells the controller who is in sync;
-//! `partitions` brings the metadata's changes to every replica, `lifecycle` is the broker's standing with the controller;
-//! `partition` is one replica, `metadata_cache` the cluster's metadata.
+//! This file only wires the components together. The layers, each of which uses only those below it: `server` reads
+//! requests and sends responses; `handlers` implement the APIs; `replication` fetches from leaders and reports ISR
+//! changes to the controller; `partitions` applies metadata changes to the replicas, and `lifecycle` manages
+//! registration and heartbeats; `partition` is one replica, and `metadata_cache` holds the cluster metadata.
 
 pub mod config;
 pub mod controller_link;
@@ -53,23 +53,24 @@ use runtime::{
 use server::{BoundListener, SocketServer};
 use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc, time::Duration};
 
-/// How long a stopping broker asks the controller to move its leaderships before it stops anyhow.
+/// How long a controlled shutdown waits for the controller to move leaderships before the broker stops anyway.
 const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long it goes on asking without an answer: there may be no controller any more, when a whole cluster stops.
+/// How long a controlled shutdown waits without any controller response. When a whole cluster stops, no controller may
+/// be left.
 const CONTROLLER_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Why a broker could not start.
+/// The reason why a broker failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum BrokerError {
     /// No controller is configured.
     #[error("a broker needs the address of at least one controller")]
     NoControllers,
-    /// A listener's address is taken, or not this machine's.
+    /// A listener's address is in use, or does not belong to this host.
     #[error("cannot listen on {address}")]
     Bind {
-        /// `host:port`.
+        /// The bind address, `host:port`.
         address: String,
-        /// What the system says.
+        /// The operating system's error.
         #[source]
         cause: io::Error,
     },
@@ -78,26 +79,26 @@ pub enum BrokerError {
     Load(#[from] LogDirLoadError),
 }
 
-/// Where a broker listens.
+/// The bound addresses of a broker's listeners.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListenerAddresses {
-    /// For clients.
+    /// The address of the client listener.
     pub client: SocketAddr,
-    /// For other brokers and for controllers.
+    /// The address of the listener for other brokers and controllers.
     pub inter_broker: SocketAddr,
 }
 
-/// Where a task leaves the reason why the broker cannot go on.
+/// The channel on which a task reports a fatal error.
 type FailureSlot = Arc<watch::Sender<Option<BrokerFailure>>>;
 
-/// A running broker. Dropping it stops it without ceremony; [`Broker::stop`] gives its leaderships away first.
+/// A running broker. Dropping it stops it abruptly; [`Broker::stop`] first moves its leaderships to other brokers.
 pub struct Broker {
     addresses: ListenerAddresses,
     services: Arc<Services>,
     server: Arc<SocketServer>,
     serving: watch::Receiver<bool>,
     failure: FailureSlot,
-    /// The proof of the last clean shutdown, which holds until the broker registers.
+    /// The broker epoch of the last clean shutdown. It remains a valid proof until the broker registers.
     unused_proof: Option<BrokerEpoch>,
     stop_heartbeats: ShutdownTrigger,
     stop_tasks: ShutdownTrigger,
@@ -106,15 +107,15 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Listens, opens the log directories (recovering what needs it), and begins to register, to follow the metadata and to
-    /// copy from leaders. Returns then: clients are served once the controller has unfenced the broker ([`Broker::ready`]);
-    /// until then their connections wait.
+    /// Binds the listeners, opens the log directories with log recovery where needed, and starts registration, metadata
+    /// fetching and replication. It returns before clients are served: their connections wait until the controller
+    /// unfences the broker ([`Broker::ready`]).
     ///
     /// # Errors
     /// See [`BrokerError`].
     pub async fn start(mut config: BrokerConfig, disks: Vec<Disk>) -> Result<Self, BrokerError> {
         if config.properties.node_id().is_none() {
-            // Its own dynamic settings are found by the id that its static ones name.
+            // The broker's dynamic configuration is looked up by the `node.id` in its static configuration.
             let (properties, id) = (Arc::make_mut(&mut config.properties), config.node_id.to_string());
             properties.set("node.id", &id, PropertyOrigin::CommandLine).expect("a broker's id is not negative");
         }
@@ -199,48 +200,48 @@ impl Broker {
         }
     }
 
-    /// Its id.
+    /// Returns the broker's `node.id`.
     pub fn node_id(&self) -> BrokerId {
         self.services.config.node_id
     }
 
-    /// Where it listens.
+    /// Returns the addresses that the listeners are bound to.
     pub fn addresses(&self) -> ListenerAddresses {
         self.addresses
     }
 
-    /// The newest metadata that it knows.
+    /// Returns the latest metadata image that the broker has applied.
     pub fn image(&self) -> Arc<Image> {
         self.services.metadata.image()
     }
 
-    /// Every replica on it, for whoever looks on.
+    /// Returns the replicas on this broker, for inspection.
     pub fn partitions(&self) -> &Arc<ReplicaManager> {
         &self.services.partitions
     }
 
-    /// Whether clients are served: the broker is registered, has recovered its partitions, and is not fenced.
+    /// Returns whether the broker serves clients: it is registered, has recovered its partitions, and is not fenced.
     pub fn is_ready(&self) -> bool {
         *self.serving.borrow() && self.image().is_active(self.node_id())
     }
 
-    /// What it says of itself, for whoever scrapes it: see [`report::samples`].
+    /// Returns the broker's metrics for a scrape: see [`report::samples`].
     pub fn samples(&self, all_partitions: bool) -> Vec<report::Sample> {
         report::samples(&self.services, all_partitions)
     }
 
-    /// Under which registration it acts; `None` until the first was accepted.
+    /// Returns the epoch of the current registration, or `None` until the first one is accepted.
     pub fn broker_epoch(&self) -> Option<BrokerEpoch> {
         self.services.lifecycle.broker_epoch()
     }
 
-    /// Waits until clients are served.
+    /// Waits until the broker serves clients.
     pub async fn ready(&self) {
-        // An error says that it stops: then nobody is served any more.
+        // An error means that the broker is stopping and will never be ready.
         let _ = self.serving.clone().wait_for(|serving| *serving).await;
     }
 
-    /// Waits until the broker cannot go on. Nothing can be done then but to stop it.
+    /// Waits for a fatal error. The caller must then stop the broker.
     pub async fn failed(&self) -> BrokerFailure {
         let mut failure = self.failure.subscribe();
         let task_failure = async { failure.wait_for(Option::is_some).await.ok().and_then(|failure| failure.clone()) };
@@ -250,12 +251,12 @@ impl Broker {
         }
     }
 
-    /// Stops in good order: gives its leaderships away (where `controlled.shutdown.enable` says so), ends every connection,
-    /// closes every log, and leaves the mark of a clean stop.
+    /// Shuts down gracefully: moves leaderships to other brokers (if `controlled.shutdown.enable` is set), closes all
+    /// connections and logs, and writes the clean shutdown file.
     pub async fn stop(self) {
         let Self { services, server, .. } = self;
         let Services { config, server_config, partitions, lifecycle, .. } = &*services;
-        // After a failure the controller does not know this broker as it knows itself.
+        // Skip controlled shutdown after a fatal error: the controller's state for this broker differs from its own.
         let has_failed = self.failure.borrow().is_some();
         if !has_failed
             && server_config.controlled_shutdown
@@ -266,7 +267,7 @@ impl Broker {
         self.stop_tasks.request();
         server.stop().await;
         for task in self.tasks {
-            // One that panicked has said so; there is nothing left to stop in it.
+            // A panic has already been logged, and leaves nothing to stop.
             let _ = task.await;
         }
         services.coordinator.stop();
@@ -282,7 +283,7 @@ async fn bind(listener: &ListenerConfig, plane: Plane) -> Result<BoundListener, 
     bound.map_err(|cause| BrokerError::Bind { address: listener.bind.clone(), cause })
 }
 
-/// Runs a task whose error or panic is the broker's failure.
+/// Spawns a task whose error or panic is fatal for the broker.
 fn spawn_vital(
     slot: &FailureSlot,
     work: impl Future<Output = Result<(), BrokerFailure>> + Send + 'static,
@@ -295,7 +296,7 @@ fn spawn_vital(
     })
 }
 
-/// Registers and sends heartbeats.
+/// Registers the broker and sends its heartbeats.
 async fn heartbeats(
     services: Arc<Services>,
     registration: RegistrationInfo,
@@ -309,7 +310,7 @@ async fn heartbeats(
         .await
 }
 
-/// Follows the metadata, and brings what changes to the partitions.
+/// Follows the metadata log, and applies each change to the replicas and the group coordinator.
 async fn follow_metadata(services: Arc<Services>, source: MetadataSource, stop: Shutdown) -> Result<(), BrokerFailure> {
     let apply_changes = |image: &Image, changes: &MetadataChanges| {
         services.partitions.apply(image, changes);
@@ -323,7 +324,8 @@ async fn follow_metadata(services: Arc<Services>, source: MetadataSource, stop: 
     followed
 }
 
-/// Asks to be unfenced once the metadata holds this broker's registration, and serves clients once it is.
+/// Requests unfencing once the metadata has this broker's registration, and starts serving clients once the broker is
+/// unfenced.
 async fn serve_when_unfenced(
     services: Arc<Services>,
     server: Arc<SocketServer>,

@@ -1,8 +1,8 @@
-//! A broker's life as the controller sees it: registration, heartbeats, fencing, leaving in good order.
+//! Broker lifecycle: registration, heartbeats, fencing and controlled shutdown.
 //!
-//! It never touches a partition: it says what the broker is, and hears what the controller makes of that. Heartbeats go
-//! over a connection of their own, whose break is the controller's first evidence that this process is gone. Driven by
-//! the assembly in `lib.rs`; the rules are in [`state`].
+//! This module reports the broker's state to the controller and applies the responses. It never touches a partition.
+//! Heartbeats use a dedicated connection, and a disconnect is the controller's first evidence that the process has
+//! died. Driven by `lib.rs`; the state machine is in [`state`].
 
 mod state;
 
@@ -31,58 +31,58 @@ use runtime::{
 use state::{LifecyclePhase, LifecycleState, LifecycleStep};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// How long one registration or heartbeat may take, the search for the active controller included.
+/// The timeout of one registration or heartbeat request, including discovery of the active controller.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(2_000);
 
-/// What a broker says of itself when it registers.
+/// The contents of this broker's BrokerRegistration request.
 #[derive(Clone, Debug)]
 pub struct RegistrationInfo {
-    /// Its id.
+    /// The broker's `node.id`.
     pub node_id: BrokerId,
-    /// The cluster that it belongs to.
+    /// The id of the cluster that the broker belongs to.
     pub cluster_id: String,
-    /// This start of the process.
+    /// The id of this process incarnation.
     pub incarnation_id: IncarnationId,
-    /// Where it is reached.
+    /// The advertised listeners.
     pub listeners: Vec<Endpoint>,
-    /// The feature levels that it can run at.
+    /// The supported range of levels for each feature.
     pub features: BTreeMap<String, FeatureRange>,
-    /// Its rack.
+    /// The broker's rack, if configured.
     pub rack: Option<String>,
-    /// Its log directories.
+    /// The ids of the broker's log directories.
     pub directories: Vec<DirectoryId>,
-    /// The logs that have lost records since its clean shutdown, if there was one.
+    /// The logs that have lost records since the last clean shutdown, if there was one.
     pub corrupt_logs: Vec<(String, PartitionIndex)>,
-    /// The metadata that it followed before this start.
+    /// The metadata position that the broker had reached before this start.
     pub checkpoint: Option<MetadataCheckpoint>,
 }
 
-/// The broker's standing with the controller.
+/// Manages the broker's registration and heartbeat session with the active controller.
 pub struct BrokerLifecycle {
     incarnation_id: IncarnationId,
     state: watch::Sender<LifecycleState>,
-    /// Woken when there is something to say before the next heartbeat is due.
+    /// Notified to send the next request without waiting for the heartbeat interval.
     wakeup: Notify,
 }
 
 impl BrokerLifecycle {
-    /// A broker that just started. `previous_broker_epoch` is what its clean shutdown file holds, if it has one.
+    /// Creates the lifecycle of a starting broker. `previous_broker_epoch` comes from the clean shutdown file, if any.
     pub fn new(incarnation_id: IncarnationId, previous_broker_epoch: Option<BrokerEpoch>) -> Self {
         let state = LifecycleState::new(previous_broker_epoch.unwrap_or(BrokerEpoch::UNKNOWN));
         Self { incarnation_id, state: watch::channel(state).0, wakeup: Notify::new() }
     }
 
-    /// This start of the process.
+    /// Returns the id of this process incarnation.
     pub fn incarnation_id(&self) -> IncarnationId {
         self.incarnation_id
     }
 
-    /// Under which registration the broker acts; `None` until the first was accepted.
+    /// Returns the current broker epoch, or `None` until the first registration is accepted.
     pub fn broker_epoch(&self) -> Option<BrokerEpoch> {
         self.state.borrow().broker_epoch()
     }
 
-    /// Waits for the first registration.
+    /// Waits for the first registration to be accepted and returns the broker epoch.
     pub async fn registered(&self) -> BrokerEpoch {
         let mut states = self.state.subscribe();
         let registered = states.wait_for(|state| state.broker_epoch().is_some()).await;
@@ -92,13 +92,14 @@ impl BrokerLifecycle {
             .expect("the sender lives in self, and waited for an epoch")
     }
 
-    /// Says that logs are recovered and the metadata holds this registration: from here on it wants to be unfenced.
+    /// Starts to request unfencing. Call it once the logs are recovered and the metadata contains this registration.
     pub fn set_ready(&self) {
         self.advance(LifecyclePhase::Running);
     }
 
-    /// Asks the controller to move this broker's leaderships, and waits until it lets the broker go: at most `limit`, and not
-    /// past a `silence` in which no controller answers. Returns whether it did. Afterwards no more heartbeats are sent.
+    /// Requests a controlled shutdown and waits until the controller has moved the broker's leaderships and approved
+    /// it. Gives up after `limit`, or after `response_timeout` without any response. Returns whether it was approved.
+    /// Heartbeats stop in either case.
     pub async fn controlled_shutdown(&self, limit: Duration, response_timeout: Duration) -> bool {
         self.advance(LifecyclePhase::ControlledShutdown);
         let deadline = time::now() + limit;
@@ -107,7 +108,7 @@ impl BrokerLifecycle {
             if self.state.borrow().next() == LifecycleStep::Done {
                 break true;
             }
-            // Every answer to a heartbeat counts as a change.
+            // Every heartbeat response counts as a change.
             let next_deadline = deadline.min(time::now() + response_timeout);
             if !matches!(time::timeout_at(next_deadline, states.changed()).await, Ok(Ok(()))) {
                 break false;
@@ -117,7 +118,7 @@ impl BrokerLifecycle {
         granted
     }
 
-    /// Registers again, with the metadata that the broker has now, and waits for that up to `limit`.
+    /// Registers again with the broker's current metadata position, and waits up to `limit` for the registration.
     pub async fn register_again(&self, limit: Duration) {
         self.state.send_modify(LifecycleState::register_again);
         self.wakeup.notify_one();
@@ -133,11 +134,11 @@ impl BrokerLifecycle {
         self.wakeup.notify_one();
     }
 
-    /// Registers and sends heartbeats until the broker has left or the shutdown is requested. Each heartbeat names the log
-    /// directories that have failed.
+    /// Registers and sends heartbeats until the controlled shutdown ends or `shutdown` is requested. Each heartbeat
+    /// lists the failed log directories.
     ///
     /// # Errors
-    /// [`BrokerFailure::RegistrationRefused`].
+    /// [`BrokerFailure::RegistrationRejected`] if the controller keeps rejecting the registration.
     pub async fn run(
         &self,
         registration: RegistrationInfo,
@@ -170,7 +171,7 @@ impl BrokerLifecycle {
                         let request = BrokerHeartbeatRequest::default()
                             .with_broker_id(registration.node_id.into())
                             .with_broker_epoch(broker_epoch.0)
-                            // The offset of the last record that was applied, not of the next.
+                            // The field holds the offset of the last applied record, not the next offset.
                             .with_current_metadata_offset(metadata.image().offset().0 - 1)
                             .with_want_fence(want_fence)
                             .with_want_shut_down(want_shut_down)
@@ -187,7 +188,7 @@ impl BrokerLifecycle {
             let Some(wait) = wait.transpose()? else { return Ok(()) };
             runtime::select! {
                 () = shutdown.requested() => return Ok(()),
-                // The controller suspects a broker whose connection broke, until its next heartbeat.
+                // After a disconnect, the controller suspects the broker until its next heartbeat.
                 () = link.disconnected() => {}
                 () = self.wakeup.notified() => {}
                 () = time::sleep(wait) => {}
@@ -241,7 +242,7 @@ impl BrokerLifecycle {
         }
     }
 
-    /// Changes the state, and says when to go on.
+    /// Applies a state transition and returns the delay before the next request.
     fn update(&self, update: impl FnOnce(&mut LifecycleState) -> Duration) -> Duration {
         let mut wait = Duration::ZERO;
         self.state.send_modify(|state| wait = update(state));
@@ -250,7 +251,7 @@ impl BrokerLifecycle {
 }
 
 impl RegistrationInfo {
-    /// The request for it (KIP-631; `log_dirs` KIP-858, `previous_broker_epoch` KIP-966).
+    /// Builds the BrokerRegistration request (KIP-631; `log_dirs` KIP-858, `previous_broker_epoch` KIP-966).
     fn request(&self, previous_broker_epoch: BrokerEpoch) -> BrokerRegistrationRequest {
         let text = |text: &str| StrBytes::from_string(text.to_owned());
         let listener = |endpoint: &Endpoint| {
@@ -285,7 +286,7 @@ impl RegistrationInfo {
     }
 }
 
-/// What to wait after a call without an answer: the call itself has waited already.
+/// Logs a failed call and returns the retry delay, which is short because the call itself has already waited.
 fn on_call_failure(error: &ControllerLinkError, interval: Duration) -> Duration {
     tracing::debug!(%error, "no answer from the controller");
     interval.min(Duration::from_millis(100))

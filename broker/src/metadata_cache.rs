@@ -1,7 +1,7 @@
-//! Follows the metadata log: asks controllers for records past its offset, and holds the image that they make.
+//! The metadata cache: fetches the metadata log from the controllers and holds the resulting image.
 //!
-//! It never decides anything, and holds nothing that is not committed. Handlers read the image, and wait for it to show
-//! what they asked a controller for; `partitions` is given every image with what changed in it, in order.
+//! The cache contains only committed records and makes no decisions. Handlers read the image and wait for it to reflect
+//! the changes that they requested from the controller. `partitions` receives every image, with its changes, in order.
 
 mod selector;
 
@@ -26,35 +26,36 @@ use runtime::{
 use selector::ControllerSelector;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// How long a controller may hold a request when it has nothing new.
+/// The maximum time for which a controller holds a fetch when it has no new records.
 const MAX_WAIT: Duration = Duration::from_millis(500);
-/// How much longer than that no byte may arrive before the controller is taken for unreachable.
+/// The time beyond `MAX_WAIT` without a received byte after which a controller is considered unreachable.
 const RESPONSE_GRACE: Duration = Duration::from_millis(700);
-/// How long a connection may take to open.
+/// The timeout for opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
-/// The most bytes of records asked for at once.
+/// The maximum bytes of records per fetch.
 const BYTES_MAX: i32 = 4 << 20;
 
-/// The newest metadata that this broker knows.
+/// The latest metadata image that this broker has applied.
 pub struct MetadataCache {
     image: watch::Sender<Arc<Image>>,
 }
 
-/// Where the metadata comes from, and who asks.
+/// The controllers to fetch metadata from, and the identity of the fetching broker.
 pub struct MetadataSource {
-    /// This broker.
+    /// This broker's id.
     pub node_id: BrokerId,
-    /// The cluster that it belongs to; a controller of another one refuses.
+    /// The broker's cluster id. A controller of another cluster rejects the fetch.
     pub cluster_id: String,
-    /// Every controller's address, `host:port`.
+    /// The address of every controller, as `host:port`.
     pub controllers: BTreeMap<BrokerId, String>,
     /// The levels of `metadata.version` that this broker supports.
     pub metadata_versions: FeatureRange,
-    /// The link that carries the heartbeats. A broker that keeps its session over a slow network must get metadata over it too.
+    /// The heartbeat link. Its round-trip time scales the timeouts: a broker that keeps its session on a slow network
+    /// must also get metadata.
     pub heartbeats: Arc<ControllerLink>,
 }
 
-/// Why an answer of a controller cannot be used.
+/// The reason why a metadata fetch failed or its response cannot be applied.
 #[derive(Debug, thiserror::Error)]
 enum MetadataFetchError {
     #[error(transparent)]
@@ -72,42 +73,42 @@ enum MetadataFetchError {
 }
 
 impl MetadataCache {
-    /// A cache that knows nothing yet.
+    /// Creates a cache with an empty image.
     pub fn new() -> Self {
         Self { image: watch::channel(Arc::default()).0 }
     }
 
-    /// The newest image.
+    /// Returns the latest image.
     pub fn image(&self) -> Arc<Image> {
         self.image.borrow().clone()
     }
 
-    /// Waits until the image satisfies a condition; false when the deadline passes first.
+    /// Waits until the image satisfies `condition`. Returns false if the deadline passes first.
     pub async fn wait_until(&self, deadline: Instant, mut condition: impl FnMut(&Image) -> bool) -> bool {
         let mut images = self.image.subscribe();
         let found = images.wait_for(|image| condition(image));
         matches!(time::timeout_at(deadline, found).await, Ok(Ok(_)))
     }
 
-    /// Waits until the image holds every record before `offset`.
+    /// Waits until the image contains every record before `offset`. Returns false if the deadline passes first.
     pub async fn wait_for(&self, offset: MetadataOffset, deadline: Instant) -> bool {
         self.wait_until(deadline, |image| image.offset() >= offset).await
     }
 
-    /// Replaces the image, which must not be older than the one before.
+    /// Replaces the image. Panics if the new image is older than the current one.
     fn replace(&self, image: Image) {
         let before = self.image.send_replace(Arc::new(image));
         let now = self.image.borrow().offset();
         assert!(before.offset() <= now, "metadata went back from {} to {now}", before.offset());
     }
 
-    /// Follows the metadata log until the shutdown is requested.
+    /// Fetches and applies the metadata log until shutdown is requested.
     ///
-    /// `publish` is given every next image and what changed in it, in order and before any reader sees the image; it
-    /// must not wait.
+    /// `publish` receives each new image and its changes, in order and before any reader sees the image. It must not
+    /// block.
     ///
     /// # Errors
-    /// When the log cannot be followed from this image by this build.
+    /// If the metadata log has diverged from this image, or contains data that this build cannot apply.
     pub async fn follow(
         &self,
         source: MetadataSource,
@@ -117,7 +118,8 @@ impl MetadataCache {
         let ids = source.controllers.keys().copied().collect();
         let mut selector = ControllerSelector::new(ids, rand::next(), monotonic_now());
         let mut connections = BTreeMap::new();
-        // The timeouts allow for it only after every controller has failed: one silent controller is left quickly.
+        // The timeouts include the round trip only after every controller has failed, so failover from one unresponsive
+        // controller is fast.
         let mut round_trip = Duration::ZERO;
         while !shutdown.is_requested() {
             round_trip = round_trip.min(source.heartbeats.round_trip());
@@ -158,7 +160,7 @@ impl MetadataCache {
         Ok(())
     }
 
-    /// Asks one controller for what comes after the image, over a connection that is kept.
+    /// Fetches the records after the current image from one controller, reusing its connection.
     async fn fetch(
         &self,
         source: &MetadataSource,
@@ -171,7 +173,7 @@ impl MetadataCache {
                 client_id: format!("broker-{}-metadata", source.node_id),
                 connect_timeout: CONNECT_TIMEOUT.max(3 * round_trip),
                 request_timeout: MAX_WAIT + RESPONSE_GRACE.max(2 * round_trip),
-                // A snapshot comes in one response.
+                // A snapshot arrives in a single response.
                 frame_bytes_max: i32::MAX as usize,
                 ..ConnectionOptions::default()
             };
@@ -191,7 +193,7 @@ impl MetadataCache {
         Ok(connections[&target].call_while_receiving(&request).await?)
     }
 
-    /// Applies an answer, publishes the image that it makes, and says who leads and whether there was anything new.
+    /// Applies a fetch response and publishes the new image. Returns the quorum leader and whether the image changed.
     fn apply(
         &self,
         response: MetadataFetchResponse,
@@ -215,7 +217,7 @@ impl MetadataCache {
     }
 }
 
-/// The image of a snapshot, unless it is not newer than the one we have.
+/// Decodes a snapshot. Returns `None` unless it is newer than `before`.
 fn from_snapshot(
     before: &Image,
     snapshot: &[u8],
@@ -231,7 +233,7 @@ fn from_snapshot(
     Ok(Some((image, changes)))
 }
 
-/// The image after these records, the first of which is at `first`; `None` when none of them is new.
+/// Applies `records`, which start at offset `first`, to `before`. Returns `None` if none of them is new.
 fn from_records(
     before: &Image,
     first: MetadataOffset,
@@ -247,7 +249,7 @@ fn from_records(
     }
     let known = usize::try_from(expected.0 - first.0).expect("not negative: the first record is not past the image");
     let mut delta = Delta::new(before);
-    // S10 of the bug zoo: of several records that come at once, one is lost.
+    // Mutant S10: one record of a multi-record response is skipped.
     let lost = usize::from(runtime::mutant!("S10") && records.len() > known + 1);
     if lost > 0 {
         runtime::mutant_diverged!("S10");
@@ -271,7 +273,7 @@ fn monotonic_now() -> MonotonicMillis {
     MonotonicMillis(time::now().as_millis())
 }
 
-/// Who a broker is to controllers: `User:broker-1`.
+/// Returns the principal that a broker presents to controllers, such as `User:broker-1`.
 pub fn principal(node_id: BrokerId) -> String {
     format!("User:broker-{node_id}")
 }

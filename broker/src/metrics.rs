@@ -1,58 +1,58 @@
-//! What a broker counts while it works: one relaxed addition where the thing happens, and no lock.
+//! Broker metrics: lock-free counters, each updated with one relaxed atomic addition.
 //!
-//! Everything that can be looked up when somebody asks is not counted here: see `report`.
+//! Values that can be computed when metrics are scraped are not counted here: see `report`.
 
 use protocol::api::{API_TABLE, Api};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Keys below this are Kafka's own.
+/// The number of slots for Kafka's API keys, all of which are below this value.
 const KAFKA_KEYS: usize = 128;
-/// From here on keys are gregor's.
+/// The first of gregor's internal API keys.
 const INTERNAL_KEYS_FROM: i16 = 20_000;
 const INTERNAL_KEYS: usize = 16;
 
-/// A number that only rises.
+/// A monotonically increasing counter.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// Adds so many.
+    /// Increments the counter by `count`.
     pub fn add(&self, count: u64) {
         self.0.fetch_add(count, Ordering::Relaxed);
     }
 
-    /// How many so far.
+    /// Returns the current value.
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// What went through one replica since it was opened.
+/// The traffic counters of one replica since its log was opened.
 #[derive(Debug, Default)]
 pub struct ReplicaTraffic {
-    /// Records that producers wrote (`BrokerTopicMetrics.MessagesInPerSec`).
+    /// Records appended by producers (`BrokerTopicMetrics.MessagesInPerSec`).
     pub messages_in: Counter,
-    /// Bytes of the batches that producers wrote.
+    /// Bytes of batches appended by producers.
     pub bytes_in: Counter,
-    /// Bytes of records that consumers were sent.
+    /// Bytes of records sent to consumers.
     pub bytes_out: Counter,
-    /// Bytes of batches that came from the leader.
+    /// Bytes of batches replicated from the leader.
     pub replication_bytes_in: Counter,
-    /// Bytes of records that followers were sent.
+    /// Bytes of records sent to followers.
     pub replication_bytes_out: Counter,
-    /// Batches of producers that were refused.
+    /// Rejected produce batches.
     pub failed_produces: Counter,
-    /// Reads of consumers that were refused.
+    /// Rejected consumer fetches.
     pub failed_fetches: Counter,
 }
 
-/// What belongs to no partition.
+/// The broker-wide counters, which belong to no partition.
 #[derive(Debug)]
 pub struct BrokerMetrics {
     requests: Vec<Counter>,
-    /// Connections that were accepted.
+    /// Accepted connections.
     pub connections: Counter,
-    /// Connections that have ended.
+    /// Closed connections.
     pub connections_closed: Counter,
 }
 
@@ -64,14 +64,14 @@ impl Default for BrokerMetrics {
 }
 
 impl BrokerMetrics {
-    /// A request of this API is about to be handled.
+    /// Counts one request for `api`, before the request is handled.
     pub fn request(&self, api: &Api) {
         if let Some(counter) = self.requests.get(slot(api)) {
             counter.add(1);
         }
     }
 
-    /// How many requests each API has had; those that had none are left out.
+    /// Returns the request count of each API, omitting APIs without requests.
     pub fn requests(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
         let counts = API_TABLE.iter().map(|api| (api.name, self.requests.get(slot(api)).map_or(0, Counter::get)));
         counts.filter(|(_, count)| *count > 0)

@@ -1,9 +1,9 @@
-//! One replica of a partition: its state, its log, and who waits on it, behind one lock.
+//! The local replica of a partition: its state, its log and its delayed requests, behind one lock.
 //!
-//! The lock is held for the time of an append to the page cache or a look into an index, never for a sync and never across
-//! an await: what waits for the device is made under the lock and awaited outside. It never talks to other brokers, and has
-//! no opinion on Kafka: it asks [`state`], does, and tells. Driven by handlers, by `partitions` (what the metadata says)
-//! and by `replication` (what the leader sent, what the controller answered).
+//! The lock is held for an append to the page cache or an index lookup, never for an fsync or across an await: sync
+//! tasks are created under the lock and awaited outside it. This is the I/O layer around [`state`], which makes the
+//! replication decisions; it never contacts other brokers. Driven by the handlers, by `partitions` (metadata changes)
+//! and by `replication` (fetch and AlterPartition responses).
 
 pub mod appending;
 pub mod compaction;
@@ -49,103 +49,104 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use storage::{Log, LogError, SyncTask};
 
-/// The rank of a replica's lock.
+/// The lock-order rank of a replica's lock.
 const RANK: u8 = 10;
 /// One replica of a partition on this broker.
 pub struct Partition {
     id: TopicPartition,
     topic: Arc<str>,
-    /// The number of the log directory that holds it, until it moves to another.
+    /// The index of the log directory that holds the log. It changes when the log moves.
     directory: AtomicUsize,
     context: Arc<ReplicaContext>,
     traffic: Arc<ReplicaTraffic>,
     replica: Lock<Replica>,
 }
 
-/// What the lock protects.
+/// The state that the partition's lock protects.
 struct Replica {
     state: PartitionState,
     log: Log,
     delayed_produces: DelayedProduces,
     delayed_fetches: DelayedFetches<FetchNotifier>,
-    /// Woken when the low watermark may have risen, or will not be known here any more.
+    /// Notified when the low watermark may have advanced, or this replica may no longer be the leader.
     low_watermark_moved: Arc<Notify>,
     throttled: ThrottledRoles,
-    /// How often the log was cut.
+    /// The number of times that the log was truncated.
     truncations: u64,
-    /// The value of `cuts` when the empty log last got its leader's producers.
+    /// The value of `truncations` when the empty log was last seeded with the leader's producer state.
     producers_seeded: Option<u64>,
-    /// How often the log moved to another directory.
+    /// The number of times that the log moved to another log directory.
     moves: u64,
     loads: BTreeMap<BrokerId, prefetching::FollowerPrefetch>,
-    /// When the controller was last told that stored bytes are not what was written, if they are not. The log is used as
-    /// far as it can be read, until the controller says that another replica has it all.
+    /// When corruption was last reported to the controller, if the log is corrupt. The readable part of the log stays
+    /// in use until the metadata shows that another replica has all committed records.
     corruption_reported_at: Option<MonotonicMillis>,
-    /// Whether the log stands still, for its copy is about to take its place.
+    /// Whether the log is frozen because its future replica is about to replace it.
     is_frozen: bool,
-    /// How many removals of segments are not durable yet: until then the log refuses appends.
+    /// The number of segment removals that are not yet durable. The log rejects appends until they are.
     pending_syncs: usize,
-    /// Whether a flush runs that an append has asked for.
+    /// Whether a flush triggered by an append is running.
     is_flushing: bool,
-    /// Woken when one has ended, or none will.
+    /// Notified when a flush completes or can no longer complete.
     flush_ended: Arc<Notify>,
-    /// Whether the log is being truncated to a record that is missing.
+    /// Whether the log is being truncated to its first gap.
     is_truncating: bool,
-    /// What was set aside of what a truncation is about to take.
+    /// The progress of quarantining the records that a pending truncation removes.
     quarantine: quarantine::QuarantineState,
-    /// The last leader epoch in which the leader had everything that is here.
+    /// The last leader epoch in which this log was a prefix of the leader's.
     agreed_epoch: Option<LeaderEpoch>,
 }
 
-/// What a partition update came to.
+/// The effect of a metadata update on the replica's role.
 pub enum UpdateResult {
-    /// Nothing: it was old.
+    /// The update was stale, or the replica is offline.
     Ignored,
-    /// The replica was elected in an earlier leader epoch than its log has. The controller must raise the epoch.
+    /// The replica was elected in an earlier leader epoch than its log contains. The controller must bump the epoch.
     BehindLog,
-    /// The replica leads, as before.
+    /// The replica remains the leader in the same leader epoch.
     StillLeader,
-    /// The replica was elected. It leads once this has ended.
+    /// The replica was elected. It becomes the leader when the election finishes.
     Elected(PendingElection),
-    /// The replica follows.
+    /// The replica is a follower.
     Follows {
-        /// Whether the leader epoch is new: then copying begins anew.
+        /// Whether the leader epoch changed, in which case fetching restarts.
         new_epoch: bool,
-        /// In which leader epoch.
+        /// The current leader epoch.
         leader_epoch: LeaderEpoch,
-        /// Whom, if there is a leader.
+        /// The current leader, if any.
         leader: Option<BrokerId>,
     },
 }
 
-/// An election of this replica, until the first offset of its epoch is durable.
+/// A transition to leader that waits for the start offset of the new leader epoch to become durable.
 pub struct PendingElection {
     partition: Arc<Partition>,
     leader_epoch: LeaderEpoch,
     durable: SyncTask,
-    /// Where the log was then.
+    /// The log directory at the time of the election.
     directory: usize,
 }
 
-/// Where a replica stands, for whoever looks on.
+/// A snapshot of a replica's role, offsets and size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaStatus {
-    /// Whether it leads.
+    /// Whether the replica is the leader.
     pub is_leader: bool,
-    /// In which leader epoch.
+    /// The current leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The first offset kept.
+    /// The offset of the first retained record.
     pub log_start_offset: Offset,
-    /// The high watermark.
+    /// The offset after the last committed record.
     pub high_watermark: Offset,
-    /// One past the last record.
+    /// The offset after the last record.
     pub log_end_offset: Offset,
-    /// Bytes of its segments.
+    /// The total size of the segments in bytes.
     pub size: u64,
 }
 
 impl Partition {
-    /// A replica whose log was just opened or created. `checkpoint` is the high watermark that was last written down.
+    /// Creates a replica for a log that was just opened or created. `checkpoint` is the last checkpointed high
+    /// watermark.
     pub fn new(
         id: TopicPartition,
         topic: Arc<str>,
@@ -156,7 +157,7 @@ impl Partition {
     ) -> Arc<Self> {
         let (start, end) = (log.log_start_offset(), log.log_end_offset());
         let checkpoint = checkpoint.unwrap_or(start);
-        // What is missing may have been committed, and is not here.
+        // The high watermark must not pass a gap: the missing records may have been committed.
         let clamped = initial_high_watermark(checkpoint, start, log.complete_end_offset());
         let high_watermark = if mutant!("S02") {
             if checkpoint != clamped {
@@ -196,37 +197,37 @@ impl Partition {
         Arc::new(Self { id, topic, directory, context, traffic, replica: Lock::new(RANK, replica) })
     }
 
-    /// Which partition.
+    /// Returns the topic id and partition index.
     pub fn id(&self) -> TopicPartition {
         self.id
     }
 
-    /// The name of its topic.
+    /// Returns the topic name.
     pub fn topic(&self) -> &Arc<str> {
         &self.topic
     }
 
-    /// What went through it.
+    /// Returns the replica's traffic counters.
     pub fn traffic(&self) -> &Arc<ReplicaTraffic> {
         &self.traffic
     }
 
-    /// The number of the log directory that holds it.
+    /// Returns the index of the log directory that holds the log.
     pub fn directory(&self) -> usize {
         self.directory.load(Ordering::Acquire)
     }
 
-    /// The name of its directory.
+    /// Returns the name of the partition directory, such as `orders-0`.
     pub fn directory_name(&self) -> String {
         Log::directory_name(&self.topic, self.id.partition)
     }
 
-    /// `file.delete.delay.ms`
+    /// Returns the topic's `file.delete.delay.ms`.
     pub fn file_delete_delay(&self) -> Duration {
         Duration::from_millis(self.replica.lock().log.config().file_delete_delay_ms)
     }
 
-    /// Where it stands.
+    /// Returns a consistent snapshot of the replica's role, offsets and size.
     pub fn status(&self) -> ReplicaStatus {
         let replica = self.replica.lock();
         ReplicaStatus {
@@ -239,12 +240,12 @@ impl Partition {
         }
     }
 
-    /// Takes what the metadata says of the partition (`Partition.makeLeader`, `Partition.makeFollower`), and the topic's
-    /// settings where they changed with it. Whoever waited on an earlier leader epoch is told at once.
+    /// Applies the partition's metadata (`Partition.makeLeader`, `Partition.makeFollower`) and any topic configuration
+    /// that changed with it. Delayed requests of an earlier leader epoch complete immediately.
     ///
-    /// Both in one step: a leader that took a smaller ISR before the smaller `min.insync.replicas` that goes with it, or a
-    /// smaller `min.insync.replicas` before it hears that it leads no more, would let the high watermark pass replicas that
-    /// the controller keeps eligible (KIP-966).
+    /// Both are applied atomically. If a leader applied a smaller ISR before the matching `min.insync.replicas`, or a
+    /// lower `min.insync.replicas` before its own demotion, the high watermark could pass replicas that the controller
+    /// keeps in the ELR (KIP-966).
     pub fn update(self: &Arc<Self>, update: &PartitionUpdate<'_>, config: Option<ReplicaConfig>) -> UpdateResult {
         let mut replica = self.replica.lock();
         let reconfigured = config.map(|config| replica.set_config(config)).is_some();
@@ -276,9 +277,9 @@ impl Partition {
                 self.step_down(&mut replica);
                 self.accept_gaps(&mut replica);
                 let assigned = replica.log.assign_epoch(leader_epoch, start);
-                // A removal that is under way must be durable too, or the first append would be refused.
+                // A pending segment removal must be durable too, or the log would reject the first append.
                 let durable = if replica.pending_syncs > 0 { replica.log.flush() } else { assigned };
-                // What it has copied and not flushed does not count yet.
+                // Records that were replicated but not flushed must not be committed yet.
                 let flushed_to = replica.log.recovery_point();
                 drop(self.flush_if_needed(&mut replica, flushed_to));
                 UpdateResult::Elected(PendingElection {
@@ -306,8 +307,8 @@ impl Partition {
         }
     }
 
-    /// Z01 of the bug zoo: the rule before KIP-101. A follower cuts its log to its own high watermark, which is behind what
-    /// was acknowledged.
+    /// Mutant Z01: as before KIP-101, a follower truncates to its own high watermark, which may be below acknowledged
+    /// records.
     fn truncate_to_high_watermark_if_mutant(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>) {
         if !mutant!("Z01") {
             return;
@@ -326,7 +327,7 @@ impl Partition {
         }
     }
 
-    /// Takes the controller's answer to a proposal. Returns the proposal when it must be sent again.
+    /// Applies the AlterPartition response to a proposal. Returns the proposal if it must be retried.
     pub fn on_isr_response(&self, proposal: &IsrProposal, response: &IsrResponse) -> Option<IsrProposal> {
         let mut replica = self.replica.lock();
         match replica.state.on_isr_response(proposal.id, proposal.leader_epoch, response, monotonic_now()) {
@@ -353,7 +354,7 @@ impl Partition {
         });
     }
 
-    /// Time passed: whoever lags leaves the ISR. Called every half `replica.lag.time.max.ms`.
+    /// Proposes to remove lagging followers from the ISR. Called every half `replica.lag.time.max.ms`.
     pub fn tick(&self) {
         let mut replica = self.replica.lock();
         if let Some(proposal) = replica.state.on_tick(monotonic_now()) {
@@ -362,38 +363,39 @@ impl Partition {
         self.reevaluate(&mut replica);
     }
 
-    /// The metadata of brokers changed: who may join the ISR, and whom the high watermark waits for, may have too.
+    /// Re-evaluates ISR expansion and both watermarks after a change of broker registrations or fencing.
     pub fn on_brokers_changed(&self) {
         let mut replica = self.replica.lock();
         self.reevaluate(&mut replica);
         replica.low_watermark_moved.notify_waiters();
     }
 
-    /// Takes the topic's settings as they are now.
+    /// Applies the current topic configuration.
     pub fn set_config(&self, config: ReplicaConfig) {
         let mut replica = self.replica.lock();
         replica.set_config(config);
         self.reevaluate(&mut replica);
     }
 
-    /// Begins the flush that closed segments, or `flush.ms`, ask for, and returns it.
+    /// Starts and returns a flush if one is due, for example after a segment roll or because of `flush.ms`.
     pub fn flush_if_due(&self) -> Option<SyncTask> {
         let replica = self.replica.lock();
         let due = !matches!(replica.state.role(), ReplicaRole::Offline) && replica.log.is_flush_due(wall_now());
         due.then(|| replica.log.flush())
     }
 
-    /// Below this everything is on the device.
+    /// Returns the offset below which all records are durable.
     pub fn recovery_point(&self) -> Offset {
         self.replica.lock().log.recovery_point()
     }
 
-    /// The checkpoint file holds this recovery point of the log now.
+    /// Records that the checkpoint file now holds `stored` as the log's recovery point.
     pub fn recovery_point_stored(&self, stored: Offset) {
         self.replica.lock().log.recovery_point_stored(stored);
     }
 
-    /// Serves nobody any more: whoever waits is told. The log can be closed by [`Self::close`], or its directory renamed.
+    /// Stops serving and completes all delayed requests. The caller can then [`Self::close`] the log or rename its
+    /// directory.
     pub fn stop(&self) {
         let mut replica = self.replica.lock();
         if !matches!(replica.state.role(), ReplicaRole::Offline) {
@@ -403,30 +405,30 @@ impl Partition {
         }
     }
 
-    /// Stops, and leaves the log clean: everything durable once the task is done, indexes and producers in their files.
+    /// Stops the replica and closes the log. Records, indexes and producer state are durable once the task completes.
     ///
     /// # Errors
-    /// When the disk refuses, or failed before: then the log is not clean.
+    /// If an I/O error occurs or occurred earlier, in which case the log is not cleanly closed.
     pub fn close(&self) -> Result<SyncTask, LogError> {
         self.stop();
         self.replica.lock().log.close()
     }
 
-    /// Stops, and gives the log's directory the name under which it waits to be removed, which is returned.
+    /// Stops the replica and renames the partition directory for deletion. Returns the new name.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// If an I/O error occurs.
     pub fn delete(&self) -> Result<String, LogError> {
         self.stop();
         self.replica.lock().log.mark_deleted()
     }
 
-    /// The last leader epoch in its log.
+    /// Returns the latest leader epoch in the log.
     pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
         self.replica.lock().log.latest_epoch()
     }
 
-    /// How much its log has, to compare replicas by.
+    /// Returns the extent of the log, which the controller uses to find the most complete replica.
     pub fn extent(&self) -> LogExtent {
         let log = &self.replica.lock().log;
         let end = log.log_end_offset();
@@ -440,18 +442,19 @@ impl Partition {
         }
     }
 
-    /// Nothing more is written to its directory, which another log may get the name of.
+    /// Stops the replica and all writes to its directory, so that another log can reuse the name.
     pub fn abandon(&self) {
         self.stop();
         self.replica.lock().log.abandon();
     }
 
-    /// What to wait for before another log may have the name of this one's directory; nothing where it may at once.
+    /// Returns a future to await before another log reuses the directory name, or `None` if the name is free now.
     pub fn pending_io(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
         self.replica.lock().log.wait_for_tasks()
     }
 
-    /// Sees a cut through to the device, whether or not somebody awaits it: until then the log refuses appends.
+    /// Drives the sync of a truncation to completion, even if the handle is dropped. The log rejects appends until
+    /// then.
     fn spawn_sync(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>, durable: SyncTask) -> task::JoinHandle<()> {
         replica.pending_syncs += 1;
         let (partition, directory) = (self.clone(), self.directory());
@@ -467,7 +470,7 @@ impl Partition {
         })
     }
 
-    /// A leader epoch is over: nobody may be told success any more, whatever is in the log (Redpanda #3003).
+    /// Fails all delayed produces at the end of a leader epoch, even if their batches are in the log (Redpanda #3003).
     fn step_down(&self, replica: &mut LockGuard<'_, Replica>) {
         sometimes!(!replica.delayed_produces.is_empty(), "a produce with acks=all waited when its leader stepped down");
         if mutant!("Z10") && !replica.delayed_produces.is_empty() {
@@ -480,11 +483,11 @@ impl Partition {
         replica.wake_all_fetches();
     }
 
-    /// Looks at the high watermark and the ISR again, for what they depend on may have changed.
+    /// Re-evaluates the high watermark and ISR expansion after their inputs may have changed.
     fn reevaluate(&self, replica: &mut LockGuard<'_, Replica>) {
         let (now, brokers) = (monotonic_now(), &self.context.image);
         let effects = if mutant!("Z11") {
-            // As before KAFKA-13091: the high watermark moves only when a log grows.
+            // As before KAFKA-13091: the high watermark advances only when a log grows.
             if replica.state.clone().reevaluate(now, brokers).high_watermark.is_some() {
                 mutant_diverged!("Z11");
             }
@@ -504,7 +507,7 @@ impl Partition {
         }
     }
 
-    /// Tells everybody who waits for the high watermark, in order.
+    /// Completes, in order, the delayed requests that wait for the high watermark.
     fn on_high_watermark_raised(&self, replica: &mut LockGuard<'_, Replica>) {
         let replica = &mut **replica;
         let state = &replica.state;
@@ -544,13 +547,13 @@ impl Partition {
             isr: state.isr(),
             proposed: proposal.isr(),
         });
-        // A receiver that is gone has stopped already.
+        // The send fails only if the receiver has already stopped.
         let _ = self.context.proposals.send(QueuedIsrProposal { partition: self.id, proposal });
     }
 }
 
 impl Replica {
-    /// Something changed that every fetch must look at: its role, or the end of its log.
+    /// Wakes all delayed fetches, deletions and flush waiters after a change of the role or the log end offset.
     fn wake_all_fetches(&mut self) {
         self.delayed_fetches.take_followers().for_each(|follower| follower.notify());
         self.delayed_fetches.take_consumers().for_each(|consumer| consumer.notify());
@@ -560,7 +563,7 @@ impl Replica {
 }
 
 impl PendingElection {
-    /// Waits until the first offset of the epoch is durable, and then leads, unless the epoch is over by then.
+    /// Waits until the epoch's start offset is durable, then becomes the leader unless the epoch has ended.
     pub async fn finish(self) {
         if buggify!("an election takes its time") {
             time::sleep(Duration::from_millis(rand::range(1..300))).await;

@@ -1,9 +1,8 @@
-//! Every replica on this broker, and what the metadata makes of each.
+//! The replica manager: holds every replica on this broker and applies metadata changes to them.
 //!
-//! It never decides who leads or what is committed: it brings the metadata's changes to the partitions ([`crate::partition`])
-//! and says what is to be copied from whom. It takes no part until the metadata holds this very start of the broker: what
-//! came before is history, and acting on it would undo what the logs know better. Driven by the metadata cache, which
-//! gives it every image in order.
+//! It passes each change to the affected [`crate::partition`] and starts or stops fetching; it never decides leadership
+//! or commits. It stays inactive until the metadata contains the registration of this incarnation, because earlier
+//! metadata may be older than the logs. Driven by the metadata cache, which delivers every image in order.
 
 mod checkpoints;
 mod compaction;
@@ -40,59 +39,59 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use storage::{Checkpoint, LogError};
 
-/// How many logs are created, and epochs made durable, at once: each of them waits for the device, on a thread.
+/// The limit on concurrent log creations, and on concurrent leader epoch syncs. Each one blocks a thread on the disk.
 const DISK_CONCURRENCY: usize = 64;
 
-/// The rank of the list of replicas: a partition's lock may be taken under it.
+/// The lock-order rank of the replica map. A partition's lock may be taken under it.
 const RANK: u8 = 5;
-/// The rank of the right to bring metadata to the replicas: taken first.
+/// The lock-order rank of the lock that serializes metadata updates. It is taken first.
 const ORDER_RANK: u8 = 2;
 
-/// Something that fetchers must do.
+/// A command for the replica fetchers.
 #[derive(Clone, Debug)]
 pub enum FetcherCommand {
-    /// Copy this partition from this leader, in this leader epoch.
+    /// Start to fetch a partition from its leader.
     Follow {
-        /// What to copy.
+        /// The local follower replica.
         partition: Arc<Partition>,
-        /// From whom.
+        /// The leader to fetch from.
         leader: BrokerId,
-        /// In which leader epoch.
+        /// The leader epoch to fetch in.
         leader_epoch: LeaderEpoch,
     },
-    /// Copy this partition no more.
+    /// Stop fetching a partition.
     Stop {
-        /// What was copied.
+        /// The partition to remove from its fetcher.
         partition: TopicPartition,
     },
 }
 
-/// One log directory.
+/// The state of one log directory.
 struct LogDirectory {
     disk: Disk,
     id: DirectoryId,
     failed: AtomicBool,
-    /// Whether a checkpoint file could not be written for lack of space.
+    /// Whether a checkpoint file could not be written because the disk is full.
     has_stale_checkpoint: AtomicBool,
-    /// How many logs, and parts of logs, were set aside in it, as of the last look.
+    /// The number of quarantined logs and partial logs, as of the last check.
     strays: AtomicUsize,
-    /// Limits the logs that are being created.
+    /// Limits concurrent log creations.
     creations: Semaphore,
-    /// Limits the leader epochs that are being made durable. Elections must not queue behind creations.
+    /// Limits concurrent leader epoch syncs. Elections must not queue behind creations.
     elections: Arc<Semaphore>,
-    /// What the checkpoint files hold, and the right to replace them.
+    /// The contents of the checkpoint files. The lock serializes writes to them.
     checkpoints: AsyncMutex<Checkpoints>,
     _lock: DirectoryLock,
 }
 
-/// A log directory, for whoever describes it.
+/// The status of a log directory, for DescribeLogDirs and metrics.
 #[derive(Clone, Debug)]
 pub struct DirectoryDescription {
-    /// Where it is.
+    /// The disk, rooted at the log directory.
     pub disk: Disk,
-    /// Whether its disk failed.
+    /// Whether the log directory has failed.
     pub failed: bool,
-    /// How many logs, and parts of logs, were set aside in it (`…-stray`).
+    /// The number of quarantined logs and partial logs (`…-stray`).
     pub strays: usize,
 }
 
@@ -102,19 +101,19 @@ struct Checkpoints {
     recovery_points: Checkpoint,
     log_starts: Checkpoint,
     first_dirty_offsets: Checkpoint,
-    /// The logs that are there and could not be opened: what the files say of them is kept.
+    /// The logs that exist but could not be opened. Their checkpoint entries are retained.
     unopened: BTreeMap<(String, PartitionIndex), OpenFailure>,
-    /// Whether the directory of one of them could not be marked, so that a clean shutdown would say too much.
+    /// Whether one of those logs could not be marked as corrupt, in which case no clean shutdown file may be written.
     is_any_unmarked: bool,
     /// The offset in the metadata checkpoint, once this process has written one.
     metadata_offset: MetadataOffset,
 }
 
-/// Why a log could not be opened.
+/// The reason why a log could not be opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum OpenFailure {
     Corrupt,
-    /// It is damaged, and the disk too full to repair it.
+    /// The log is corrupt, and the disk is too full to repair it.
     NoSpaceToRepair,
 }
 
@@ -127,84 +126,84 @@ impl From<&LogError> for OpenFailure {
     }
 }
 
-/// A replica that the metadata assigns to this broker, or did when the broker stopped.
+/// A replica that the metadata assigns to this broker, or assigned to it before the restart.
 #[derive(Clone)]
 enum HostedPartition {
-    /// Its log is open. It may be offline.
+    /// The log is open. The replica may have gone offline since.
     Online(Arc<Partition>),
-    /// Its log is being created, by this creation: an earlier one may still be under way.
+    /// The log is being created by the attempt with this id. An earlier attempt may still be running.
     Creating(u64),
 }
 
 #[derive(Default)]
 struct ReplicaMap {
     hosted: BTreeMap<TopicPartition, HostedPartition>,
-    /// The directory names for which a log is being created.
+    /// The names of the partition directories that are being created.
     creating: BTreeSet<String>,
-    /// How many creations have begun.
+    /// The number of creation attempts started, which is also the id of the latest.
     creations: u64,
     load: creation::DirectoryLoad,
-    /// Logs that were found at the start and that no metadata has spoken of yet.
+    /// The logs that were loaded at startup and are not yet matched to the metadata.
     unclaimed: BTreeMap<TopicPartition, Arc<Partition>>,
-    /// Replicas whose log could not be opened, or not be created; and whether it only waits for space to be repaired.
+    /// The replicas whose log could not be opened or created, each with whether a repair only needs disk space.
     without_log: BTreeMap<TopicPartition, bool>,
-    /// Those of them whose creation is tried again after a while.
+    /// The replicas in `without_log` for which a creation retry is scheduled.
     retried: BTreeSet<TopicPartition>,
-    /// Whether the metadata holds this start of the broker.
+    /// Whether the metadata contains the registration of this incarnation.
     is_active: bool,
     stopped: bool,
 }
 
-/// Replicas that move between directories.
+/// The state of replica moves between log directories.
 #[derive(Default)]
 struct Moves {
     in_progress: BTreeMap<TopicPartition, moving::ReplicaMove>,
-    /// Where replicas are to be created that are not here yet.
+    /// The requested log directory of each replica that does not exist here yet.
     preferred: BTreeMap<TopicPartition, usize>,
-    /// What was moving when the broker stopped: topic, partition, and where to.
+    /// The moves that the last shutdown interrupted: topic, partition and target directory.
     interrupted: Vec<(String, PartitionIndex, usize)>,
 }
 
-/// Every replica on this broker.
+/// Manages all replicas and log directories of this broker.
 pub struct ReplicaManager {
     context: Arc<ReplicaContext>,
     properties: Arc<Properties>,
     incarnation_id: IncarnationId,
     directories: Vec<LogDirectory>,
-    /// Log directories that could not be used at the start.
+    /// The log directories that were unusable at startup.
     unusable: Vec<Disk>,
     replicas: Lock<ReplicaMap>,
-    /// Held while metadata is brought to a replica, and on to its fetcher: what is older must not come after what is newer.
+    /// Held while metadata is applied to a replica and its fetcher, so that an older update cannot follow a newer one.
     apply_lock: Lock<()>,
-    /// Woken when nobody leads any more what this broker has a replica of, and when another such replica is here.
+    /// Notified when a hosted partition loses its leader, or when a leaderless replica is added.
     leader_lost: Notify,
-    /// Woken when a replica has become leader, or failed to.
+    /// Notified when a replica has become leader or has failed to.
     election_ended: Arc<Notify>,
     fetcher_commands: mpsc::UnboundedSender<FetcherCommand>,
     moves: Lock<Moves>,
     failures: Lock<Option<mpsc::UnboundedReceiver<usize>>>,
-    /// Woken when a log directory fails.
+    /// Notified when a log directory fails.
     failed: Notify,
     cleaner: Lock<CleanerStatus>,
 }
 
 impl ReplicaManager {
-    /// What all replicas share.
+    /// Returns the state shared by all replicas.
     pub fn context(&self) -> &Arc<ReplicaContext> {
         &self.context
     }
 
-    /// The log directories that have not failed, for the broker's registration and its heartbeats.
+    /// Returns the log directories that have not failed, for the broker's registration and heartbeats.
     pub fn online_directories(&self) -> Vec<DirectoryId> {
         self.directories.iter().filter(|directory| !directory.has_failed()).map(|directory| directory.id).collect()
     }
 
-    /// The log directories whose disks failed.
+    /// Returns the ids of the failed log directories.
     pub fn failed_directories(&self) -> Vec<DirectoryId> {
         self.directories.iter().filter(|directory| directory.has_failed()).map(|directory| directory.id).collect()
     }
 
-    /// Every log directory, in the order of their numbers; after those the ones that could not be used at the start.
+    /// Describes all log directories in index order, followed by those that were unusable at startup.
     pub fn describe_directories(&self) -> Vec<DirectoryDescription> {
         let describe = |directory: &LogDirectory| DirectoryDescription {
             disk: directory.disk.clone(),
@@ -216,7 +215,7 @@ impl ReplicaManager {
         self.directories.iter().map(describe).chain(unusable).collect()
     }
 
-    /// Waits until every log directory has failed: then the broker can do nothing but stop (`LogManager`, KIP-112).
+    /// Waits until every log directory has failed, at which point the broker must stop (`LogManager`, KIP-112).
     pub async fn all_directories_failed(&self) {
         loop {
             let failed = self.failed.notified();
@@ -227,7 +226,7 @@ impl ReplicaManager {
         }
     }
 
-    /// The replica of a partition, if this broker has one whose log is open.
+    /// Returns the local replica of a partition, if its log is open.
     pub fn get(&self, tp: TopicPartition) -> Option<Arc<Partition>> {
         match self.replicas.lock().hosted.get(&tp) {
             Some(HostedPartition::Online(partition)) => Some(partition.clone()),
@@ -235,28 +234,30 @@ impl ReplicaManager {
         }
     }
 
-    /// Every replica whose log is open.
+    /// Returns every replica whose log is open.
     pub fn all(&self) -> Vec<Arc<Partition>> {
         self.replicas.lock().online().collect()
     }
 
-    /// Every replica that is to be here and has no log that is of use; and whether it has one that a start with more space repairs.
+    /// Returns the assigned replicas that have no usable log, each with whether a restart with more disk space would
+    /// repair it.
     pub fn without_log(&self) -> BTreeMap<TopicPartition, bool> {
         self.replicas.lock().without_log.clone()
     }
 
-    /// Notified when a partition has no leader any more, a replica no log, or a leader a log with a later leader epoch.
+    /// Returns the signal that fires when a partition loses its leader, a replica has no log, or an elected replica's
+    /// log has a later leader epoch.
     pub fn leader_lost(&self) -> &Notify {
         &self.leader_lost
     }
 
-    /// Time passed: leaders look for followers that lag.
+    /// Runs the periodic ISR shrink check on every leader replica.
     pub fn tick(&self) {
         self.all().iter().for_each(|partition| partition.tick());
     }
 
-    /// Takes the next image and what changed in it. Never waits: what must (creating a log, making an epoch durable) goes
-    /// on by itself, and is overtaken by newer metadata where that comes first.
+    /// Applies the next image and its changes without waiting. Log creations and leader epoch syncs continue in
+    /// background tasks, and newer metadata may supersede them.
     pub fn apply(self: &Arc<Self>, image: &Image, changes: &MetadataChanges) {
         let _guard = self.apply_lock.lock();
         let image = Arc::new(image.clone());
@@ -292,7 +293,7 @@ impl ReplicaManager {
             self.reconcile(&image, *tp, &reconfigured);
         }
         if !reconfigured.is_empty() {
-            // Those whose place changed too had both at once.
+            // Replicas whose partition also changed received both changes atomically above.
             self.reconfigure(&image, &reconfigured, &changes.partitions);
         }
         if !changes.brokers.is_empty() {
@@ -301,8 +302,8 @@ impl ReplicaManager {
         }
     }
 
-    /// The metadata holds this start of the broker: from here on it says what this broker keeps. Logs that it does not
-    /// assign to this broker are set aside, and never used again (KAFKA-14616).
+    /// Activates the replica manager once the metadata contains this incarnation's registration. Logs that the metadata
+    /// does not assign to this broker are quarantined and never used again (KAFKA-14616).
     fn activate(self: &Arc<Self>, image: &Arc<Image>) {
         self.replicas.lock().is_active = true;
         self.check_min_insync_replicas(image);
@@ -322,12 +323,12 @@ impl ReplicaManager {
                 self.quarantine(partition.directory(), &partition.directory_name());
                 observe_quarantine(partition.id());
             }
-            // Only now may another log have its name.
+            // Another log may reuse the directory name only after this point.
             self.replicas.lock().unclaimed.remove(&partition.id());
         }
     }
 
-    /// Says where this node's file asks for something that does not hold: all nodes have one `min.insync.replicas`.
+    /// Warns if the node's static `min.insync.replicas` differs from the cluster-wide value, which overrides it.
     fn check_min_insync_replicas(&self, image: &Image) {
         let name = "min.insync.replicas";
         let (own, all) = (self.properties.get(name), image.configs.get(&ConfigResource::Broker(None), name));
@@ -342,7 +343,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Looks again at replicas that are not here because another broker might have their records.
+    /// Reconciles the leaderless replicas whose log creation was deferred because another broker might have their
+    /// records.
     fn reconcile_leaderless(self: &Arc<Self>, image: &Image) {
         let local = self.context.local;
         let is_unavailable = |state: &PartitionImage| {
@@ -353,7 +355,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Gives a partition the place that the metadata gives it: here, in some role, or not here.
+    /// Reconciles one partition with the metadata: creates, updates or removes the local replica.
     fn reconcile(self: &Arc<Self>, image: &Image, tp: TopicPartition, reconfigured: &ConfigChanges) {
         let state = image.partition(tp).filter(|state| state.replicas.contains(&self.context.local));
         let (Some(state), Some(topic)) = (state, image.topic(tp.topic_id)) else {
@@ -375,7 +377,7 @@ impl ReplicaManager {
                     }
                     (Some(partition), None)
                 }
-                // Whoever creates it looks at the newest metadata afterwards.
+                // The creation task applies the latest metadata when it finishes.
                 Some(HostedPartition::Creating(_)) => return,
                 None => {
                     let (found, corrupt) = match replicas.unclaimed.remove(&tp) {
@@ -404,7 +406,8 @@ impl ReplicaManager {
             None => {
                 let (partitions, topic) = (self.clone(), topic.name.clone());
                 task::spawn(async move {
-                    // The inner future is large, and thousands may wait: it is allocated when its turn has come.
+                    // The inner future is large and thousands may be queued, so it is allocated only when the job
+                    // starts.
                     let job = async move { Box::pin(partitions.create(tp, topic, creation)).await };
                     task::paced(Box::pin(job)).await;
                 });
@@ -412,14 +415,13 @@ impl ReplicaManager {
         }
     }
 
-    /// Brings the metadata of a partition, and settings that changed with it, to its replica, and what that makes of it to the
-    /// fetchers.
+    /// Applies a partition's metadata and any changed configuration to its replica, then updates the fetchers.
     fn update(self: &Arc<Self>, partition: &Arc<Partition>, state: &PartitionImage, config: Option<ReplicaConfig>) {
         let updated = partition.update(&update_of(state), config);
         self.change_role(partition, updated);
     }
 
-    /// What must follow an update: an election, or another leader to copy from.
+    /// Acts on the result of an update: finishes an election, or starts or stops fetching.
     fn change_role(&self, partition: &Arc<Partition>, updated: UpdateResult) {
         match updated {
             UpdateResult::Ignored | UpdateResult::StillLeader | UpdateResult::Follows { new_epoch: false, .. } => {}
@@ -448,11 +450,11 @@ impl ReplicaManager {
     }
 
     fn send_to_fetchers(&self, command: FetcherCommand) {
-        // A receiver that is gone has stopped already.
+        // The send fails only if the receiver has already stopped.
         let _ = self.fetcher_commands.send(command);
     }
 
-    /// Brings changed settings to the replicas that they concern, but for some.
+    /// Applies changed configurations to the affected replicas, skipping those in `except`.
     fn reconfigure(&self, image: &Image, reconfigured: &ConfigChanges, except: &BTreeSet<TopicPartition>) {
         let is_affected =
             |partition: &Arc<Partition>| reconfigured.affects(partition) && !except.contains(&partition.id());
@@ -480,7 +482,7 @@ impl ReplicaManager {
         ReplicaConfig { log: log_config(&config), min_insync_replicas: config.min_insync_replicas, throttled }
     }
 
-    /// The disk of a log directory failed: every log on it goes offline (KIP-112).
+    /// Marks a log directory as failed and takes all of its logs offline (KIP-112).
     fn fail_directory(&self, failed: usize) {
         let directory = &self.directories[failed];
         if directory.failed.swap(true, Ordering::AcqRel) {
@@ -495,7 +497,7 @@ impl ReplicaManager {
     }
 }
 
-/// Of which replicas the settings changed.
+/// The set of topics whose configuration changed.
 #[derive(Default)]
 struct ConfigChanges {
     all_topics: bool,
@@ -536,7 +538,7 @@ impl ReplicaMap {
         matches!(self.hosted.get(&tp), Some(HostedPartition::Creating(current)) if *current == creation)
     }
 
-    /// Gives up a creation, unless a later one has begun.
+    /// Abandons a creation attempt, unless a later one has started.
     fn abandon_creation(&mut self, tp: TopicPartition, creation: u64, is_unrepaired: bool) {
         if self.is_creating(tp, creation) {
             self.hosted.remove(&tp);
@@ -568,12 +570,13 @@ fn update_of(state: &PartitionImage) -> PartitionUpdate<'_> {
     }
 }
 
-/// Whether the controller counts on a broker's replica no more (KIP-858).
+/// Returns whether the metadata assigns the broker's replica to the lost directory (KIP-858).
 fn is_lost(state: &PartitionImage, local: BrokerId) -> bool {
     state.directory_of(local) == DirectoryId::LOST
 }
 
-/// Whether it does not, and somebody else leads who has all that is committed.
+/// Returns whether the replica is lost and out of the ISR, and another broker, which has all committed records, is the
+/// leader.
 fn is_replaceable(state: &PartitionImage, local: BrokerId) -> bool {
     let has_other_leader = state.leader.is_some_and(|leader| leader != local);
     is_lost(state, local) && has_other_leader && !state.isr.contains(&local)

@@ -1,7 +1,7 @@
-//! Keeping replicas the same: followers copy from leaders, and leaders tell the controller who is in sync.
+//! Replication: followers fetch from leaders, and leaders propose ISR changes to the controller.
 //!
-//! It never decides where a log is cut nor who is in sync ([`truncation`], `partition::isr`). Driven by what `partitions`
-//! makes of the metadata.
+//! The decisions are made in pure modules: [`truncation`] chooses the truncation offset, and `partition::isr` the ISR.
+//! `partitions` drives this module as it applies metadata changes.
 
 pub mod assignments;
 pub mod fetcher;

@@ -1,7 +1,7 @@
-//! What a broker says of itself when it is asked: counts and states as named samples, in the names that Kafka's exporters
-//! give them (the JMX exporter's rules of Strimzi, and kafka_exporter), so that existing dashboards show them.
+//! Metrics reporting: collects the broker's counters and gauges on demand as named samples. The names are those of
+//! Kafka's exporters (Strimzi's JMX exporter rules, and kafka_exporter), so that existing dashboards work.
 //!
-//! It decides nothing and is on no request's way. The text of an exposition is `cli`'s business.
+//! This module is read-only and on no request path. `cli` renders the exposition format.
 
 use crate::handlers::Services;
 use crate::metrics::{Counter, ReplicaTraffic};
@@ -13,45 +13,45 @@ use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// From so many partitions on there are no samples for each of them.
+/// Above this many partitions in the cluster, per-partition samples are omitted by default.
 const PARTITION_SAMPLES_MAX: usize = 5_000;
 
-/// How a sample's value moves.
+/// The Prometheus type of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SampleKind {
-    /// It only rises, but for a restart.
+    /// A value that only increases, and resets at a restart.
     Counter,
-    /// It goes up and down.
+    /// A value that can increase and decrease.
     Gauge,
 }
 
-/// One value of one series.
+/// The current value of one time series.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sample {
-    /// The metric.
+    /// The metric name.
     pub name: &'static str,
-    /// What it tells, in one line; the same in every sample of a metric.
+    /// The one-line help text, identical in all samples of a metric.
     pub help: &'static str,
-    /// How it moves.
+    /// The metric type.
     pub kind: SampleKind,
-    /// What tells the series of one metric apart.
+    /// The labels that distinguish the series of one metric.
     pub labels: Vec<(&'static str, String)>,
-    /// The value now.
+    /// The value at the time of collection.
     pub value: f64,
 }
 
 impl Sample {
-    /// A value that goes up and down.
+    /// Creates a gauge sample without labels.
     pub fn gauge(name: &'static str, help: &'static str, value: f64) -> Self {
         Self { name, help, kind: SampleKind::Gauge, labels: Vec::new(), value }
     }
 
-    /// A value that only rises.
+    /// Creates a counter sample without labels.
     pub fn counter(name: &'static str, help: &'static str, value: u64) -> Self {
         Self { name, help, kind: SampleKind::Counter, labels: Vec::new(), value: value as f64 }
     }
 
-    /// The same with a label more.
+    /// Adds a label to the sample.
     #[must_use]
     pub fn with(mut self, label: &'static str, value: impl ToString) -> Self {
         self.labels.push((label, value.to_string()));
@@ -59,8 +59,8 @@ impl Sample {
     }
 }
 
-/// Everything that a broker says of itself now. `all_partitions` asks for the series of each partition however many
-/// there are.
+/// Collects all metrics of the broker. `all_partitions` includes the per-partition series regardless of the partition
+/// count.
 pub fn samples(services: &Services, all_partitions: bool) -> Vec<Sample> {
     let image = services.metadata.image();
     let replicas = replicas(services);
@@ -75,7 +75,7 @@ pub fn samples(services: &Services, all_partitions: bool) -> Vec<Sample> {
     samples
 }
 
-/// One replica on this broker, as it stands.
+/// A snapshot of one local replica.
 struct LocalReplica {
     topic: Arc<str>,
     partition: PartitionIndex,
@@ -111,7 +111,7 @@ fn requests(services: &Services) -> Vec<Sample> {
     samples
 }
 
-/// A count of [`Traffic`] as a metric of a topic: its name, what it tells, and where it is.
+/// A per-topic metric: its name, its help text and the accessor of its [`ReplicaTraffic`] counter.
 type TopicCount = (&'static str, &'static str, fn(&ReplicaTraffic) -> &Counter);
 
 const TOPIC_COUNTS: [TopicCount; 7] = [
@@ -182,8 +182,8 @@ fn replica_manager(node_id: BrokerId, image: &Image, replicas: &BTreeMap<TopicPa
     ]
 }
 
-/// The cleaner of compacted logs, in the names that JMX gives `LogCleaner` and `LogCleanerManager`. What tells of a cleaning
-/// tells of the last one that came to its end, and is missing before it.
+/// Returns the log cleaner metrics, under the JMX names of `LogCleaner` and `LogCleanerManager`. The metrics of a
+/// single compaction describe the last completed one, and are absent until then.
 pub(crate) fn cleaner(partitions: &ReplicaManager) -> Vec<Sample> {
     let status = partitions.cleaner();
     let mut samples = vec![Sample::gauge(
@@ -223,7 +223,7 @@ pub(crate) fn cleaner(partitions: &ReplicaManager) -> Vec<Sample> {
     samples
 }
 
-/// What was set aside in each log directory.
+/// Returns the number of quarantined (`-stray`) logs in each log directory.
 fn strays(partitions: &ReplicaManager) -> impl Iterator<Item = Sample> {
     partitions.describe_directories().into_iter().map(|directory| {
         let help = "Logs and parts of logs that were set aside, for an operator to look at or remove";
@@ -235,7 +235,8 @@ fn is_under_replicated(state: &PartitionImage) -> bool {
     state.isr.len() < state.replicas.len()
 }
 
-/// The series of each partition: of replicas here their logs, of partitions led here what kafka_exporter tells.
+/// Returns the per-partition series: the log size of each local replica, and kafka_exporter's metrics of each partition
+/// that this broker leads.
 fn partitions(node_id: BrokerId, image: &Image, replicas: &BTreeMap<TopicPartition, LocalReplica>) -> Vec<Sample> {
     let mut samples = Vec::new();
     for (tp, replica) in replicas {

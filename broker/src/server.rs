@@ -1,7 +1,8 @@
-//! Listeners: accept connections, keep them within their limits, end them when the broker stops.
+//! The socket server: accepts connections on the listeners, enforces connection limits, and closes connections at
+//! shutdown.
 //!
-//! It never looks into a request. Clients and brokers have listeners of their own, so that what belongs to one plane does
-//! not exist on the other. Driven by the assembly in `lib.rs`.
+//! This module does not parse requests. Clients and brokers use separate listeners, so that the APIs of one plane are
+//! not available on the other. Started by `lib.rs`.
 
 mod budget;
 mod connection;
@@ -33,19 +34,19 @@ use std::{
     time::Duration,
 };
 
-/// The rank of the list of connections: taken under no other lock, and no other under it.
+/// Lock rank of the connection registry. It is never held together with another lock.
 const RANK: u8 = 50;
-/// The wait after a connection could not be accepted.
+/// The backoff after a failed accept.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
-/// A listener that is bound and not yet served.
+/// A listener that is bound but does not accept connections yet.
 pub(crate) struct BoundListener {
     listener: Listener,
     plane: Plane,
     endpoint: Endpoint,
 }
 
-/// The listeners of a broker and their connections.
+/// The listeners of a broker and their open connections.
 pub(crate) struct SocketServer {
     shared: Arc<Shared>,
     stop: ShutdownTrigger,
@@ -55,10 +56,10 @@ pub(crate) struct SocketServer {
 struct Shared {
     services: Arc<Services>,
     limits: ConnectionLimits,
-    /// One permit for each connection that clients may have.
+    /// One permit for each client connection that `max.connections` allows.
     slots: Arc<Semaphore>,
     open: Lock<OpenConnections>,
-    /// Woken when a connection ends.
+    /// Notified when a connection closes.
     ended: Notify,
 }
 
@@ -69,7 +70,7 @@ struct OpenConnections {
     by_ip: BTreeMap<IpAddr, usize>,
 }
 
-/// A connection's place among the open ones; left when it is dropped.
+/// A connection's entry in the registry of open connections. Dropping it removes the entry.
 struct ConnectionEntry {
     shared: Arc<Shared>,
     id: u64,
@@ -79,10 +80,10 @@ struct ConnectionEntry {
 }
 
 impl BoundListener {
-    /// Binds a listener.
+    /// Binds a listener to its configured address.
     ///
     /// # Errors
-    /// What the system says: the address is taken, or not this machine's.
+    /// The operating system's error, for example if the address is in use or is not local.
     pub(crate) async fn bind(config: &ListenerConfig, plane: Plane) -> io::Result<Self> {
         let listener = Listener::bind(&config.bind).await?;
         let port = match config.advertised_port {
@@ -98,19 +99,19 @@ impl BoundListener {
         Ok(Self { listener, plane, endpoint })
     }
 
-    /// Where others are told to connect.
+    /// Returns the advertised endpoint.
     pub(crate) fn endpoint(&self) -> &Endpoint {
         &self.endpoint
     }
 
-    /// Where it listens.
+    /// Returns the bound socket address.
     pub(crate) fn local_address(&self) -> SocketAddr {
         self.listener.local_address()
     }
 }
 
 impl SocketServer {
-    /// A server of nothing yet.
+    /// Creates a server without listeners.
     pub(crate) fn new(services: Arc<Services>) -> Self {
         let settings = services.server_config.clone();
         let shared = Arc::new(Shared {
@@ -127,18 +128,18 @@ impl SocketServer {
         Self { shared, stop: shutdown().0, accepting: Lock::new(RANK, Vec::new()) }
     }
 
-    /// Serves this listener, too.
+    /// Starts accepting connections on a listener.
     pub(crate) fn serve(&self, listener: BoundListener) {
         let accepting = task::spawn_critical(accept(self.shared.clone(), listener, self.stop.listener()));
         self.accepting.lock().push(accepting);
     }
 
-    /// Accepts no more, ends every connection, and waits until they have ended.
+    /// Stops accepting, closes all connections, and waits until they are closed.
     pub(crate) async fn stop(&self) {
         self.stop.request();
         let accepting = std::mem::take(&mut *self.accepting.lock());
         for accepting in accepting {
-            // One that panicked has said so, and accepts no more.
+            // An acceptor that panicked has already reported the panic and stopped.
             let _ = accepting.await;
         }
         self.shared.open.lock().connections.values().for_each(|connection| connection.notify_one());
@@ -153,10 +154,10 @@ impl SocketServer {
     }
 }
 
-/// Accepts connections until the stop is requested.
+/// Accepts connections until shutdown is requested.
 async fn accept(shared: Arc<Shared>, bound: BoundListener, stop: Shutdown) {
     let name: Arc<str> = bound.endpoint.name.as_str().into();
-    // One budget a listener, so that clients cannot stall replication.
+    // Each listener has a separate budget, so that clients cannot stall replication.
     let budget = RequestBudget::new(shared.services.server_config.queued_bytes_max);
     let mut is_refusing = false;
     loop {
@@ -196,8 +197,9 @@ async fn accept(shared: Arc<Shared>, bound: BoundListener, stop: Shutdown) {
     }
 }
 
-/// The next connection of a listener. Clients' wait for a place among `max.connections`; brokers' do not, so that clients
-/// cannot keep brokers apart (`ConnectionQuotas`, the protected listener).
+/// Accepts the next connection. The client listener first waits for a free slot under `max.connections`. Other
+/// listeners are exempt, so that clients cannot block inter-broker connections (`ConnectionQuotas`, the protected
+/// listener).
 async fn accept_next(
     shared: &Shared,
     bound: &BoundListener,
@@ -221,7 +223,7 @@ async fn serve(entry: ConnectionEntry, stream: Stream, info: ConnectionInfo, bud
 }
 
 impl ConnectionEntry {
-    /// A place for a connection from this address, unless it has as many as it may.
+    /// Registers a connection from `ip`. Returns `None` if the address has reached `max.connections.per.ip`.
     fn register(shared: &Arc<Shared>, ip: IpAddr, slot: Option<OwnedSemaphorePermit>) -> Option<Self> {
         let per_ip_max = shared.services.connections_per_ip_max();
         let mut open = shared.open.lock();

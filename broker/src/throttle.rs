@@ -1,8 +1,8 @@
-//! How fast replication may be for the replicas that a topic names (KIP-73), and how fast replicas may move between log
-//! directories (KIP-113).
+//! Replication throttling: rate limits for the replicas that a topic lists as throttled (KIP-73), and for replica
+//! movement between log directories (KIP-113).
 //!
-//! It never waits: it says whether a rate is used up, and whoever asked leaves the partition out for a little. Asked by
-//! `partition` on the leader's side and by `replication` on the follower's (`ReplicationQuotaManager`).
+//! A throttle never blocks: it reports whether the quota is exceeded, and the caller then skips the partition briefly.
+//! `partition` checks it on the leader and `replication` on the follower (`ReplicationQuotaManager`).
 
 pub mod meter;
 
@@ -12,22 +12,22 @@ use protocol::ids::MonotonicMillis;
 use runtime::sync::Lock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The rank of a meter's lock: taken under a partition's, and none under it.
+/// Lock rank of a meter. It is acquired under a partition lock, and no lock is acquired under it.
 const RANK: u8 = 21;
 
-/// One rate, and how much of it is used.
+/// A byte rate quota and its measured usage.
 pub struct Throttle {
     bytes_per_second: AtomicU64,
     used: Lock<RateMeter>,
 }
 
-/// The throttles of a broker.
+/// The three replication quotas of a broker.
 pub struct Throttles {
-    /// What leaders send to followers that are not in sync.
+    /// The quota for bytes that leaders send to out-of-sync followers.
     pub leaders: Throttle,
-    /// What followers copy that are not in sync.
+    /// The quota for bytes that out-of-sync followers fetch.
     pub followers: Throttle,
-    /// What is copied from one directory to another.
+    /// The quota for bytes copied between log directories.
     pub moves: Throttle,
 }
 
@@ -38,24 +38,24 @@ impl Throttle {
         Self { bytes_per_second: AtomicU64::new(u64::MAX), used: Lock::new(RANK, meter) }
     }
 
-    /// Sets the rate, in bytes a second.
+    /// Sets the quota, in bytes per second.
     pub fn set_rate(&self, bytes_per_second: u64) {
         self.bytes_per_second.store(bytes_per_second, Ordering::Relaxed);
     }
 
-    /// So many throttled bytes went by.
+    /// Records throttled bytes that were transferred.
     pub fn record(&self, bytes: u64, now: MonotonicMillis) {
         self.used.lock().record(bytes, now);
     }
 
-    /// Whether more went by than may.
+    /// Returns whether the measured rate exceeds the quota.
     pub fn is_exceeded(&self, now: MonotonicMillis) -> bool {
         self.used.lock().exceeds(self.bytes_per_second.load(Ordering::Relaxed), now)
     }
 }
 
 impl Throttles {
-    /// Without limits, until the metadata sets some.
+    /// Creates the throttles, which are unlimited until the metadata sets a rate.
     pub fn new(properties: &Properties) -> Self {
         let throttle =
             || Throttle::new(properties, "replication.quota.window.num", "replication.quota.window.size.seconds");

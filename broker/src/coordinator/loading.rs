@@ -1,7 +1,8 @@
-//! Reading the groups of a partition of `__consumer_offsets` back from its log.
+//! Coordinator loading: rebuilds the groups of a `__consumer_offsets` partition by replaying its log.
 //!
-//! All of the log is read, committed or not: its leader will see it committed, or lead no more. A record that cannot be read
-//! is counted and skipped; it never keeps a coordinator from serving (`CoordinatorLoaderImpl`).
+//! The whole log is replayed, including records above the high watermark: this leader will either commit them or lose
+//! leadership. A record that cannot be decoded is counted and skipped; it never prevents the coordinator from serving
+//! (`CoordinatorLoaderImpl`).
 
 use super::{CoordinatorConfig, transactions::PendingCommits};
 use crate::partition::{Partition, fetching::FetchError};
@@ -16,40 +17,40 @@ use runtime::{buggify, rand, sometimes, task, time};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How much a batch may hold when it is decompressed.
+/// The maximum decompressed size of a batch, in bytes.
 const BATCH_BYTES_MAX: usize = 100 << 20;
 
-/// The groups, as the log has them up to an offset.
+/// The group state after replaying the log up to the offset `end`.
 pub(super) struct LoadedShard {
     pub replica: Arc<Partition>,
     pub groups: GroupShard,
     pub end: Offset,
 }
 
-/// What was made of the records of a log.
+/// The counters and the open transactions of one replay.
 #[derive(Default)]
 struct ReplayState {
     records: u64,
     skipped: u64,
     reads: u64,
-    /// Deletions of which a cleaner has left nothing but themselves.
+    /// Tombstones for groups that have no earlier record left after compaction.
     orphan_tombstones: u64,
     pending: PendingCommits,
 }
 
-/// Why there are no groups to serve.
+/// The reason why a shard was not loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ShardLoadError {
-    /// This broker does not lead the partition in that epoch, or not yet.
+    /// This broker does not lead the partition in that leader epoch, or not yet.
     NotLeader,
-    /// Its log cannot be read. What is damaged is told: where another replica has it, that one leads.
+    /// The log cannot be read. Corruption is reported, so that a replica with an intact copy becomes the leader.
     Unreadable,
 }
 
-/// Reads the whole log of a partition that this broker leads in this epoch.
+/// Replays the whole log of a partition that this broker leads in `leader_epoch`.
 ///
 /// # Errors
-/// See [`NotLoaded`].
+/// See [`ShardLoadError`].
 pub(super) async fn load(
     partitions: &ReplicaManager,
     tp: TopicPartition,
@@ -91,7 +92,7 @@ pub(super) async fn load(
                 }
             }
             Ok((Err(error), _)) => {
-                // The log was cut meanwhile: what was read is not there any more.
+                // The log was truncated or moved during the read, so the error does not indicate corruption.
                 if !replica.on_read_error(&error, generation) {
                     return Err(ShardLoadError::NotLeader);
                 }

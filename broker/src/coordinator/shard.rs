@@ -1,9 +1,10 @@
-//! The groups of one partition of `__consumer_offsets`, in one leader epoch: decide, append, apply, wait, answer.
+//! The coordinator runtime for one `__consumer_offsets` partition in one leader epoch: run an operation, append and
+//! apply its records, wait for the commit, respond.
 //!
-//! A decision is made and its records are appended under one lock, so that the log has them in the order in which they were
-//! decided. Every answer, a read's too, leaves when the high watermark, in that leader epoch, has passed everything that the
-//! decision had seen: whoever is told something is never told the opposite by the next coordinator. Where an append fails
-//! nobody knows any more what the groups are, and they are loaded again (`CoordinatorRuntime`).
+//! An operation runs and appends its records under one lock, so the log order matches the execution order. Every
+//! response, including that of a read, waits until the high watermark in that leader epoch has passed all records that
+//! the operation could observe. The next coordinator therefore never contradicts a response. After a failed append the
+//! in-memory state may differ from the log, so the shard is reloaded (`CoordinatorRuntime`).
 
 use super::{
     CoordinatorConfig, WriteOperation,
@@ -44,69 +45,71 @@ use std::{
     time::Duration,
 };
 
-/// Under it the lock of its partition is taken, and no other.
+/// The rank of the shard's lock. Only its partition's lock may be taken while it is held.
 const RANK: u8 = 4;
-/// How long before its replica leads it looks again.
+/// The backoff before loading is retried while the replica is not yet the leader.
 const LOAD_BACKOFF: Duration = Duration::from_millis(20);
-/// How long after a log could not be read it is read again: what is broken may be led by another replica by then, or be deleted.
+/// The backoff before an unreadable log is loaded again. By then another replica may be the leader, or the corrupt data
+/// deleted.
 const UNREADABLE_BACKOFF: Duration = Duration::from_secs(1);
-/// How long timers are postponed while the partition takes no appends.
+/// How long timers are postponed while the partition rejects appends.
 const UNWRITABLE_BACKOFF: Duration = Duration::from_millis(500);
-/// How large a batch of records grows before another begins, in bytes: what topics take by themselves (`max.message.bytes`).
+/// The batch size in bytes at which a new batch starts: about the default `max.message.bytes`.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// See the module.
+/// The groups of one `__consumer_offsets` partition in one leader epoch, with their timers and waiting requests.
 pub struct Shard {
     tp: TopicPartition,
     leader_epoch: LeaderEpoch,
     config: CoordinatorConfig,
     partitions: Arc<ReplicaManager>,
     state: Lock<ShardState>,
-    /// A deadline is nearer than it was, or the state is another.
+    /// Notified when the next deadline moves earlier or the state changes.
     changed: Notify,
 }
 
 enum ShardState {
-    /// The log is being read.
+    /// The log is being replayed.
     Loading,
-    /// It serves.
+    /// The shard serves requests.
     Active(Box<Active>),
-    /// An append failed: it is to be loaded again.
+    /// An append failed, and the shard must be reloaded.
     Failed,
-    /// Another leader epoch has begun.
+    /// The leader epoch has ended, or the broker is stopping.
     Closed,
 }
 
 struct Active {
     replica: Arc<Partition>,
     groups: GroupShard,
-    /// One past the last record that was seen.
+    /// The offset after the last record that was loaded or appended.
     written_end: Offset,
-    /// Requests whose answer depends on what others do.
+    /// Requests whose response depends on other members (JoinGroup, SyncGroup).
     waiting: BTreeMap<Ticket, oneshot::Sender<(DelayedResponse, CommitBarrier)>>,
     tickets: u64,
     /// Tombstones for offsets of deleted topics: applied already, and appended before any other record.
     tombstones: Vec<Record>,
-    /// For when the shard's task has set its alarm.
+    /// The deadline that the shard's task is sleeping until.
     wakeup_at: Option<MonotonicMillis>,
 }
 
-/// What must be committed before something that was decided may be told.
+/// The offset that the high watermark must reach, in one leader epoch, before the result of an operation may be
+/// returned.
 pub struct CommitBarrier {
     replica: Arc<Partition>,
     leader_epoch: LeaderEpoch,
     end: Offset,
 }
 
-/// What was decided, and what must be committed first.
+/// The result of an operation, with the barrier to await before it is returned to the client.
 pub type UncommittedResult<T> = Result<(T, CommitBarrier), ErrorCode>;
 
 impl CommitBarrier {
-    /// Waits until everything that was seen is committed.
+    /// Waits until all records that the operation could observe are committed.
     ///
     /// # Errors
-    /// `NOT_COORDINATOR` where the leader epoch ended first, `COORDINATOR_NOT_AVAILABLE` where it took too long: the client
-    /// asks again, and finds whatever became of it (`CoordinatorOperationExceptionHelper`).
+    /// `NOT_COORDINATOR` if the leader epoch ends first; `COORDINATOR_NOT_AVAILABLE` on timeout or with too few in-sync
+    /// replicas. The operation may still take effect, and the client retries (`CoordinatorOperationExceptionHelper`).
     pub async fn committed(self, deadline: Instant) -> Result<(), ErrorCode> {
         if runtime::mutant!("S20") {
             runtime::mutant_diverged!("S20");
@@ -125,7 +128,7 @@ impl CommitBarrier {
 }
 
 impl Shard {
-    /// One that is to be loaded: see [`Self::run`].
+    /// Creates a shard in the loading state. [`Self::run`] loads it.
     pub fn new(
         tp: TopicPartition,
         leader_epoch: LeaderEpoch,
@@ -136,17 +139,17 @@ impl Shard {
         Self { tp, leader_epoch, config, partitions, state, changed: Notify::new() }
     }
 
-    /// Whose groups it has.
+    /// Returns the `__consumer_offsets` partition that stores this shard's groups.
     pub fn partition(&self) -> TopicPartition {
         self.tp
     }
 
-    /// In which leader epoch it acts.
+    /// Returns the leader epoch that this shard belongs to.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.leader_epoch
     }
 
-    /// Loads, and then does what is due when it is due, until it is over.
+    /// Loads the shard and runs its timers, reloading after a failure, until the shard is closed.
     pub async fn run(self: Arc<Self>) {
         while !matches!(*self.state.lock(), ShardState::Closed) {
             let loaded = loading::load(&self.partitions, self.tp, self.leader_epoch, &self.config).await;
@@ -162,7 +165,7 @@ impl Shard {
         CoordinatorTime { now: monotonic_now(), wall: wall_now(), expiry: self.partitions.context().expiry.now() }
     }
 
-    /// From here on it serves, unless it is over.
+    /// Starts serving the loaded groups. Returns false if the shard is closed or the first append fails.
     fn activate(&self, loaded: loading::LoadedShard) -> bool {
         let loading::LoadedShard { replica, mut groups, end } = loaded;
         let mut state = self.state.lock();
@@ -193,8 +196,8 @@ impl Shard {
         true
     }
 
-    /// Gives the groups of this partition their own timeouts. The caller holds the state's lock, so a later image reaches them
-    /// through [`Self::on_group_configured`].
+    /// Applies the per-group timeout overrides to this partition's groups. The caller holds the state lock, so a later
+    /// image reaches them through [`Self::on_group_configured`].
     fn configure_groups(&self, groups: &mut GroupShard) {
         let image = self.partitions.context().image.get();
         let partitions = image.topic(self.tp.topic_id).map_or(0, |topic| topic.partition_count());
@@ -207,7 +210,8 @@ impl Shard {
         }
     }
 
-    /// Applies the changed settings of one of its groups. A shard that is loading reads them when it is done.
+    /// Applies a configuration change of one of this shard's groups. A loading shard reads the configuration when it
+    /// has loaded.
     pub fn on_group_configured(&self, image: &Image, group: &str) {
         let mut state = self.state.lock();
         if let ShardState::Active(active) = &mut *state {
@@ -215,7 +219,7 @@ impl Shard {
         }
     }
 
-    /// Sleeps until something is due, and does it, as long as the shard serves.
+    /// Runs each timer at its deadline for as long as the shard is active.
     async fn run_timers(&self) {
         loop {
             let due = {
@@ -236,31 +240,33 @@ impl Shard {
         }
     }
 
-    /// Runs the timers that are due. Below `min.insync.replicas` they wait, because a failed append reloads every group.
+    /// Runs the expired timers. Below `min.insync.replicas` they are postponed, because a failed append reloads every
+    /// group.
     async fn expire(&self) {
         if self.execute_write(|groups, clock| ((), groups.expire(clock, &self.topics()))).is_err() {
-            // Their heartbeats are refused meanwhile.
+            // Consumer group heartbeats are rejected meanwhile, so the sessions must not expire.
             let _ = self.execute(|groups, clock| (groups.restart_consumer_sessions(clock.now), Effects::default()));
             time::sleep(UNWRITABLE_BACKOFF).await;
         }
     }
 
-    /// Another leader epoch has begun: whoever waits is told to look for the coordinator again.
+    /// Closes the shard when its leader epoch ends. Waiting requests fail with `NOT_COORDINATOR`.
     pub fn close(&self) {
-        // Dropping what waits tells it.
+        // Dropping the state drops the senders, which wakes the waiting requests.
         *self.state.lock() = ShardState::Closed;
         self.changed.notify_one();
     }
 
-    /// The cluster's topics, as they are when a decision first looks at them.
+    /// Returns a view of the cluster's topics that is pinned when an operation first reads it.
     pub fn topics(&self) -> ClusterTopics<'_> {
         ClusterTopics::new(&self.partitions.context().image)
     }
 
-    /// Topics are new, have other partitions, or are gone; what was committed of those that are gone goes too.
+    /// Notifies the groups of created, changed and deleted topics, and deletes the committed offsets of the deleted
+    /// ones.
     pub fn on_topics_changed(&self, changed: &BTreeSet<TopicName>, deleted: &BTreeSet<TopicName>) {
         let mut state = self.state.lock();
-        // A shard that is loading compares topic ids when it is done.
+        // A loading shard compares topic ids when it has loaded.
         let ShardState::Active(active) = &mut *state else { return };
         active.groups.on_topics_changed(changed);
         if !deleted.is_empty() {
@@ -270,10 +276,10 @@ impl Shard {
         }
     }
 
-    /// Decides something whose answer is known at once.
+    /// Runs an operation whose result is available immediately.
     ///
     /// # Errors
-    /// `COORDINATOR_LOAD_IN_PROGRESS`, `NOT_COORDINATOR`, or why its records were not appended.
+    /// `COORDINATOR_LOAD_IN_PROGRESS`, `NOT_COORDINATOR`, or the error from appending its records.
     pub fn execute<T>(&self, operation: impl WriteOperation<T>) -> UncommittedResult<T> {
         let mut state = self.state.lock();
         let active = require_active(&mut state)?;
@@ -284,10 +290,11 @@ impl Shard {
         Ok((result, barrier))
     }
 
-    /// As [`Self::decide`], for what would have to be appended: it is refused before it is decided where it could not be.
+    /// Like [`Self::execute`], for an operation that writes records. It is rejected before it runs if the partition
+    /// cannot accept an append.
     ///
     /// # Errors
-    /// As [`Self::decide`].
+    /// Those of [`Self::execute`].
     pub fn execute_write<T>(&self, operation: impl WriteOperation<T>) -> UncommittedResult<T> {
         {
             let mut state = self.state.lock();
@@ -297,10 +304,10 @@ impl Shard {
         self.execute(operation)
     }
 
-    /// Decides something whose answer may depend on what others do, and waits for it.
+    /// Runs an operation whose response may depend on other members, and waits for that response.
     ///
     /// # Errors
-    /// As [`Self::decide`], and as `Seen::committed`.
+    /// Those of [`Self::execute`] and of `CommitBarrier::committed`.
     pub async fn execute_and_wait(
         &self,
         commit_timeout: Duration,
@@ -324,7 +331,7 @@ impl Shard {
         Ok(response)
     }
 
-    /// Appends the records, applies them, and hands the answers to whoever waits for them.
+    /// Appends the records, applies them, and passes the responses to the waiting requests.
     fn apply_effects(&self, active: &mut Active, effects: Effects<DelayedResponse>) -> Result<(), ErrorCode> {
         if !active.tombstones.is_empty()
             && (!effects.records.is_empty() || active.replica.check_append_in_epoch(self.leader_epoch).is_ok())
@@ -338,7 +345,7 @@ impl Shard {
         active.groups.on_applied(self.clock());
         for (ticket, response) in effects.responses {
             if let Some(waiting) = active.waiting.remove(&ticket) {
-                // Whoever has gone away needs no answer.
+                // The send fails only if the request was cancelled.
                 let _ = waiting.send((response, self.barrier(active)));
             }
         }
@@ -348,8 +355,8 @@ impl Shard {
         Ok(())
     }
 
-    /// One batch, so that what was decided together is there together; several only where one would be too large, as when the
-    /// offsets of many partitions have grown old. Answers where the log ends then.
+    /// Appends the records and returns the new log end offset. They form one batch, so that an operation is atomic,
+    /// unless that batch would be too large, as when the offsets of many partitions expire.
     fn append(&self, replica: &Arc<Partition>, records: &[Record]) -> Result<Offset, ErrorCode> {
         let (mut batch, mut first) = (BatchBuilder::new(Compression::None), 0);
         for (index, record) in records.iter().enumerate() {
@@ -404,7 +411,7 @@ impl Shard {
         CommitBarrier { replica: active.replica.clone(), leader_epoch: self.leader_epoch, end: active.written_end }
     }
 
-    /// Where an append failed the groups are not what they were taken for any more.
+    /// Marks the shard for reloading if an append failed: the in-memory state may no longer match the log.
     fn fail_on_error(&self, state: &mut ShardState, applied: Result<(), ErrorCode>) -> Result<(), ErrorCode> {
         if applied.is_err() {
             reachable!("a group coordinator is loaded again after a failed append");
@@ -423,7 +430,8 @@ fn require_active(state: &mut ShardState) -> Result<&mut Active, ErrorCode> {
     }
 }
 
-/// As Kafka tells it to the clients of groups (`CoordinatorOperationExceptionHelper`).
+/// Maps a rejected append to the error code that Kafka returns to group clients
+/// (`CoordinatorOperationExceptionHelper`).
 fn error_code_for(rejection: AppendRejection) -> ErrorCode {
     match rejection {
         AppendRejection::NotLeader | AppendRejection::Offline => ErrorCode::NotCoordinator,

@@ -1,4 +1,4 @@
-//! Pure. Reads the timeouts that a consumer group sets for itself from the metadata (KIP-848).
+//! Pure. Reads the per-group timeout overrides of a consumer group from the metadata (KIP-848).
 
 use groups::consumer::GroupTimeouts;
 use metadata::{
@@ -8,7 +8,7 @@ use metadata::{
 };
 use std::time::Duration;
 
-/// The lowest and highest timeouts that this broker allows a group, in milliseconds.
+/// The minimum and maximum timeouts that this broker allows for a group, in milliseconds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TimeoutLimits {
     session_timeout_ms: (u64, u64),
@@ -16,7 +16,7 @@ pub(super) struct TimeoutLimits {
 }
 
 impl TimeoutLimits {
-    /// Reads them from the broker's static settings.
+    /// Reads the limits from the static broker configuration.
     pub(super) fn new(properties: &Properties) -> Self {
         Self {
             session_timeout_ms: (
@@ -30,8 +30,8 @@ impl TimeoutLimits {
         }
     }
 
-    /// The group's own timeouts, capped to the limits: the controller may have validated them against others
-    /// (`GroupConfig.evaluate`).
+    /// Returns the group's timeout overrides, clamped to the limits: the controller may have validated them against
+    /// different limits (`GroupConfig.evaluate`).
     pub(super) fn timeouts(self, image: &Image, group: &str) -> GroupTimeouts {
         let resource = ConfigResource::Group(group.to_owned());
         let capped = |key: &str, (min, max): (u64, u64)| {

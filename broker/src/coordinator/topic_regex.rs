@@ -1,7 +1,7 @@
 //! Pure. Compiles and matches the regular expression of a subscription at a bounded cost (KIP-848).
 //!
-//! Topic names are ASCII, so Unicode mode stays off. With it, case folding takes seconds for a hostile expression, before any
-//! size limit applies.
+//! Topic names are ASCII, so Unicode mode stays off. With it, case folding takes seconds for a hostile expression,
+//! before any size limit applies.
 
 use groups::consumer::InvalidRegex;
 use regex_automata::{
@@ -16,31 +16,32 @@ use regex_syntax::{
 };
 use std::error::Error;
 
-/// How large a compiled expression may be, in bytes.
+/// The maximum size of a compiled expression, in bytes.
 const REGEX_BYTES_MAX: usize = 1 << 20;
-/// How much memory the states of the lazy DFA may take for all names together. Only a new state or transition costs more than
-/// a table lookup, so this also bounds the time for which matching holds the shard's lock.
+/// The memory limit for the states of the lazy DFA, across all topic names. Only a new state or transition costs more
+/// than a table lookup, so this also bounds how long matching holds the shard's lock.
 const STATES_BYTES_MAX: usize = 8 << 20;
-/// How many classes such as `\pL` an expression may have: each one copies a Unicode table.
+/// The maximum number of Unicode classes such as `\pL` in an expression: each one copies a Unicode table.
 const UNICODE_CLASSES_MAX: usize = 64;
 
-/// An expression that matches whole names only.
+/// A compiled subscription regex that matches whole topic names only.
 pub(super) struct TopicRegex {
     dfa: DFA,
     states: Cache,
 }
 
 impl TopicRegex {
-    /// Fails once the names so far have needed more than [`STATES_BYTES_MAX`].
+    /// Returns whether `name` matches. Fails once the DFA states for the names matched so far exceed
+    /// [`STATES_BYTES_MAX`].
     pub(super) fn is_match(&mut self, name: &str) -> Result<bool, InvalidRegex> {
         let found = self.dfa.try_search_fwd(&mut self.states, &Input::new(name).anchored(Anchored::Yes));
         found.map(|found| found.is_some()).map_err(|_| invalid("it is too complex to match against all topic names"))
     }
 }
 
-/// Fails if `regex` is invalid or exceeds a limit.
+/// Compiles `regex`. Fails if it is invalid or exceeds a limit.
 pub(super) fn compile(regex: &str) -> Result<TopicRegex, InvalidRegex> {
-    // Parsed by itself first: an unbalanced `)` would escape the anchors.
+    // Parse it without the anchors first: an unbalanced `)` would escape them.
     let parsed = Parser::new().parse(regex).map_err(|error| invalid(error.kind()))?;
     let classes = ast::visit(&parsed, UnicodeClasses(Vec::new()))?;
     let mut ascii = regex.to_owned();
@@ -66,10 +67,10 @@ fn invalid(reason: impl std::fmt::Display) -> InvalidRegex {
     InvalidRegex { reason: reason.to_string() }
 }
 
-/// The ASCII members of a Unicode class, as a class in brackets.
+/// Returns the ASCII members of a Unicode class as a bracketed class.
 fn ascii_class(unicode_class: &str) -> Result<String, InvalidRegex> {
     let parsed = regex_syntax::parse(unicode_class).map_err(invalid)?;
-    // No name has a byte above 0x7F. It keeps the brackets from being empty.
+    // 0xFF occurs in no topic name, and keeps the class from being empty.
     let mut members = vec![r"\xFF".to_owned()];
     if let HirKind::Class(Class::Unicode(class)) = parsed.kind() {
         for range in class.ranges().iter().filter(|range| range.start().is_ascii()) {

@@ -1,4 +1,4 @@
-//! The cluster's topics, as consumer groups ask about them.
+//! Topic metadata lookups for consumer group subscriptions.
 
 use super::topic_regex;
 use crate::partition::context::CurrentImage;
@@ -15,15 +15,15 @@ use std::{
 
 /// The topics of the image that is current at the first lookup, which happens under the shard's lock.
 ///
-/// An image from before the lock could be older than a change that the shard has already marked its groups for. A heartbeat
-/// would then clear the mark without seeing the change, and its group would never get the new partitions.
+/// An image from before the lock could be older than a change that the shard has already marked its groups for. A
+/// heartbeat would then clear the mark without seeing the change, and its group would never get the new partitions.
 pub struct ClusterTopics<'a> {
     current: &'a CurrentImage,
     pinned: OnceLock<Arc<Image>>,
 }
 
 impl<'a> ClusterTopics<'a> {
-    /// For one decision.
+    /// Creates a view for a single operation.
     pub(super) fn new(current: &'a CurrentImage) -> Self {
         Self { current, pinned: OnceLock::new() }
     }
@@ -43,7 +43,7 @@ impl Topics for ClusterTopics<'_> {
         self.image().topic(id).map(|topic| TopicName::from(&*topic.name))
     }
 
-    /// The whole name must match.
+    /// The regex must match the whole topic name.
     fn matching(&self, regex: &str) -> Result<BTreeSet<TopicName>, InvalidRegex> {
         let (mut compiled, mut matching) = (topic_regex::compile(regex)?, BTreeSet::new());
         for topic in self.image().topics() {
@@ -58,7 +58,7 @@ impl Topics for ClusterTopics<'_> {
         self.image().offset()
     }
 
-    /// Not known: any change may have been one.
+    /// Topic creation is not tracked, so any metadata change counts as one.
     fn last_created_at(&self) -> MetadataOffset {
         self.image().offset()
     }

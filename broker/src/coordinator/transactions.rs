@@ -1,5 +1,6 @@
-//! Pure. Transactional offset commits in a log that Kafka wrote take effect at their commit marker, unless a record at a higher
-//! offset has replaced them by then (`OffsetMetadataManager.replayEndTransactionMarker`). Aborted and open ones never do.
+//! Pure. Replays transactional offset commits in a log that Kafka wrote. They take effect at their commit marker,
+//! unless a record at a higher offset has replaced them by then (`OffsetMetadataManager.replayEndTransactionMarker`).
+//! Aborted and open transactions have no effect.
 
 use bytes::Bytes;
 use protocol::{
@@ -17,7 +18,7 @@ const COMMIT: &[u8] = &[0, 1];
 pub(super) struct PendingCommits(BTreeMap<ProducerId, BTreeMap<Option<Bytes>, Record>>);
 
 impl PendingCommits {
-    /// Takes the next batch of the log, and returns the records that take effect with it.
+    /// Replays the next batch of the log, and returns the records that take effect with it.
     pub fn replay(&mut self, header: &BatchHeader, records: Vec<Record>) -> Vec<Record> {
         let effective = if header.is_control() {
             let marker = records.first().and_then(|record| record.key.as_ref()?.get(2..4));

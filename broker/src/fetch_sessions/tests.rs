@@ -1,4 +1,4 @@
-//! Stories of sessions, each as a fetcher would live it.
+//! Unit tests of the fetch session cache, each a sequence of requests from a fetcher.
 
 use super::*;
 
@@ -44,7 +44,7 @@ fn open_session(sessions: &mut FetchSessionCache, privileged: bool, partitions: 
     )
 }
 
-/// What an incremental request asks for in the end: partition and offset.
+/// Sends an incremental request, and returns the resulting partitions with their fetch offsets.
 fn incremental(
     sessions: &mut FetchSessionCache,
     id_and_epoch: (i32, i32),
@@ -73,7 +73,7 @@ fn incremental_response_omits_unchanged_partitions() {
     incremental(&mut sessions, (id, 1), &[], &[]).expect("the epoch is next");
     let results = [(tp(0), no_records(0)), (tp(1), no_records(4)), (tp(2), records(0))];
     assert_eq!(sessions.filter_response(id, 2, results), Some(vec![false, true, true]));
-    // Partition 2 got records, so that the others are read before it.
+    // Partition 2 returned records, so the others are read before it.
     assert_eq!(incremental(&mut sessions, (id, 2), &[], &[]), Ok(vec![(0, 0), (1, 0), (2, 0)]));
     let results = [(tp(0), records(0)), (tp(1), no_records(4)), (tp(2), no_records(0))];
     assert_eq!(sessions.filter_response(id, 3, results), Some(vec![true, false, false]));
@@ -126,7 +126,7 @@ fn session_accepts_each_epoch_once() {
     assert_eq!(incremental(&mut sessions, (id, 3), &[], &[]), Err(ErrorCode::InvalidFetchSessionEpoch));
     assert_eq!(incremental(&mut sessions, (id + 1, 2), &[], &[]), Err(ErrorCode::FetchSessionIdNotFound));
     assert_eq!(incremental(&mut sessions, (0, 2), &[], &[]), Err(ErrorCode::FetchSessionIdNotFound));
-    // What was read for a request that another overtook is not told.
+    // No response is built for a request whose epoch is not the session's current one.
     assert_eq!(sessions.filter_response(id, 3, [(tp(0), no_records(1))]), None);
 }
 
@@ -168,7 +168,7 @@ fn session_closes_when_it_has_no_partitions() {
 
 #[test]
 fn full_cache_evicts_only_stale_or_lower_priority_sessions() {
-    // (is the new one a follower's, its partitions, when) and whether it finds room beside one consumer's of 3 partitions.
+    // The new session (is a follower's, partitions, time), and whether it evicts a consumer session of 3 partitions.
     for (privileged, partitions, now, finds_room) in [
         (false, 9, NOW, false),
         (false, 9, MonotonicMillis(EVICTION_MS), false),
@@ -181,14 +181,14 @@ fn full_cache_evicts_only_stale_or_lower_priority_sessions() {
         assert_eq!(id != 0, finds_room, "privileged {privileged}, {partitions} partitions, at {now:?}");
         assert_eq!((sessions.len(), sessions.evictions()), (1, u64::from(finds_room)));
     }
-    // One that is old but in use goes for a larger one only.
+    // An old session that is still in use is evicted only for a larger one.
     for (partitions, finds_room) in [(3, false), (4, true)] {
         let mut sessions = FetchSessionCache::new(1);
         let id = open_session(&mut sessions, false, 3, NOW);
         sessions.new_context((id, 1), BY_NAME, &mut Vec::new(), &[], LATER).expect("the epoch is next");
         assert_eq!(open_session(&mut sessions, false, partitions, LATER) != 0, finds_room, "{partitions} partitions");
     }
-    // A follower's never goes for a consumer's.
+    // An active follower session is never evicted for a consumer session.
     let mut sessions = FetchSessionCache::new(1);
     let id = open_session(&mut sessions, true, 1, NOW);
     sessions.new_context((id, 1), BY_NAME, &mut Vec::new(), &[], LATER).expect("the epoch is next");

@@ -1,14 +1,14 @@
-//! Pure. What DescribeAcls, CreateAcls and DeleteAcls share. Brokers have no authorizer, so all three return
+//! Pure. Helpers for DescribeAcls, CreateAcls and DeleteAcls. Brokers have no authorizer, so all three return
 //! `SECURITY_DISABLED` (`AclApis`).
 
 /// The error message of CreateAcls and DeleteAcls.
 pub(super) const NO_AUTHORIZER: &str = "No Authorizer is configured.";
 
-/// Why the connection closes after a request for which [`has_unknown_element`] holds.
+/// The reason for closing the connection after a request for which [`has_unknown_element`] returns true.
 pub(super) const UNKNOWN_ELEMENT: &str = "its ACL request contains UNKNOWN elements";
 
-/// Whether the resource type, pattern type, operation or permission type is `UNKNOWN`. Kafka fails to parse such a request
-/// (`DescribeAclsRequest.normalizeAndValidate`).
+/// Returns whether the resource type, pattern type, operation or permission type is `UNKNOWN`. Kafka fails to parse
+/// such a request (`DescribeAclsRequest.normalizeAndValidate`).
 pub(super) fn has_unknown_element(codes: [i8; 4]) -> bool {
     codes.contains(&0)
 }

@@ -1,4 +1,5 @@
-//! AlterConfigs (33): the controller decides; a resource that only its own broker may alter is refused here.
+//! AlterConfigs (33): forwarded to the active controller. A resource that identifies another broker is rejected
+//! locally.
 
 use super::{
     Services, config_validation,
@@ -15,8 +16,8 @@ use protocol::{
 };
 use std::sync::Arc;
 
-/// Passes on to the active controller what this broker has nothing against (`KafkaApis.handleAlterConfigsRequest`). Without
-/// an answer from the controller every resource that was passed on gets `REQUEST_TIMED_OUT`.
+/// Forwards the resources that pass local validation to the active controller (`KafkaApis.handleAlterConfigsRequest`).
+/// If the controller does not respond, each forwarded resource gets `REQUEST_TIMED_OUT`.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,

@@ -1,4 +1,4 @@
-//! AlterPartitionReassignments (45): the controller decides.
+//! AlterPartitionReassignments (45): forwarded to the active controller.
 
 use super::{
     Services,
@@ -9,9 +9,9 @@ use super::{
 use protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 use std::sync::Arc;
 
-/// Passes the request on to the active controller. The answer does not wait: a move takes as long as copying does.
+/// Forwards the request to the active controller. The response does not wait for the reassignment to complete.
 ///
-/// Without an answer from the controller: `REQUEST_TIMED_OUT`.
+/// Returns `REQUEST_TIMED_OUT` if the controller does not respond.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,

@@ -1,4 +1,4 @@
-//! AlterReplicaLogDirs (34): brings replicas of this broker to other log directories (KIP-113).
+//! AlterReplicaLogDirs (34): moves replicas between this broker's log directories (KIP-113).
 
 use super::{
     Services,
@@ -16,7 +16,7 @@ use protocol::{
 };
 use std::{collections::BTreeMap, sync::Arc};
 
-/// Begins the moves, and answers: DescribeLogDirs tells how far they are.
+/// Starts the moves and responds immediately. DescribeLogDirs reports their progress.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,

@@ -1,4 +1,4 @@
-//! ApiVersions (18): what this listener serves, and the cluster's features (KIP-35, KIP-511, KIP-584).
+//! ApiVersions (18): the API versions of this listener, and the cluster's features (KIP-35, KIP-511, KIP-584).
 
 use super::{
     Services,
@@ -11,8 +11,8 @@ use protocol::{
 };
 use std::sync::Arc;
 
-/// Answers at once. A client name that is not one gets `INVALID_REQUEST`. The epoch of the finalized features is the offset
-/// of the metadata that they were read from, as in Kafka.
+/// Responds immediately. An invalid client software name or version gets `INVALID_REQUEST`. The finalized features
+/// epoch is the offset of the metadata that they were read from, as in Kafka.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ApiVersionsRequest) -> HandlerResult {
     if let Err(error) = validate_client_software(context.api_version, &request) {
         return context.done(&ApiVersionsResponse::default().with_error_code(error.code()));

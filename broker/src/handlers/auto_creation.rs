@@ -1,6 +1,7 @@
-//! Topics that are created because a client asked for their metadata (`auto.create.topics.enable`).
+//! Automatic topic creation when a client requests metadata for a missing topic (`auto.create.topics.enable`).
 //!
-//! Each is asked of the controller once at a time, however many clients want it (`DefaultAutoTopicCreationManager`).
+//! Each topic has at most one CreateTopics request in flight, however many clients request it
+//! (`DefaultAutoTopicCreationManager`).
 
 use super::{Services, context::RequestContext, forward, view::text};
 use crate::{config::ServerConfig, coordinator::OFFSETS_TOPIC};
@@ -15,30 +16,30 @@ use protocol::{
 use runtime::{sync::Lock, time::Instant};
 use std::collections::BTreeSet;
 
-/// The rank of the list: taken under no other lock, and no other under it.
+/// The rank of the in-flight set's lock, which is never held together with another lock.
 const RANK: u8 = 55;
-/// The version of CreateTopics that the controller is asked in.
+/// The CreateTopics version sent to the controller.
 const VERSION: i16 = 7;
 
-/// The topics that somebody on this broker is having created.
+/// Tracks the topics for which this broker has a creation request in flight.
 pub(crate) struct AutoTopicCreation {
     in_flight: Lock<BTreeSet<String>>,
 }
 
-/// Names that this task asks for; free for others again when it is dropped.
+/// The topic names that one task is creating. Dropping the guard removes them from the in-flight set.
 struct InFlightGuard<'a> {
     owner: &'a AutoTopicCreation,
     names: Vec<String>,
 }
 
 impl AutoTopicCreation {
-    /// Nothing is being created.
+    /// Creates a manager with no requests in flight.
     pub(super) fn new() -> Self {
         Self { in_flight: Lock::new(RANK, BTreeSet::new()) }
     }
 
-    /// Has the topics created, with the broker's own defaults for partitions and replicas, and waits until the metadata
-    /// holds all of them or the deadline passes. What cannot be created is logged; the caller looks at the metadata.
+    /// Creates the topics with the broker's default partition count and replication factor, and waits until the
+    /// metadata has all of them or the deadline passes. Failures are only logged; the caller checks the metadata.
     pub(super) async fn create(
         &self,
         services: &Services,
@@ -56,7 +57,7 @@ impl AutoTopicCreation {
         created.await;
     }
 
-    /// Takes on those names that nobody asks for yet.
+    /// Adds the names to the in-flight set, and returns a guard for those that were not in it yet.
     fn reserve(&self, names: &[String]) -> InFlightGuard<'_> {
         let mut in_flight = self.in_flight.lock();
         let names = names.iter().filter(|name| in_flight.insert((*name).clone())).cloned().collect();
@@ -73,7 +74,7 @@ impl Drop for InFlightGuard<'_> {
     }
 }
 
-/// Asks the controller, and says whether every topic exists now.
+/// Sends CreateTopics to the controller, and returns whether every topic now exists.
 async fn request(services: &Services, context: &RequestContext, names: &[String], deadline: Instant) -> bool {
     let topic = |name: &String| match name.as_str() {
         OFFSETS_TOPIC => offsets_topic(&services.server_config),
@@ -107,7 +108,7 @@ async fn request(services: &Services, context: &RequestContext, names: &[String]
     }
 }
 
-/// The topic in which groups live (`GroupCoordinator.groupMetadataTopicConfigs`).
+/// Returns the definition of `__consumer_offsets` (`GroupCoordinator.groupMetadataTopicConfigs`).
 fn offsets_topic(server_config: &ServerConfig) -> CreatableTopic {
     let config = |name: &str, value: String| {
         CreatableTopicConfig::default().with_name(text(name)).with_value(Some(StrBytes::from_string(value)))

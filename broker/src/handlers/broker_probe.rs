@@ -1,4 +1,4 @@
-//! BrokerProbe (20002): a new active controller asks whether this broker lives, and which life it is.
+//! BrokerProbe (20002): a new active controller checks that this broker is alive, and reads its incarnation.
 
 use super::{
     Services,
@@ -11,7 +11,7 @@ use protocol::{
 };
 use std::sync::Arc;
 
-/// Answers at once, whatever the broker is busy with. A controller of another cluster learns nothing:
+/// Responds immediately, regardless of the broker's other work. A controller of another cluster gets only
 /// `INCONSISTENT_CLUSTER_ID`.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: BrokerProbeRequest) -> HandlerResult {
     let broker_id = services.config.node_id;

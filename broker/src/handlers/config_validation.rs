@@ -1,7 +1,7 @@
-//! Pure. What a broker itself says against an alteration of settings; the rest is the controller's to judge.
+//! Pure. The broker's validation of a configuration change before it is forwarded. The controller validates the rest.
 //!
-//! As the broker's part of `ConfigAdminManager.preprocess`: one broker is altered through itself only, and a resource that
-//! is named twice is altered neither time. Used by AlterConfigs and IncrementalAlterConfigs.
+//! As in `ConfigAdminManager.preprocess`, a per-broker configuration can be altered only through that broker, and every
+//! occurrence of a duplicate resource is rejected. Used by AlterConfigs and IncrementalAlterConfigs.
 
 use protocol::{error_code::ErrorCode, ids::BrokerId};
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 /// `ConfigResource.Type.BROKER`
 const BROKER: i8 = 4;
 
-/// For each resource of a request, by its kind and name, why it is not passed on, if it is not.
+/// Returns, for each resource (type and name), the error that rejects it, or `None` if it may be forwarded.
 pub(super) fn rejections(node_id: BrokerId, resources: &[(i8, &str)]) -> Vec<Option<(ErrorCode, String)>> {
     let mut counts: BTreeMap<(i8, &str), usize> = BTreeMap::new();
     for resource in resources {

@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe (69): what consumer groups are doing, and who reads what (KIP-848).
+//! ConsumerGroupDescribe (69): the state, members and assignments of consumer groups (KIP-848).
 
 use super::{
     Services,
@@ -18,7 +18,8 @@ use protocol::{
 };
 use std::sync::Arc;
 
-/// Describes each group by itself; one that is not there, or is no consumer group: `GROUP_ID_NOT_FOUND`.
+/// Describes each group independently. A group that does not exist, or is not a consumer group, gets
+/// `GROUP_ID_NOT_FOUND`.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,

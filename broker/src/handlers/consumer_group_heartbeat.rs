@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat (68): a member joins, lives and leaves, and is told what it may read (KIP-848).
+//! ConsumerGroupHeartbeat (68): a member joins, renews its session or leaves, and receives its assignment (KIP-848).
 
 use super::{
     Services,
@@ -23,11 +23,11 @@ use protocol::{
 use runtime::rand;
 use std::sync::Arc;
 
-/// "As before" on the wire.
+/// The wire value for a rebalance timeout that has not changed since the last heartbeat.
 const UNCHANGED: i32 = -1;
 
-/// Answers once what was decided is committed. Where consumer groups are switched off: `UNSUPPORTED_VERSION`
-/// (`GroupCoordinatorService.consumerGroupHeartbeat`).
+/// Responds once the operation's records are committed. Returns `UNSUPPORTED_VERSION` if the consumer group protocol is
+/// disabled (`GroupCoordinatorService.consumerGroupHeartbeat`).
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
@@ -57,7 +57,7 @@ pub(super) fn handle(
     }))
 }
 
-/// The request without its own memory.
+/// Converts the request to owned values that do not retain the request buffer.
 fn to_heartbeat(context: &RequestContext, request: &ConsumerGroupHeartbeatRequest) -> HeartbeatRequest {
     let topics = request.subscribed_topic_names.as_ref();
     let owned_partitions = request.topic_partitions.as_ref().map(|topics| {

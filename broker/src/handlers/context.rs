@@ -1,6 +1,6 @@
-//! One request on its way through the broker, and what it comes to.
+//! The context of one request, and the results that a handler can return.
 //!
-//! Nothing here knows what any API means. Made by `server`, read by every handler.
+//! Nothing here is specific to an API. `server` creates the context, and every handler reads it.
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -19,94 +19,96 @@ use std::{
     time::Duration,
 };
 
-/// Who asks, as Kafka names it: `User:alice`.
+/// The identity of a client, in Kafka's format: `User:alice`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Principal {
-    /// The kind: `User` for everybody who connects.
+    /// The principal type: `User` for every connection.
     pub kind: String,
-    /// The name within its kind.
+    /// The principal name, unique within its type.
     pub name: String,
 }
 
-/// What all requests of one connection have in common.
+/// The state that all requests of one connection share.
 #[derive(Debug)]
 pub struct ConnectionInfo {
-    /// The name of the listener that accepted it.
+    /// The name of the listener that accepted the connection.
     pub listener: Arc<str>,
-    /// Which plane that listener serves.
+    /// The plane that the listener serves.
     pub plane: Plane,
-    /// Who connected.
+    /// The identity of the client.
     pub principal: Principal,
-    /// From where.
+    /// The client's socket address.
     pub peer: SocketAddr,
-    /// Before this monotonic time its requests do not wait for new partitions.
+    /// The monotonic time, in milliseconds, before which the connection's requests do not wait for new partitions.
     pub no_wait_before_ms: AtomicU64,
 }
 
-/// One request: what its header and its connection say.
+/// The header fields and the connection of one request.
 #[derive(Clone)]
 pub struct RequestContext {
-    /// The connection that it came over.
+    /// The connection that the request arrived on.
     pub connection: Arc<ConnectionInfo>,
-    /// The API that it asks for.
+    /// The API of the request.
     pub api: &'static Api,
-    /// In which version.
+    /// The API version of the request.
     pub api_version: i16,
-    /// What its answer must repeat.
+    /// The correlation id that the response must echo.
     pub correlation_id: i32,
-    /// How the client calls itself.
+    /// The client id from the request header.
     pub client_id: Option<Arc<str>>,
-    /// By when it must have its answer; a handler may give it less.
+    /// The deadline for the response. A handler may use an earlier one.
     pub deadline: Instant,
-    /// For how long the client is asked to send nothing, in every answer's `throttle_time_ms`.
+    /// The client's throttle time, returned in each response's `throttle_time_ms`.
     pub throttle: Duration,
 }
 
-/// An answer, or what is done instead of answering.
+/// The action that completes a request: send a response, send nothing, or close the connection.
 #[derive(Debug)]
 pub enum ResponseAction {
-    /// These bytes, and after them these slices.
+    /// Send `head`, followed by the slices of `body`.
     Send {
-        /// The first bytes, from the length on.
+        /// The first bytes of the frame, starting with the length prefix.
         head: Bytes,
         /// Records in files or in memory, and the bytes between them.
         body: Vec<BodySlice>,
     },
-    /// No answer at all: produce with `acks=0`.
+    /// Send no response: a produce with `acks=0`.
     NoOp,
-    /// The connection closes, for this reason.
+    /// Close the connection for the given reason.
     Close(&'static str),
 }
 
-/// An answer to come.
+/// A future that resolves to the response.
 pub type ResponseFuture = Pin<Box<dyn Future<Output = ResponseAction> + Send>>;
 
-/// What handling a request came to.
+/// The result of calling a handler: a response, or a future and its effect on later requests of the connection.
 pub enum HandlerResult {
-    /// It has its answer.
+    /// The response is ready.
     Done(ResponseAction),
-    /// It waits, and requests behind it on its connection may begin.
+    /// The response is pending, and later requests on the connection may start.
     Delayed(ResponseFuture),
-    /// It waits, and requests behind it on its connection wait with it.
+    /// The response is pending, and later requests on the connection wait for it.
     Waiting(ResponseFuture),
-    /// It has not taken effect yet. It goes on at once, and requests behind it wait until it has its next outcome.
+    /// The request has not taken effect yet. The future starts immediately, and later requests wait until it returns
+    /// the next outcome.
     Running(Pin<Box<dyn Future<Output = HandlerResult> + Send>>),
 }
 
 impl HandlerResult {
-    /// `Done` if the response is ready without waiting, as it usually is; otherwise `Running`.
+    /// Returns `Done` if the response is ready without waiting, as it usually is; otherwise `Running`.
     pub fn done_or_running(response: impl Future<Output = ResponseAction> + Send + 'static) -> Self {
         let mut response = Box::pin(response);
         match response.as_mut().now_or_never() {
             Some(response) => Self::Done(response),
-            // It may be queued for a thread of a disk, which it must take or leave even while its connection is busy sending.
+            // The future may be queued for a disk thread, so it must be polled even while its connection is busy
+            // sending.
             None => Self::Running(Box::pin(response.map(Self::Done))),
         }
     }
 }
 
 impl ResponseAction {
-    /// The bytes that it holds in memory; records in files do not count.
+    /// Returns the bytes that the response holds in memory. Records in files do not count.
     pub fn memory_bytes(&self) -> usize {
         let Self::Send { head, body } = self else { return 0 };
         let in_memory = |slice: &BodySlice| if let BodySlice::Bytes(bytes) = slice { bytes.len() } else { 0 };
@@ -115,7 +117,7 @@ impl ResponseAction {
 }
 
 impl Principal {
-    /// Whoever connects without authenticating (`KafkaPrincipal.ANONYMOUS`).
+    /// Returns the principal of unauthenticated connections (`KafkaPrincipal.ANONYMOUS`).
     pub fn anonymous() -> Self {
         Self { kind: "User".to_owned(), name: "ANONYMOUS".to_owned() }
     }
@@ -128,7 +130,7 @@ impl fmt::Display for Principal {
 }
 
 impl RequestContext {
-    /// What `head` asks for, over this connection. It keeps nothing of the request's own memory.
+    /// Creates the context for `head` on this connection. It does not retain the request buffer.
     pub fn new(
         connection: Arc<ConnectionInfo>,
         head: &RequestHead,
@@ -146,18 +148,18 @@ impl RequestContext {
         }
     }
 
-    /// The `throttle_time_ms` of the answer.
+    /// Returns the `throttle_time_ms` for the response.
     pub fn throttle_time_ms(&self) -> i32 {
         i32::try_from(self.throttle.as_millis()).unwrap_or(i32::MAX)
     }
 
-    /// The deadline that the client gave in its request, in milliseconds from now, within the one that holds anyway.
+    /// Returns the instant `timeout_ms` from now, capped at the request's deadline.
     pub fn deadline_within(&self, timeout_ms: i32) -> Instant {
         let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
         (runtime::time::now() + timeout).min(self.deadline)
     }
 
-    /// Puts a response into bytes. One that does not fit its version is a mistake of ours; the client sees its connection close.
+    /// Encodes a response. A response that is invalid for its version is a broker bug, and closes the connection.
     pub fn respond<T: Encodable + HeaderVersion>(&self, response: &T) -> ResponseAction {
         match encode_response(self.correlation_id, self.api_version, response) {
             Ok(bytes) => ResponseAction::Send { head: bytes.freeze(), body: Vec::new() },
@@ -168,7 +170,7 @@ impl RequestContext {
         }
     }
 
-    /// As [`Self::answer`], of a request that is handled to its end.
+    /// Like [`Self::respond`], but returns the response as a completed outcome.
     pub fn done<T: Encodable + HeaderVersion>(&self, response: &T) -> HandlerResult {
         HandlerResult::Done(self.respond(response))
     }

@@ -1,4 +1,4 @@
-//! CreateAcls (30): there is no authorizer.
+//! CreateAcls (30): always fails, because the broker has no authorizer.
 
 use super::{
     Services, acls,

@@ -1,4 +1,5 @@
-//! CreatePartitions (37): the controller decides; the answer waits until this broker knows the partitions.
+//! CreatePartitions (37): forwarded to the active controller. The response waits until this broker's metadata has the
+//! partitions.
 
 use super::{
     Services,
@@ -14,10 +15,10 @@ use protocol::{
 };
 use std::{collections::BTreeSet, sync::Arc};
 
-/// Passes the request on to the active controller, and waits, within the request's own timeout, until this broker's metadata
-/// holds what was added.
+/// Forwards the request to the active controller, and waits up to the request's timeout until this broker's metadata
+/// has the new partitions.
 ///
-/// Without an answer from the controller every topic gets `REQUEST_TIMED_OUT`.
+/// If the controller does not respond, every topic gets `REQUEST_TIMED_OUT`.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
@@ -39,7 +40,7 @@ pub(super) fn handle(
                 let mut grown = request.topics.iter().filter(|topic| grown.contains(topic.name.as_str()));
                 grown.all(|requested| {
                     let count = usize::try_from(requested.count).unwrap_or(0);
-                    // A topic that was deleted meanwhile will never have them.
+                    // A topic that was deleted meanwhile will never reach the count.
                     image.topic_by_name(requested.name.as_str()).is_none_or(|topic| topic.partition_count() >= count)
                 })
             });
@@ -49,7 +50,7 @@ pub(super) fn handle(
     }))
 }
 
-/// The same error for every topic, each once.
+/// Returns a response with `error` for each distinct topic.
 fn error_response(request: &CreatePartitionsRequest, error: ErrorCode) -> CreatePartitionsResponse {
     let mut names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     names.sort();

@@ -1,4 +1,5 @@
-//! CreateTopics (19): the controller decides; the answer waits until this broker knows the topics.
+//! CreateTopics (19): forwarded to the active controller. The response waits until this broker's metadata has the
+//! topics.
 
 use super::{
     Services,
@@ -13,10 +14,10 @@ use protocol::{
 };
 use std::sync::Arc;
 
-/// Passes the request on to the active controller, and waits, within the request's own timeout, until this broker's metadata
-/// holds what was created: Kafka does not, and its clients may be told that a topic they just created does not exist.
+/// Forwards the request to the active controller, and waits up to the request's timeout until this broker's metadata
+/// has the new topics. Kafka does not wait, so its clients may find that a topic they just created does not exist.
 ///
-/// Without an answer from the controller every topic gets `REQUEST_TIMED_OUT`.
+/// If the controller does not respond, every topic gets `REQUEST_TIMED_OUT`.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
@@ -35,7 +36,7 @@ pub(super) fn handle(
                 response.topics.iter().filter(|topic| topic.error_code == ErrorCode::None.code()).collect();
             let propagated = services.metadata.wait_until(deadline, |image| {
                 created.iter().all(|topic| match topic.topic_id.is_nil() {
-                    // Before version 7 the answer names no ids.
+                    // Before version 7 the response has no topic ids.
                     true => image.topic_by_name(topic.name.as_str()).is_some(),
                     false => image.topic(TopicId(topic.topic_id)).is_some(),
                 })
@@ -46,7 +47,7 @@ pub(super) fn handle(
     }))
 }
 
-/// The same error for every topic, each once.
+/// Returns a response with `error` for each distinct topic.
 fn error_response(request: &CreateTopicsRequest, error: ErrorCode) -> CreateTopicsResponse {
     let mut names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     names.sort();

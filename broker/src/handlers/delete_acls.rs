@@ -1,4 +1,4 @@
-//! DeleteAcls (31): there is no authorizer.
+//! DeleteAcls (31): always fails, because the broker has no authorizer.
 
 use super::{
     Services, acls,

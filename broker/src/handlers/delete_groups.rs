@@ -1,4 +1,4 @@
-//! DeleteGroups (42): groups without members are forgotten, with all that they have committed (KIP-229).
+//! DeleteGroups (42): deletes empty groups and their committed offsets (KIP-229).
 
 use super::{
     Services,
@@ -11,7 +11,8 @@ use protocol::{
 };
 use std::sync::Arc;
 
-/// Deletes each by itself: `NON_EMPTY_GROUP` where there are members, `GROUP_ID_NOT_FOUND` where there is no such group.
+/// Deletes each group independently. A group with members gets `NON_EMPTY_GROUP`, and an unknown group
+/// `GROUP_ID_NOT_FOUND`.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,

@@ -1,4 +1,4 @@
-//! DeleteRecords (21): records before an offset go, on every live replica (KIP-107).
+//! DeleteRecords (21): deletes the records below an offset on every live replica (KIP-107).
 
 use super::{
     Services,
@@ -21,18 +21,18 @@ use protocol::{
 use runtime::time::Instant;
 use std::{collections::BTreeSet, sync::Arc};
 
-/// "Before the high watermark" on the wire (`DeleteRecordsRequest.HIGH_WATERMARK`).
+/// The wire value that deletes up to the high watermark (`DeleteRecordsRequest.HIGH_WATERMARK`).
 const HIGH_WATERMARK: i64 = -1;
 
-/// One partition of a request: what was begun, or why not.
+/// A deletion that has started on the leader of one partition.
 struct PendingDeletion {
-    /// Its place in the response: topic, partition.
+    /// The topic index and the partition index in the response.
     position: (usize, usize),
     deletion: DelayedDeleteRecords,
 }
 
-/// Deletes on this broker's leaders, and waits, within the request's own timeout, until every live replica has done so too.
-/// The leaders' new first offsets are on the device by then.
+/// Advances the log start offset on this broker's leaders, and waits up to the request's timeout until every live
+/// replica has done the same. The leaders' new log start offsets are durable before the response is sent.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
@@ -90,7 +90,7 @@ fn start_deletion(
     replica.delete_records(before).map_err(|error| error.error_code())
 }
 
-/// Waits for every deletion, and says what became of it.
+/// Checkpoints the log start offsets, waits for every deletion, and returns each low watermark or error.
 async fn await_all(
     services: &Services,
     pending: Vec<PendingDeletion>,

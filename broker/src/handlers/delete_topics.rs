@@ -1,4 +1,5 @@
-//! DeleteTopics (20): the controller decides; the answer waits until this broker has forgotten the topics.
+//! DeleteTopics (20): forwarded to the active controller. The response waits until this broker's metadata drops the
+//! topics.
 
 use super::{
     Services,
@@ -14,13 +15,13 @@ use protocol::{
 };
 use std::{collections::BTreeMap, sync::Arc};
 
-/// The first version that can name topics by their ids (KIP-516).
+/// The first version that can identify topics by id (KIP-516).
 const TOPIC_IDS_SINCE: i16 = 6;
 
-/// Passes the request on to the active controller, and waits, within the request's own timeout, until this broker's metadata
-/// no longer holds what was deleted.
+/// Forwards the request to the active controller, and waits up to the request's timeout until this broker's metadata no
+/// longer has the deleted topics.
 ///
-/// Without an answer from the controller every topic gets `REQUEST_TIMED_OUT`.
+/// If the controller does not respond, every topic gets `REQUEST_TIMED_OUT`.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
@@ -30,7 +31,7 @@ pub(super) fn handle(
     HandlerResult::Waiting(Box::pin(async move {
         let deadline = context.deadline_within(request.timeout_ms);
         let version = context.api_version;
-        // A topic of the same name may be created at once: what must go is the one that is there now.
+        // Wait by topic id: a topic with the same name may be created immediately after the deletion.
         let before = topic_ids(&services.metadata.image(), &request);
         let response = match forward::to_controller(&services.forwarding, &context, version, &request, deadline).await {
             Ok(response) => response,
@@ -51,13 +52,13 @@ pub(super) fn handle(
     }))
 }
 
-/// The ids of the topics that are named by name.
+/// Returns the ids of the topics that the request identifies by name.
 fn topic_ids(image: &Image, request: &DeleteTopicsRequest) -> BTreeMap<TopicName, TopicId> {
     let names = request.topic_names.iter().chain(request.topics.iter().filter_map(|topic| topic.name.as_ref()));
     names.filter_map(|name| Some((name.clone(), image.topic_by_name(name.as_str())?.id))).collect()
 }
 
-/// The same error for every topic.
+/// Returns a response with `error` for every topic.
 fn error_response(request: &DeleteTopicsRequest, version: i16, error: ErrorCode) -> DeleteTopicsResponse {
     let result = || DeletableTopicResult::default().with_error_code(error.code());
     let by_name = request.topic_names.iter().map(|name| result().with_name(Some(name.clone())));

@@ -1,4 +1,4 @@
-//! DescribeAcls (29): there is no authorizer.
+//! DescribeAcls (29): always fails, because the broker has no authorizer.
 
 use super::{
     Services, acls,

@@ -18,10 +18,11 @@ const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const SPECIFIED: i8 = 2;
 
-/// How much of an unsupported entity type an error message repeats, in characters: the message must fit a string.
+/// The maximum number of characters of an unsupported entity type that an error message quotes: it must fit a protocol
+/// string.
 const QUOTED_MAX: usize = 1_000;
 
-/// Returns no entries, or why the filter is invalid (`KafkaApis.handleDescribeClientQuotasRequest`).
+/// Returns no entries, or an error if the filter is invalid (`KafkaApis.handleDescribeClientQuotasRequest`).
 pub(super) fn handle(
     _services: &Arc<Services>,
     context: &RequestContext,
@@ -37,7 +38,7 @@ pub(super) fn handle(
     })
 }
 
-/// `ClientQuotasImage.describe`
+/// Validates the filter as `ClientQuotasImage.describe` does.
 fn validate(components: &[ComponentData]) -> Result<(), (ErrorCode, String)> {
     let invalid = |message: &str| Err((ErrorCode::InvalidRequest, message.to_owned()));
     let mut seen = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! DescribeCluster (60): brokers, the cluster's id, and whom to send requests for the controller to (KIP-700, KIP-919).
+//! DescribeCluster (60): the brokers, the cluster id, and the node for controller requests (KIP-700, KIP-919).
 
 use super::{
     Services,
@@ -16,8 +16,9 @@ const BROKERS: i8 = 1;
 /// The endpoint type of controllers.
 const CONTROLLERS: i8 = 2;
 
-/// Answers from the metadata at hand. Fenced brokers are listed from version 2, where asked for. Asked for controllers:
-/// `MISMATCHED_ENDPOINT_TYPE`; for anything else: `UNSUPPORTED_ENDPOINT_TYPE` (`AuthHelper.computeDescribeClusterResponse`).
+/// Responds from the cached metadata. Since version 2, fenced brokers are listed on request. The controller endpoint
+/// type gets `MISMATCHED_ENDPOINT_TYPE`, and an unknown type `UNSUPPORTED_ENDPOINT_TYPE`
+/// (`AuthHelper.computeDescribeClusterResponse`).
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,

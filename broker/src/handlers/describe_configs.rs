@@ -1,5 +1,5 @@
-//! DescribeConfigs (32): every setting of a topic, this broker, a group or a client metrics subscription, with its source
-//! and what it would be otherwise.
+//! DescribeConfigs (32): the configuration of a topic, this broker, a group or a client metrics subscription, with the
+//! source and the synonyms of each entry.
 
 use super::{
     Services,
@@ -30,13 +30,13 @@ const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
-/// How much memory the settings of one request may take, apart from the first description of each topic: enough for about
-/// 20,000 groups. Any name is a valid group or subscription, so the metadata does not bound their number.
+/// The memory limit for the config entries of one request, excluding the first description of each topic: enough for
+/// about 20,000 groups. Any name is a valid group or subscription, so the metadata does not bound their number.
 const DESCRIBED_BYTES_MAX: usize = 96 << 20;
-/// Roughly what a setting takes in a response besides its values.
+/// The approximate size of a config entry in a response, excluding its values.
 const ENTRY_OVERHEAD_BYTES: usize = 256;
 
-/// Counts the settings of one request against [`DESCRIBED_BYTES_MAX`].
+/// Counts the config entries of one request against [`DESCRIBED_BYTES_MAX`].
 #[derive(Default)]
 struct Budget {
     used_bytes: usize,
@@ -44,7 +44,7 @@ struct Budget {
 }
 
 impl Budget {
-    /// Calls `describe` unless the budget is used up.
+    /// Calls `describe` unless the budget is exhausted.
     fn spend(
         &mut self,
         resource: &DescribeConfigsResource,
@@ -65,9 +65,8 @@ impl Budget {
     }
 }
 
-/// Answers at once (`ConfigHelper.handleDescribeConfigsRequest`). A broker is described by itself only: asked for another
-/// one, or for a kind of resource that has no settings here, it answers `INVALID_REQUEST`. Resources beyond the [`Budget`] get
-/// `POLICY_VIOLATION`.
+/// Responds immediately (`ConfigHelper.handleDescribeConfigsRequest`). A broker describes only itself: another broker's
+/// id, or an unsupported resource type, gets `INVALID_REQUEST`. Resources beyond the [`Budget`] get `POLICY_VIOLATION`.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
@@ -119,7 +118,7 @@ fn entries(
             Ok(describe::broker(image, properties, Some(node_id)))
         }
         BROKER_LOGGER if name.is_empty() => Err((ErrorCode::InvalidRequest, "Broker id must not be empty".to_owned())),
-        // What is logged is set at the start: no logger can be altered, so none is told.
+        // Log levels are fixed at startup and cannot be altered, so no logger is listed.
         BROKER_LOGGER => is_this_broker(services.config.node_id, name, "").map(|()| Vec::new()),
         CLIENT_METRICS if name.is_empty() => {
             Err((ErrorCode::InvalidRequest, "Client metrics subscription name must not be empty".to_owned()))
@@ -140,7 +139,7 @@ fn is_this_broker(node_id: BrokerId, name: &str, or: &str) -> Result<(), (ErrorC
     Err((ErrorCode::InvalidRequest, message))
 }
 
-/// The settings that were asked for, each with as much about it as was asked.
+/// Returns the requested entries, with synonyms and documentation if the request includes them.
 fn select_entries(
     entries: Vec<DescribedConfig>,
     resource: &DescribeConfigsResource,

@@ -1,4 +1,4 @@
-//! DescribeGroups (15): what classic groups are doing, and who is in them.
+//! DescribeGroups (15): the state and members of classic groups.
 
 use super::{
     Services,
@@ -17,11 +17,12 @@ use protocol::{
 };
 use std::sync::Arc;
 
-/// The first version in which a group that is not there is an error (KIP-1043); before, it is dead.
+/// The first version that returns an error for an unknown group (KIP-1043). Older versions report only the state
+/// `Dead`.
 const NOT_FOUND_SINCE: i16 = 6;
-/// What a group is that is not there.
+/// The state reported for a group that does not exist.
 const DEAD: &str = "Dead";
-/// Describes each group by itself.
+/// Describes each group independently.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,

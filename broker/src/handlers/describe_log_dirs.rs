@@ -23,13 +23,13 @@ use std::{
     sync::Arc,
 };
 
-/// "How large the file system is, is not known" on the wire (`DescribeLogDirsResponse.UNKNOWN_VOLUME_BYTES`).
+/// The wire value for an unknown volume size (`DescribeLogDirsResponse.UNKNOWN_VOLUME_BYTES`).
 const UNKNOWN_BYTES: i64 = -1;
 
-/// The partitions that are asked about; nothing for all of them.
+/// The requested partitions; `None` selects all.
 type PartitionFilter = Option<BTreeSet<(String, PartitionIndex)>>;
 
-/// Answers once every file system has said how large it is. Without topics in the request every replica is told of.
+/// Responds after querying the size of every file system. A null topic list selects all replicas.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
@@ -95,7 +95,7 @@ async fn describe(
     }
 }
 
-/// What was copied so far of a replica that is moving here.
+/// Describes a future replica: the part copied so far of a replica that is moving to this directory.
 fn describe_future(future: &FutureReplica) -> DescribeLogDirsPartition {
     DescribeLogDirsPartition::default()
         .with_partition_index(future.partition.0)
@@ -104,7 +104,8 @@ fn describe_future(future: &FutureReplica) -> DescribeLogDirsPartition {
         .with_is_future_key(true)
 }
 
-/// Its size, and how far its log ends before its high watermark (`ReplicaManager.getLogEndOffsetLag`).
+/// Describes a replica: its size, and the lag of its log end offset behind its high watermark
+/// (`ReplicaManager.getLogEndOffsetLag`).
 fn describe_replica(replica: &Partition) -> DescribeLogDirsPartition {
     let status = replica.status();
     DescribeLogDirsPartition::default()

@@ -1,4 +1,4 @@
-//! DescribeProducers (61): the producers that a partition's log remembers (KIP-664).
+//! DescribeProducers (61): the active producers in a partition's producer state (KIP-664).
 
 use super::{
     Services,
@@ -19,7 +19,8 @@ use protocol::{
 use std::sync::Arc;
 use storage::producer_state::ProducerEntry;
 
-/// Answers at once, from the replica that is here, whether or not it leads (`Partition.activeProducerState`).
+/// Responds immediately from the local replica, whether it is the leader or a follower
+/// (`Partition.activeProducerState`).
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
@@ -28,7 +29,7 @@ pub(super) fn handle(
     let image = services.metadata.image();
     let mut seen = std::collections::BTreeSet::new();
     let topic = |topic: &TopicRequest| {
-        // A repeat would list all producers of the partition again.
+        // Skip duplicates: each would list all producers of the partition again.
         let id = image.topic_by_name(topic.name.as_str()).map(|found| found.id);
         let is_new = |index: &&i32| id.is_none_or(|id| seen.insert((id, **index)));
         let partition =

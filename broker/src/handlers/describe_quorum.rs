@@ -1,4 +1,4 @@
-//! DescribeQuorum (55): the active controller tells, for it leads the quorum.
+//! DescribeQuorum (55): forwarded to the active controller, which is the quorum leader.
 
 use super::{
     Services,
@@ -9,9 +9,9 @@ use super::{
 use protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 use std::sync::Arc;
 
-/// Passes the request on to the active controller. No other node knows how far the voters have come.
+/// Forwards the request to the active controller. Only that node tracks the replication progress of the voters.
 ///
-/// Without an answer from the controller: `REQUEST_TIMED_OUT`.
+/// Returns `REQUEST_TIMED_OUT` if the controller does not respond.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,

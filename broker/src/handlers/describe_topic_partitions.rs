@@ -1,7 +1,7 @@
-//! DescribeTopicPartitions (75): partitions in pages, in the order of topic names (KIP-966).
+//! DescribeTopicPartitions (75): paginated partition metadata, ordered by topic name (KIP-966).
 //!
-//! A page holds as many partitions as the client asks for and this broker allows; where it ends inside or between topics,
-//! a cursor says where the next one begins. The rules are `DescribeTopicPartitionsRequestHandler.java` and
+//! The page size is the smaller of the client's limit and this broker's. If a page ends within or between topics, a
+//! cursor marks the start of the next page. The rules follow `DescribeTopicPartitionsRequestHandler.java` and
 //! `KRaftMetadataCache.describeTopicResponse`.
 
 use super::{
@@ -24,8 +24,8 @@ use protocol::{
 };
 use std::{collections::BTreeSet, sync::Arc};
 
-/// Answers from the metadata at hand. A cursor with a negative partition cannot be answered (Kafka throws
-/// `InvalidRequestException`, and the response has no error field): each topic asked for gets `INVALID_REQUEST`.
+/// Responds from the cached metadata. If the cursor has a negative partition, each requested topic gets
+/// `INVALID_REQUEST`: Kafka throws `InvalidRequestException`, and the response has no top-level error field.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
@@ -38,7 +38,7 @@ pub(super) fn handle(
     context.done(&response)
 }
 
-/// One page, of at most `page_max` partitions and at least one.
+/// Builds one page. Its partition limit is at most `page_max` and at least one.
 fn describe(
     view: ClusterView<'_>,
     request: &DescribeTopicPartitionsRequest,

@@ -14,11 +14,11 @@ use protocol::{
 };
 use std::{collections::BTreeMap, sync::Arc};
 
-/// How much of a name an error message repeats, in characters: the message must fit a string.
+/// The maximum number of characters of a user name that an error message quotes: it must fit a protocol string.
 const QUOTED_MAX: usize = 1_000;
 
-/// Returns one result for each named user: `RESOURCE_NOT_FOUND`, or `DUPLICATE_RESOURCE` if the request repeats the name. A
-/// request without names gets an empty list (`ScramImage.describe`).
+/// Returns one result for each named user: `RESOURCE_NOT_FOUND`, or `DUPLICATE_RESOURCE` if the request repeats the
+/// name. A request without names gets an empty list (`ScramImage.describe`).
 pub(super) fn handle(
     _services: &Arc<Services>,
     context: &RequestContext,

@@ -1,4 +1,4 @@
-//! ElectLeaders (43): the controller decides.
+//! ElectLeaders (43): forwarded to the active controller.
 
 use super::{
     Services,
@@ -15,12 +15,12 @@ use protocol::{
 };
 use std::sync::Arc;
 
-/// The first version whose answer has an error of its own (KIP-460).
+/// The first version whose response has a top-level error code (KIP-460).
 const TOP_LEVEL_ERROR_SINCE: i16 = 1;
 
-/// Passes the request on to the active controller. The answer does not wait for the new leaders.
+/// Forwards the request to the active controller. The response does not wait for the new leaders to take over.
 ///
-/// Without an answer from the controller every partition that is named gets `REQUEST_TIMED_OUT`.
+/// If the controller does not respond, every requested partition gets `REQUEST_TIMED_OUT`.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
@@ -38,7 +38,7 @@ pub(super) fn handle(
     }))
 }
 
-/// The same error for everything (`ElectLeadersRequest.getErrorResponse`).
+/// Returns a response with `error` at the top level and for every partition (`ElectLeadersRequest.getErrorResponse`).
 fn error_response(request: &ElectLeadersRequest, version: i16, error: ErrorCode) -> ElectLeadersResponse {
     let result = |partition: &i32| {
         PartitionResult::default()

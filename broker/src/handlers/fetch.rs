@@ -1,8 +1,7 @@
-//! Fetch (1): records for consumers and for followers, as slices of files that are never copied here.
+//! Fetch (1): serves records to consumers and followers as zero-copy file slices.
 //!
-//! A fetch that finds too little is parked on every partition that it names, and reads again when one of them rings. What it
-//! may see, and what it means for the in-sync replicas, is decided in `partition`; what a request means that goes on with a
-//! session, in `fetch_sessions` (KIP-227).
+//! A fetch below `min_bytes` waits in purgatory on all its partitions, and reads again when one changes. `partition`
+//! decides the readable range and the effect on the ISR; `fetch_sessions` resolves incremental fetches (KIP-227).
 
 use super::{
     Services,
@@ -44,20 +43,20 @@ use runtime::{
 };
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-/// The first version in which consumers may read from followers (KIP-392).
+/// The first version in which consumers may fetch from followers (KIP-392).
 const FOLLOWER_READS_SINCE: i16 = 11;
-/// The first version that names topics by their ids (KIP-516).
+/// The first version that identifies topics by id (KIP-516).
 const TOPIC_IDS_SINCE: i16 = 13;
-/// The first version in which a follower says who it is with its broker epoch (KIP-903).
+/// The first version in which a follower sends its broker epoch (KIP-903).
 const REPLICA_STATE_SINCE: i16 = 15;
 /// The pause of a delayed fetch whose partitions changed while it read them.
 const BUSY_PAUSE: Duration = Duration::from_millis(1);
-/// How many partitions of one fetch wait for the device at once.
+/// The maximum number of concurrent disk prefetches for one fetch.
 const PREFETCHES_MAX: usize = 4;
-/// How many bytes a consumer's fetch verifies before it lets cheap requests pass. Hundreds of such fetches can be ready at once.
+/// The bytes that a consumer fetch verifies before it yields to cheap requests. Hundreds can be ready at once.
 const UNPACED_CHECK_BYTES_MAX: u64 = 128 << 10;
 
-/// A fetch, as long as it goes on.
+/// The state of a fetch request in progress.
 struct Fetch {
     services: Arc<Services>,
     context: RequestContext,
@@ -71,7 +70,7 @@ struct Fetch {
 }
 
 struct TopicFetch {
-    /// As the request names it.
+    /// The topic name or id, as in the request.
     key: SessionTopic,
     name: String,
     topic_id: TopicId,
@@ -84,32 +83,30 @@ struct PartitionFetch {
     position: FetchPosition,
     reader: FetchOrigin,
     bytes_max: usize,
-    /// This broker's replica, or why there is none.
+    /// The local replica, or the error if there is none.
     replica: Result<Arc<Partition>, ErrorCode>,
 }
 
-/// What one reading of all partitions gave, in their order.
+/// The results of one read of all partitions, in fetch order.
 #[derive(Default)]
 struct ReadResults {
     partitions: Vec<Result<LogReadResult, ErrorCode>>,
     bytes: usize,
-    /// What counts towards `min_bytes`: a partition that has more than its limit counts with that limit (`DelayedFetch`).
+    /// The bytes that count towards `min_bytes`; a partition over its limit counts as that limit (`DelayedFetch`).
     available: usize,
-    /// Whether waiting could not add to it: an error, a diverging epoch, or the end of a segment that is not the last.
+    /// Whether waiting is pointless: there is an error or a diverging epoch, or a read reached a closed segment's end.
     is_final: bool,
-    /// Whether there is a high watermark that the follower does not know.
+    /// Whether the high watermark is newer than the one that the follower reported.
     has_new_high_watermark: bool,
     /// Whether a partition has records that could not be located from the page cache.
     is_uncached: bool,
 }
 
-/// Reads, and answers at once if there is enough or nothing to wait for; otherwise when there is, or when the client's
-/// patience ends.
+/// Responds once `min_bytes` are available, waiting is pointless, or `max_wait_ms` has passed.
 ///
-/// Only brokers' listeners serve followers: elsewhere each partition gets `TOPIC_AUTHORIZATION_FAILED`, as in Kafka without
-/// `CLUSTER_ACTION`.
+/// A follower fetch on a client listener gets `TOPIC_AUTHORIZATION_FAILED`, as in Kafka without `CLUSTER_ACTION`.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: FetchRequest) -> HandlerResult {
-    // A follower retries by itself, and producers wait for its other partitions.
+    // Do not delay a follower: it retries, and producers wait for its other partitions.
     if request.replica_id.0 >= 0 || request.replica_state.replica_id.0 >= 0 {
         return fetch(services, context, request);
     }
@@ -117,7 +114,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
 }
 
 impl new_partitions::LeaderRequest for FetchRequest {
-    // A consumer may name a deleted topic in every fetch.
+    // A consumer may include a deleted topic in every fetch.
     const WAITS_FOR_METADATA: bool = false;
 
     fn partitions(&self, version: i16) -> impl Iterator<Item = (TopicRef<'_>, PartitionIndex)> {
@@ -151,7 +148,7 @@ fn fetch(services: &Arc<Services>, context: &RequestContext, request: FetchReque
     HandlerResult::Waiting(Box::pin(fetch.wait(results)))
 }
 
-/// What a request asks for, with what its session knows.
+/// Resolves the request against its fetch session, and returns the partitions to read.
 fn resolve_session(
     services: &Services,
     context: &RequestContext,
@@ -166,7 +163,7 @@ fn resolve_session(
         entries
             .extend(entry.partitions.iter().map(|partition| (key(partition), PartitionFetchParams::from(partition))));
     }
-    // A partition counts once, as in `FetchRequest.fetchData`: each entry costs a lookup in its log.
+    // Drop duplicate partitions, as `FetchRequest.fetchData` does: each entry costs a log lookup.
     if !entries.is_sorted_by(|(one, _), (next, _)| one < next) {
         let mut seen = BTreeSet::new();
         entries.retain(|(tp, _)| seen.insert(tp.clone()));
@@ -176,17 +173,17 @@ fn resolve_session(
         let topic = topic(entry.topic_id, entry.topic.as_str());
         forgotten.extend(entry.partitions.iter().map(|partition| (topic.clone(), PartitionIndex(*partition))));
     }
-    // S15 of the bug zoo: a session reads on from where each partition was when it was first named.
+    // Mutant S15: a session keeps the initial fetch offset of each partition.
     if mutant!("S15") && request.session_epoch > 0 && !entries.is_empty() {
         mutant_diverged!("S15");
         entries.clear();
     }
-    // Whoever's session made room for another's begins a new one.
+    // After an eviction the fetcher creates a new session.
     if request.session_epoch > 0 && buggify!("a fetch session has made room for another") {
         services.fetch_sessions.lock().remove(request.session_id);
         return Err(ErrorCode::FetchSessionIdNotFound);
     }
-    // Before version 7 there are no sessions: the epoch is -1 then, which asks for none.
+    // Versions before 7 have no sessions: the epoch defaults to -1, which means sessionless.
     let meta = (request.session_id, request.session_epoch);
     let session = services.fetch_sessions.lock().new_context(meta, by_id, &mut entries, &forgotten, monotonic_now())?;
     Ok((session, entries))
@@ -206,7 +203,7 @@ impl From<&FetchPartition> for PartitionFetchParams {
 }
 
 impl PartitionFetch {
-    /// So many bytes of records leave.
+    /// Adds the sent record bytes to the replica's metrics.
     fn record_bytes_out(&self, bytes: usize) {
         let Ok(replica) = &self.replica else { return };
         match self.reader {
@@ -292,7 +289,7 @@ impl Fetch {
                 broker_epoch,
                 fetch_offset: position.fetch_offset,
                 log_start_offset: Offset(params.log_start_offset),
-                // The largest number means that the follower does not say (KIP-1166).
+                // `i64::MAX` means that the follower sent no high watermark (KIP-1166).
                 high_watermark: (params.high_watermark != i64::MAX).then_some(Offset(params.high_watermark)),
             }),
             None => FetchOrigin::Consumer {
@@ -304,7 +301,7 @@ impl Fetch {
         PartitionFetch { partition, params, position, reader, bytes_max: bytes(params.partition_max_bytes), replica }
     }
 
-    /// Whether it claims to be a follower's, on a listener that serves none.
+    /// Returns whether this is a follower fetch on a listener other than the inter-broker one.
     fn is_unauthorized(&self) -> bool {
         self.follower.is_some() && self.context.connection.plane != Plane::InterBroker
     }
@@ -313,8 +310,7 @@ impl Fetch {
         self.topics.iter().flat_map(|topic| &topic.partitions)
     }
 
-    /// Reads every partition once. The first that has records may send one batch however large it is, so that a fetch always
-    /// makes progress (KIP-74).
+    /// Reads every partition once. The first with records may return one oversized batch, to ensure progress (KIP-74).
     fn read(&self, arrival: FetchAttempt) -> ReadResults {
         let mut results = ReadResults::default();
         for requested in self.requested() {
@@ -345,8 +341,8 @@ impl Fetch {
         results
     }
 
-    /// Parks until there is enough or the deadline passes, and answers. A follower is also told of a new high watermark, once
-    /// it has gone untold for a little.
+    /// Waits for `min_bytes` or the deadline. A new high watermark also completes a follower fetch, after a short
+    /// delay.
     async fn wait(self, mut results: ReadResults) -> ResponseAction {
         let mut is_repeated = false;
         loop {
@@ -362,7 +358,7 @@ impl Fetch {
                     replica.delay_fetch(&wait, &requested.position, &requested.reader, fetched.upto);
                 }
             }
-            // Appends may come faster than a wide fetch reads.
+            // Appends may arrive faster than a fetch of many partitions can read them.
             if std::mem::replace(&mut is_repeated, true) && wait.is_notified() {
                 time::sleep(BUSY_PAUSE).await;
             }
@@ -378,7 +374,7 @@ impl Fetch {
         results.is_final || results.has_new_high_watermark || results.available >= self.bytes_min
     }
 
-    /// Loads what a reading missed in the page cache, as far as one response has room, and reads again.
+    /// Loads the data that a read missed in the page cache, up to the response size limit, and reads again.
     async fn prefetch(&self, mut results: ReadResults) -> ReadResults {
         reachable!("a fetch waits for the page cache");
         for arrival in
@@ -413,7 +409,7 @@ impl Fetch {
         if self.follower.is_some() { DiskWork::InternalRead } else { DiskWork::Read }
     }
 
-    /// Verifies the records and responds. Only here: a delayed fetch locates its records again at each append.
+    /// Verifies the records and responds. Verifying earlier would repeat the work after each append to a delayed fetch.
     async fn complete(self, mut results: ReadResults) -> ResponseAction {
         if results.is_uncached {
             results = Box::pin(self.prefetch(results)).await;
@@ -463,7 +459,7 @@ impl Fetch {
                 partitions.push(match fetched {
                     Ok(fetched) => {
                         requested.record_bytes_out(length(&fetched));
-                        // S18 of the bug zoo leaves out what has nothing for a consumer, and forgets that it did.
+                        // Mutant S18 omits a consumer's empty partitions, and mislabels the following ones.
                         let mislabels = mutant!("S18") && self.follower.is_none();
                         if mislabels && length(&fetched) == 0 {
                             continue;
@@ -499,8 +495,7 @@ impl Fetch {
 }
 
 impl Fetch {
-    /// Brings the session up to what is about to be told: its id, and of each partition whether it is sent. Nothing if the
-    /// session went on without this answer, as when the request came twice.
+    /// Updates the session, and returns its id and which partitions to send. `None` if a later request has advanced it.
     fn update_session(&self, results: &ReadResults) -> Option<(i32, Vec<bool>)> {
         let state = self
             .topics
@@ -543,7 +538,7 @@ fn to_last_sent(fetched: &LogReadResult) -> LastSent {
     }
 }
 
-/// Who fetches, if it is a broker (`FetchRequest.replicaId`).
+/// Returns the follower's broker id and epoch, or `None` for a consumer (`FetchRequest.replicaId`).
 fn follower(request: &FetchRequest, version: i16) -> Option<(BrokerId, BrokerEpoch)> {
     let (replica_id, replica_epoch) = if version >= REPLICA_STATE_SINCE {
         (request.replica_state.replica_id.0, request.replica_state.replica_epoch)
@@ -553,7 +548,7 @@ fn follower(request: &FetchRequest, version: i16) -> Option<(BrokerId, BrokerEpo
     BrokerId::from_wire(replica_id).map(|follower| (follower, BrokerEpoch(replica_epoch)))
 }
 
-/// A number of bytes from the wire; a negative one is none.
+/// Converts a byte count from the wire; a negative count becomes zero.
 fn bytes(count: i32) -> usize {
     usize::try_from(count).unwrap_or(0)
 }
@@ -577,7 +572,7 @@ fn partition(
             .diverging
             .map(|end| EpochEndOffset { leader_epoch: end.leader_epoch, end_offset: end.end_offset }),
         current_leader: None,
-        // Nobody can have begun a transaction, so none was aborted.
+        // Transactions are not supported, so none was aborted.
         aborted_transactions: match isolation {
             IsolationLevel::ReadUncommitted => None,
             IsolationLevel::ReadCommitted => Some(Vec::new()),

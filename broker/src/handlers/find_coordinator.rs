@@ -1,4 +1,4 @@
-//! FindCoordinator (10): which broker coordinates a group (KIP-699 for many at once).
+//! FindCoordinator (10): returns the broker that coordinates a group (batched lookups: KIP-699).
 
 use super::{
     Services,
@@ -15,17 +15,17 @@ use protocol::{
 use runtime::time;
 use std::{sync::Arc, time::Duration};
 
-/// The first version that asks for many.
+/// The first version with batched lookups.
 const BATCHING_SINCE: i16 = 4;
-/// How long the first who asks for a group waits for the topic of the groups.
+/// How long the first group lookup waits for `__consumer_offsets` to be created.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The key type of groups.
 const GROUP: i8 = 0;
 
-/// Answers from the metadata at hand. The first that asks for any group has the topic of the groups created, and waits for it
-/// (`KafkaApis.getCoordinator`). While its partition has no leader that this listener's clients can reach:
-/// `COORDINATOR_NOT_AVAILABLE`. For transactions and share groups `UNSUPPORTED_VERSION`: there is no coordinator of that kind
-/// (see `init_producer_id`).
+/// Responds from the cached metadata. The first group lookup creates `__consumer_offsets` and waits for it
+/// (`KafkaApis.getCoordinator`). Returns `COORDINATOR_NOT_AVAILABLE` while the group's partition has no leader that is
+/// reachable on this listener. Transactions and share groups get `UNSUPPORTED_VERSION`, because those coordinators are
+/// not implemented (see `init_producer_id`).
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,

@@ -1,4 +1,4 @@
-//! Metadata to test handlers with: three brokers and a few topics.
+//! A builder of cluster metadata for handler unit tests.
 
 use metadata::{
     delta,
@@ -12,18 +12,18 @@ use uuid::Uuid;
 /// The listener that every broker of the fixture has.
 pub(super) const LISTENER: &str = "PLAINTEXT";
 
-/// A cluster to be described.
+/// The metadata image of a test cluster.
 pub(super) struct MetadataFixture {
     image: Image,
 }
 
-/// The id of the topic with this number.
+/// Returns the topic id with this number.
 pub(super) fn topic_id(number: u128) -> TopicId {
     TopicId(Uuid::from_u128(number))
 }
 
 impl MetadataFixture {
-    /// Brokers 1 to `brokers`, unfenced, on ports 9001 and so on.
+    /// Registers brokers 1 to `brokers`, unfenced, on ports from 9001.
     pub(super) fn with_brokers(brokers: i32) -> Self {
         let mut cluster = Self { image: Image::default() };
         for id in 1..=brokers {
@@ -47,14 +47,14 @@ impl MetadataFixture {
         cluster
     }
 
-    /// The cluster after one more record.
+    /// Applies one more metadata record.
     pub(super) fn with(mut self, record: Record) -> Self {
         let offset = self.image.offset();
         delta::apply(&mut self.image, offset, &record);
         self
     }
 
-    /// A topic whose partitions are on brokers 1, 2 and 3, led by 1.
+    /// Adds a topic whose partitions have a replica on every broker, with broker 1 as the leader.
     pub(super) fn topic(mut self, number: u128, name: &str, partitions: i32) -> Self {
         self = self.with(Record::Topic { name: name.to_owned(), topic_id: topic_id(number) });
         let replicas: Vec<BrokerId> = self.image.brokers().map(|(id, _)| id).collect();
@@ -76,13 +76,13 @@ impl MetadataFixture {
         self
     }
 
-    /// The cluster with a broker fenced; its leaderships stay, as they do for a moment.
+    /// Fences a broker but keeps its leaderships, as happens briefly in a real cluster.
     pub(super) fn fenced(self, broker_id: i32) -> Self {
         let broker_epoch: BrokerEpoch = self.image.broker(BrokerId(broker_id)).expect("it is registered").epoch;
         self.with(Record::FenceBroker { broker_id: BrokerId(broker_id), broker_epoch })
     }
 
-    /// Its metadata.
+    /// Returns the metadata image built so far.
     pub(super) fn image(&self) -> &Image {
         &self.image
     }

@@ -1,7 +1,8 @@
-//! Passing a client's request on to the active controller, inside an Envelope with the client's principal (KIP-590).
+//! Request forwarding: sends a client's request to the active controller in an Envelope with the client's principal
+//! (KIP-590).
 //!
-//! It never repeats a request that the controller may have acted on: whoever created a topic twice would be told that it
-//! exists already.
+//! A request that the controller may have processed is never retried: a repeated CreateTopics, for example, would
+//! return `TOPIC_ALREADY_EXISTS`.
 
 use super::context::{Principal, RequestContext};
 use crate::controller_link::ControllerLink;
@@ -14,11 +15,11 @@ use protocol::{
 use runtime::time::Instant;
 use std::net::IpAddr;
 
-/// Asks the controller on behalf of a client, in this version of the API.
+/// Sends `request` to the controller on behalf of a client, in the given API version.
 ///
 /// # Errors
-/// `REQUEST_TIMED_OUT` when there is no answer by the deadline, and then nothing is known of what the controller did, as in
-/// Kafka (`ForwardingManagerImpl.onTimeout`); otherwise the error of the envelope itself.
+/// `REQUEST_TIMED_OUT` if there is no response by the deadline; the request may have taken effect, as in Kafka
+/// (`ForwardingManagerImpl.onTimeout`). Otherwise the error of the envelope itself.
 pub(super) async fn to_controller<R: Request>(
     controllers: &ControllerLink,
     context: &RequestContext,
@@ -52,7 +53,7 @@ pub(super) async fn to_controller<R: Request>(
     }
 }
 
-/// A principal as brokers and controllers pass it on: `User:alice`.
+/// Serializes a principal in the format that brokers and controllers exchange: `User:alice`.
 fn serialize(principal: &Principal) -> Bytes {
     Bytes::from(principal.to_string())
 }

@@ -1,4 +1,4 @@
-//! Heartbeat (12): a member lives, and is told whether its group is rebalancing.
+//! Heartbeat (12): renews a member's session, and reports whether its group is rebalancing.
 
 use super::{
     Services,
@@ -12,8 +12,8 @@ use protocol::{
 };
 use std::sync::Arc;
 
-/// Answers at once, unless what the member would be told is not committed yet. While the coordinator loads nobody is missed,
-/// and so the member is told that all is well (`GroupCoordinatorService.heartbeat`).
+/// Responds as soon as the group state that it read is committed. While the coordinator is loading, no session expires,
+/// so the heartbeat succeeds (`GroupCoordinatorService.heartbeat`).
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: HeartbeatRequest) -> HandlerResult {
     let shard = match shard_for_nonempty(services, request.group_id.as_str()) {
         Ok(shard) => shard,

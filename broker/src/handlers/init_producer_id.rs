@@ -1,4 +1,4 @@
-//! InitProducerId (22): a producer id for an idempotent producer (KIP-98, KIP-360).
+//! InitProducerId (22): assigns a producer id to an idempotent producer (KIP-98, KIP-360).
 
 use super::{
     Services,
@@ -13,16 +13,17 @@ use protocol::{
 use runtime::time;
 use std::{sync::Arc, time::Duration};
 
-/// How long an answer waits for a block of producer ids.
+/// How long a request waits for a new block of producer ids.
 const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An idempotent producer gets a new id at epoch 0, whatever id it had (`TransactionCoordinator.handleInitProducerId`, null
-/// transactional id). While there is none to give: `COORDINATOR_LOAD_IN_PROGRESS`, as in Kafka; clients ask again.
+/// Assigns a new producer id with epoch 0, regardless of the producer's previous id
+/// (`TransactionCoordinator.handleInitProducerId` with a null transactional id). While no id is available, returns
+/// `COORDINATOR_LOAD_IN_PROGRESS` as Kafka does, and clients retry.
 ///
-/// A transactional id gets `UNSUPPORTED_VERSION`: this broker has no transaction coordinator, and that is what Kafka says of
-/// a coordinator that is not there to be found (`KafkaApis`, group protocols that are switched off). It is final and tells
-/// the user why at once, where `NOT_COORDINATOR` and `COORDINATOR_NOT_AVAILABLE` would have clients search for ever. An
-/// empty one, and an id without an epoch or the reverse, gets `INVALID_REQUEST`.
+/// A transactional id gets `UNSUPPORTED_VERSION`: this broker has no transaction coordinator, and Kafka returns that
+/// code for disabled group protocols (`KafkaApis`). The error is not retriable, so the user sees the cause immediately;
+/// on `NOT_COORDINATOR` or `COORDINATOR_NOT_AVAILABLE` clients would retry indefinitely. An empty transactional id, or
+/// a producer id without an epoch or vice versa, gets `INVALID_REQUEST`.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,

@@ -1,4 +1,4 @@
-//! JoinGroup (11): a member joins a rebalance of its group, and is told of it when all have joined.
+//! JoinGroup (11): a member joins a rebalance of its group, and gets the response when the join phase completes.
 
 use super::{
     Services,
@@ -19,14 +19,14 @@ use protocol::{
 use runtime::rand;
 use std::sync::Arc;
 
-/// The first version in which a new member is given its id before it joins (KIP-394).
+/// The first version in which a new member must obtain a member id before it joins (KIP-394).
 const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
-/// The first version in which a leader can be told that there is nothing to assign (KIP-814).
+/// The first version in which the group leader can be instructed to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_SINCE: i16 = 9;
-/// The first version in which there may be no protocol.
+/// The first version in which the protocol name is nullable.
 const NULLABLE_PROTOCOL_SINCE: i16 = 7;
 
-/// The answer comes when the rebalance has all of its members, and at the latest after its timeout.
+/// Responds when all members have joined, or at the latest when the rebalance timeout expires.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: JoinGroupRequest) -> HandlerResult {
     let member = MemberId::from(request.member_id.as_str());
     let shard = match shard_for_nonempty(services, request.group_id.as_str()) {
@@ -50,7 +50,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     }))
 }
 
-/// The request without its own memory.
+/// Converts the request to owned values that do not retain the request buffer.
 fn to_join_request(context: &RequestContext, request: &JoinGroupRequest) -> JoinRequest {
     let protocols = request.protocols.iter();
     JoinRequest {

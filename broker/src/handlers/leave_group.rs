@@ -1,4 +1,4 @@
-//! LeaveGroup (13): members go, by their ids or by their names over restarts (KIP-345).
+//! LeaveGroup (13): removes members by member id, or by group instance id for static members (KIP-345).
 
 use super::{
     Services,
@@ -16,10 +16,10 @@ use protocol::{
 };
 use std::sync::Arc;
 
-/// The first version that names many members.
+/// The first version with a list of members.
 const BATCHING_SINCE: i16 = 3;
 
-/// Says of each member whether it is gone.
+/// Removes the members from the group, and returns an error code for each.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: LeaveGroupRequest) -> HandlerResult {
     let shard = match shard_for_nonempty(services, request.group_id.as_str()) {
         Ok(shard) => shard,
@@ -48,7 +48,7 @@ fn respond(context: &RequestContext, left: Result<Vec<LeaveResult>, ErrorCode>) 
     let response = LeaveGroupResponse::default().with_throttle_time_ms(context.throttle_time_ms());
     let response = match left {
         Err(error) => response.with_error_code(error.code()),
-        // Before there could be many, the one member's error is the request's.
+        // Older versions have a single member, whose error becomes the top-level error.
         Ok(left) if context.api_version < BATCHING_SINCE => {
             response.with_error_code(left.first().map_or(ErrorCode::None, |left| left.error).code())
         }

@@ -1,4 +1,4 @@
-//! ListConfigResources (74): what may have settings (KIP-1142; version 0 was ListClientMetricsResources).
+//! ListConfigResources (74): lists the configurable resources (KIP-1142; version 0 was ListClientMetricsResources).
 
 use super::{
     Services,
@@ -21,14 +21,14 @@ const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
-/// The kinds that each version knows (`ListConfigResourcesRequest.supportedResourceTypes`).
+/// Returns the resource types that a version supports (`ListConfigResourcesRequest.supportedResourceTypes`).
 fn supported_types(version: i16) -> &'static [i8] {
     if version == 0 { &[CLIENT_METRICS] } else { &[TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP] }
 }
 
-/// Answers at once (`KafkaApis.handleListConfigResources`): topics, brokers and their loggers, whether they have settings
-/// of their own or not. Groups and client metrics subscriptions are listed if they have any. A kind that the version does
-/// not know is `UNSUPPORTED_VERSION`.
+/// Responds immediately (`KafkaApis.handleListConfigResources`). Topics, brokers and broker loggers are always listed;
+/// groups and client metrics subscriptions only if they have a configuration. A resource type that the version does not
+/// support gets `UNSUPPORTED_VERSION`.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,

@@ -13,8 +13,9 @@ use protocol::{
 };
 use std::{collections::BTreeSet, sync::Arc};
 
-/// Lists the groups of every partition that is loaded. While one is loading, the whole is `COORDINATOR_LOAD_IN_PROGRESS`; one
-/// that has gone to another broker meanwhile is left out (`GroupCoordinatorService.listGroups`).
+/// Lists the groups of all loaded shards. If one is still loading, the whole request gets
+/// `COORDINATOR_LOAD_IN_PROGRESS`; a shard that has moved to another broker meanwhile is skipped
+/// (`GroupCoordinatorService.listGroups`).
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ListGroupsRequest) -> HandlerResult {
     let (services, context) = (services.clone(), context.clone());
     HandlerResult::Waiting(Box::pin(async move {
@@ -31,7 +32,8 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     }))
 }
 
-/// Whether a filter lets it through; names are compared without their case, and one that is unknown lets nothing through.
+/// Returns a predicate for the request's state and type filters. Names are case-insensitive, and an unknown name
+/// matches nothing.
 fn filter(request: &ListGroupsRequest) -> impl Fn(&GroupListing) -> bool {
     let [states, types]: [BTreeSet<String>; 2] = [&request.states_filter, &request.types_filter]
         .map(|names| names.iter().map(|name| name.to_ascii_lowercase()).collect());

@@ -1,4 +1,5 @@
-//! ListOffsets (2): the first offset, the last, the one with the largest timestamp, or the first from a timestamp on.
+//! ListOffsets (2): returns the earliest offset, the latest offset, the offset with the largest timestamp, or the first
+//! offset at or after a timestamp.
 
 use super::{
     Services,
@@ -23,25 +24,25 @@ use protocol::{
 };
 use std::{collections::BTreeMap, sync::Arc};
 
-/// The first version that says which leader epoch an offset belongs to.
+/// The first version that returns the leader epoch of the offset.
 const LEADER_EPOCH_SINCE: i16 = 4;
-/// "No timestamp" on the wire.
+/// The wire value for an unknown timestamp.
 const NO_TIMESTAMP: i64 = -1;
 
-/// What is wanted, from the timestamp of the request (`ListOffsetsRequest.java`).
+/// The lookup that the request's timestamp selects (`ListOffsetsRequest.java`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum OffsetQuery {
     Local(OffsetSpec),
-    /// The last offset in tiered storage, of which there is none.
+    /// The latest offset in tiered storage. There is none, because tiered storage is not supported.
     Tiered,
-    /// A special timestamp that this version does not know.
+    /// A special timestamp that this version does not support.
     Unsupported,
 }
 
-/// Waits only for a lookup by timestamp, or the leader of a new partition.
+/// Waits only for a lookup by timestamp, or for the leader of a new partition.
 ///
-/// A partition that is named twice gets `INVALID_REQUEST`. Only a follower, on the brokers' listener, sees
-/// past the high watermark.
+/// A duplicate partition gets `INVALID_REQUEST`. Only a follower on the inter-broker listener sees offsets above the
+/// high watermark.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ListOffsetsRequest) -> HandlerResult {
     new_partitions::when_ready(services, context, request, |services, context, request| {
         HandlerResult::done_or_running(respond(services.clone(), context.clone(), request))
@@ -107,7 +108,7 @@ fn parse_query(timestamp: i64, version: i16) -> OffsetQuery {
         -1 => OffsetQuery::Local(OffsetSpec::Latest),
         -2 => OffsetQuery::Local(OffsetSpec::Earliest),
         -3 if version >= 7 => OffsetQuery::Local(OffsetSpec::MaxTimestamp),
-        // The first offset on this broker's own disk: nothing is tiered, so the first of all (KIP-405).
+        // The earliest local offset. Without tiered storage it equals the log start offset (KIP-405).
         -4 if version >= 8 => OffsetQuery::Local(OffsetSpec::Earliest),
         -5 if version >= 9 => OffsetQuery::Tiered,
         _ => OffsetQuery::Unsupported,
@@ -154,7 +155,7 @@ fn partition_result(
                 .with_leader_epoch(leader_epoch.unwrap_or(LeaderEpoch::UNKNOWN).0)
         }
         Ok(None) => response,
-        // Clients of before version 5 do not know OFFSET_NOT_AVAILABLE (KIP-207).
+        // Clients before version 5 do not support OFFSET_NOT_AVAILABLE (KIP-207).
         Err(ErrorCode::OffsetNotAvailable) if version < 5 => {
             response.with_error_code(ErrorCode::LeaderNotAvailable.code())
         }

@@ -1,4 +1,4 @@
-//! ListPartitionReassignments (46): the controller tells.
+//! ListPartitionReassignments (46): forwarded to the active controller.
 
 use super::{
     Services,
@@ -9,9 +9,9 @@ use super::{
 use protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 use std::sync::Arc;
 
-/// Passes the request on to the active controller. The controller alone knows what has been decided.
+/// Forwards the request to the active controller, which has the authoritative reassignment state.
 ///
-/// Without an answer from the controller: `REQUEST_TIMED_OUT`.
+/// Returns `REQUEST_TIMED_OUT` if the controller does not respond.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,

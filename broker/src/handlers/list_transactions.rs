@@ -1,4 +1,4 @@
-//! ListTransactions (66): there are no transactions (KIP-664).
+//! ListTransactions (66): lists nothing, because transactions are not supported (KIP-664).
 
 use super::{
     Services,
@@ -23,7 +23,7 @@ const STATES: &[&str] = &[
     "PrepareEpochFence",
 ];
 
-/// Returns an empty list and the state filters that name no state, or `INVALID_REGULAR_EXPRESSION` for an invalid pattern
+/// Returns an empty list and the unknown state filters, or `INVALID_REGULAR_EXPRESSION` for an invalid pattern
 /// (`TransactionStateManager.listTransactionStates`, KIP-1152).
 pub(super) fn handle(
     _services: &Arc<Services>,

@@ -1,4 +1,4 @@
-//! From what a request names to the replica on this broker, or to the error that says why there is none.
+//! Resolves a topic and partition of a request to the local replica, or to the error code for a missing one.
 
 use super::{Services, view::ClusterView};
 use crate::partition::Partition;
@@ -9,20 +9,20 @@ use protocol::{
 };
 use std::{collections::BTreeSet, sync::Arc};
 
-/// A topic as a request names it.
+/// A topic name or topic id from a request.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum TopicRef<'a> {
-    /// By its name, in older versions.
+    /// The topic name, in older versions.
     Name(&'a str),
-    /// By its identity (KIP-516).
+    /// The topic id (KIP-516).
     Id(TopicId),
 }
 
 impl TopicRef<'_> {
-    /// The topic, if the metadata has it.
+    /// Looks up the topic in the metadata.
     ///
     /// # Errors
-    /// `UNKNOWN_TOPIC_OR_PARTITION` and `UNKNOWN_TOPIC_ID`.
+    /// `UNKNOWN_TOPIC_OR_PARTITION` for an unknown name, and `UNKNOWN_TOPIC_ID` for an unknown id.
     pub(super) fn find(self, image: &Image) -> Result<&TopicImage, ErrorCode> {
         match self {
             Self::Name(name) => image.topic_by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition),
@@ -31,11 +31,11 @@ impl TopicRef<'_> {
     }
 }
 
-/// This broker's replica of a partition.
+/// Returns this broker's replica of a partition.
 ///
 /// # Errors
-/// `NOT_LEADER_OR_FOLLOWER` where the partition exists and has no replica here, or not yet, so that the client looks at the
-/// metadata again; `UNKNOWN_TOPIC_OR_PARTITION` where it does not exist (`ReplicaManager.getPartitionOrError`).
+/// `NOT_LEADER_OR_FOLLOWER` if the partition exists but has no local replica (yet), so that the client refreshes its
+/// metadata; `UNKNOWN_TOPIC_OR_PARTITION` if it does not exist (`ReplicaManager.getPartitionOrError`).
 pub(super) fn replica(
     services: &Services,
     topic: &TopicImage,
@@ -49,19 +49,19 @@ pub(super) fn replica(
     }
 }
 
-/// Who leads, for clients that asked somebody else (KIP-951), and where these leaders are found.
+/// Collects the current leaders and their endpoints for a response to a client with stale metadata (KIP-951).
 pub(super) struct CurrentLeaders<'a> {
     view: ClusterView<'a>,
     hinted: BTreeSet<BrokerId>,
 }
 
 impl<'a> CurrentLeaders<'a> {
-    /// Nobody named yet.
+    /// Creates an empty collection for one response.
     pub(super) fn new(view: ClusterView<'a>) -> Self {
         Self { view, hinted: BTreeSet::new() }
     }
 
-    /// Whom to ask instead after this error, if another broker leads and clients can reach it.
+    /// Returns the leader hint for a leadership error, if another broker is the leader and clients can reach it.
     pub(super) fn hint_for(&mut self, error: ErrorCode, tp: TopicPartition) -> Option<(BrokerId, LeaderEpoch)> {
         if !matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch) {
             return None;
@@ -72,7 +72,7 @@ impl<'a> CurrentLeaders<'a> {
         Some((leader, state.leader_epoch))
     }
 
-    /// The leaders that were named: id, host, port, rack.
+    /// Returns the id, host, port and rack of each leader that a hint referred to.
     pub(super) fn endpoints(&self) -> impl Iterator<Item = (BrokerId, &'a str, u16, Option<&'a str>)> {
         let view = self.view;
         view.alive()

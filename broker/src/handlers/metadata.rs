@@ -1,4 +1,4 @@
-//! Metadata (3): brokers, topics, and who leads what; creates topics that are asked for where that is configured.
+//! Metadata (3): returns brokers, topics and partition leaders, and creates missing topics if auto-creation is enabled.
 
 mod response;
 
@@ -11,12 +11,12 @@ use protocol::messages::MetadataRequest;
 use response::MetadataResult;
 use std::{sync::Arc, time::Duration};
 
-/// How long an answer waits for topics that are being created for it. Kafka does not wait: its clients see
-/// `UNKNOWN_TOPIC_OR_PARTITION` and ask again.
+/// How long a response waits for auto-created topics. Kafka does not wait: its clients get `UNKNOWN_TOPIC_OR_PARTITION`
+/// and retry.
 const CREATION_TIMEOUT: Duration = Duration::from_millis(1_500);
 
-/// Answers at once from the metadata at hand, unless topics are to be created: then once they are there, or with
-/// `UNKNOWN_TOPIC_OR_PARTITION` after [`CREATION_MAX`].
+/// Responds immediately from the cached metadata, unless topics must be created. In that case it responds once they
+/// exist, or with `UNKNOWN_TOPIC_OR_PARTITION` after [`CREATION_TIMEOUT`].
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: MetadataRequest) -> HandlerResult {
     let current = lookup(services, context, &request);
     let create = services.server_config.auto_create_topics && request.allow_auto_topic_creation;

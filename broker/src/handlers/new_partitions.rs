@@ -16,26 +16,29 @@ use std::{
     time::Duration,
 };
 
-/// How long a request waits for the metadata to have a partition. A request for a deleted topic waits this long in vain.
+/// How long a request waits for a partition to appear in the metadata. A request for a deleted topic waits the full
+/// time.
 const METADATA_WAIT_MAX: Duration = Duration::from_millis(250);
-/// How long a request waits in all. Its other partitions, and the requests behind it, wait too.
+/// The total time that a request may wait. Its other partitions, and later requests on the connection, wait too.
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// After a wait in vain, the connection's requests do not wait for this long. The waits of pipelined requests would add up.
+/// After a wait times out, the connection's requests skip the wait for this long. The waits of pipelined requests would
+/// add up.
 const BACKOFF: Duration = Duration::from_secs(5);
 
-/// A request that names partitions for their leader.
+/// A request that must be sent to the leader of its partitions.
 pub(super) trait LeaderRequest: Send + Sync + 'static {
-    /// Whether it also waits for partitions that the metadata does not have.
+    /// Whether the request also waits for partitions that are missing from the metadata.
     const WAITS_FOR_METADATA: bool;
 
-    /// The partitions that it names in this version.
+    /// Returns the partitions of the request in this API version.
     fn partitions(&self, version: i16) -> impl Iterator<Item = (TopicRef<'_>, PartitionIndex)>;
 
-    /// How long the client lets it wait, in milliseconds.
+    /// Returns how long the client allows the request to wait, in milliseconds.
     fn timeout_ms(&self) -> i32;
 }
 
-/// Calls `handle`: at once, unless the request names a new partition that this broker cannot serve yet.
+/// Calls `handle` immediately, or after a wait if the request includes a new partition that this broker cannot serve
+/// yet.
 pub(super) fn when_ready<R: LeaderRequest>(
     services: &Arc<Services>,
     context: &RequestContext,
@@ -79,8 +82,8 @@ fn find(image: &Image, (topic_ref, partition): (TopicRef<'_>, PartitionIndex)) -
     topic.partition(partition).map(|_| TopicPartition { topic_id: topic.id, partition })
 }
 
-/// The partitions of the request whose first leader is this broker, and is not ready. A later election delays no request: the
-/// client may have to go elsewhere.
+/// Returns the requested partitions for which this broker is the initial leader but is not ready yet. Later elections
+/// delay no request, because the client may have to go to another broker.
 fn starting<'a>(
     services: &'a Services,
     image: &'a Image,

@@ -1,4 +1,4 @@
-//! OffsetCommit (8): how far a group has come.
+//! OffsetCommit (8): stores the consumed offsets of a group.
 
 use super::{
     Services,
@@ -21,13 +21,13 @@ use protocol::{
 };
 use std::sync::Arc;
 
-/// The versions in which a client may say for how long its offsets are kept.
+/// The versions in which a client can set the retention time of its offsets.
 const RETENTION_VERSIONS: std::ops::RangeInclusive<i16> = 2..=4;
-/// "As the broker says" on the wire.
+/// The wire value that selects the broker's default retention time.
 const RETENTION_DEFAULT: i64 = -1;
 
-/// Commits what may be committed, all in one batch, and says so for each partition once it is on all replicas in sync. A
-/// partition that is not there gets `UNKNOWN_TOPIC_OR_PARTITION` by itself; whoever may not commit gets one error for all.
+/// Writes the valid offsets in one batch, and responds once the ISR has replicated it. An unknown partition gets
+/// `UNKNOWN_TOPIC_OR_PARTITION`; if the member may not commit, all other partitions get the same error.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
@@ -49,7 +49,8 @@ pub(super) fn handle(
         RETENTION_VERSIONS.contains(&context.api_version) && request.retention_time_ms != RETENTION_DEFAULT;
     let retention_ms = has_retention.then_some(request.retention_time_ms);
     let commits = request.topics.iter().flat_map(|topic| commits(&image, topic)).collect();
-    // The topics are read under the lock: a deletion either refuses the commit or removes it afterwards.
+    // The topics are read under the lock: a concurrent topic deletion either rejects the commit or removes it
+    // afterwards.
     let pending = shard.execute_write(|groups, clock| {
         groups.commit(&group, &committer, commits, retention_ms, &shard.topics(), clock)
     });
@@ -63,7 +64,7 @@ pub(super) fn handle(
     }))
 }
 
-/// What of a topic can be committed: its partitions that are there.
+/// Returns the commits for those partitions of a topic that exist.
 fn commits(image: &Image, topic: &OffsetCommitRequestTopic) -> Vec<PartitionCommit> {
     let Some(topic_id) = image.topic_by_name(topic.name.as_str()).map(|found| found.id) else { return Vec::new() };
     let existing = topic.partitions.iter().filter(|partition| exists(image, topic, partition.partition_index));
@@ -85,7 +86,7 @@ fn exists(image: &Image, topic: &OffsetCommitRequestTopic, partition: i32) -> bo
     found.is_some_and(|found| found.partition(PartitionIndex(partition)).is_some())
 }
 
-/// A commit is tried again by its client only after errors that the client knows; old ones know this one.
+/// Maps a timeout to `COORDINATOR_NOT_AVAILABLE`, which old clients also recognize as retriable.
 fn commit_error(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::RequestTimedOut => ErrorCode::CoordinatorNotAvailable,
@@ -93,7 +94,7 @@ fn commit_error(error: ErrorCode) -> ErrorCode {
     }
 }
 
-/// The answer: `codes` are those of the partitions that are there, in order.
+/// Builds the response. `codes` yields the error codes of the existing partitions, in request order.
 fn respond(
     context: &RequestContext,
     request: &OffsetCommitRequest,

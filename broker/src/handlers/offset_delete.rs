@@ -1,4 +1,4 @@
-//! OffsetDelete (47): what a group has committed of topics that it does not read is forgotten (KIP-496).
+//! OffsetDelete (47): deletes a group's committed offsets for topics that it does not subscribe to (KIP-496).
 
 use super::{
     Services,
@@ -16,8 +16,8 @@ use protocol::{
 };
 use std::sync::Arc;
 
-/// Says for each partition whether it is forgotten: `GROUP_SUBSCRIBED_TO_TOPIC` where a member reads its topic,
-/// `UNKNOWN_TOPIC_OR_PARTITION` where it is not there.
+/// Returns an error code for each partition: `GROUP_SUBSCRIBED_TO_TOPIC` if a member subscribes to its topic, and
+/// `UNKNOWN_TOPIC_OR_PARTITION` if it does not exist.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,

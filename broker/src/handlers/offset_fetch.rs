@@ -1,4 +1,4 @@
-//! OffsetFetch (9): how far groups have come (KIP-709 for many groups at once).
+//! OffsetFetch (9): returns the committed offsets of groups (several groups per request: KIP-709).
 
 use super::{
     Services,
@@ -25,19 +25,19 @@ use protocol::{
 };
 use std::{collections::BTreeMap, sync::Arc};
 
-/// The first version that asks for many groups.
+/// The first version with several groups per request.
 const GROUPS_SINCE: i16 = 8;
-/// The first version in which a group as a whole can have an error.
+/// The first version with a group-level error code.
 const GROUP_ERROR_SINCE: i16 = 2;
 
-/// The partitions that are asked about, by topic; all that there are, if none are named.
+/// The requested partitions by topic; `None` selects all partitions with a committed offset.
 type PartitionFilter = Option<Vec<(TopicName, Vec<i32>)>>;
 
-/// What a group has committed, as it is told: by topic and partition.
+/// The committed offset or the error of each partition, by topic.
 type FetchedOffsets = Vec<(TopicName, Vec<(i32, Result<Option<CommittedOffset>, ErrorCode>)>)>;
 
-/// Answers once everything that it says is committed. What a group has not committed has offset -1 and no error. Without
-/// transactions no offset is undecided, and `require_stable` asks for nothing more.
+/// Responds once the state that it read is below the high watermark. A partition without a committed offset gets offset
+/// -1 and no error. Without transactions no offset is pending, so `require_stable` has no effect.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: OffsetFetchRequest) -> HandlerResult {
     let (services, context) = (services.clone(), context.clone());
     HandlerResult::Waiting(Box::pin(async move {
@@ -60,7 +60,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
             .map(|topics| topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect::<Vec<_>>());
         let (fetched, error) = match fetch(&services, &request.group_id, &topics, (None, MemberEpoch(-1))).await {
             Ok(fetched) => (fetched, ErrorCode::None),
-            // Before a group could have an error, each of its partitions has it.
+            // Versions without a group-level error code return the error for each partition.
             Err(error) if context.api_version < GROUP_ERROR_SINCE => (with_error(&topics, error), ErrorCode::None),
             Err(error) => (with_error(&topics, error), error),
         };
@@ -95,7 +95,7 @@ fn collect_offsets(offsets: Option<&GroupOffsets>, requested: &PartitionFilter) 
             let topic = |(name, partitions): &(TopicName, Vec<i32>)| {
                 let committed = topic_offsets(name.as_str());
                 let fetched = |index: &i32| (*index, Ok(committed.get(&PartitionIndex(*index)).cloned()));
-                // A repeat would copy the metadata of its commit again.
+                // Skip duplicates: each would copy the offset's metadata string again.
                 let is_new = |index: &&i32| committed.is_empty() || seen.insert((name.clone(), **index));
                 (name.clone(), partitions.iter().filter(is_new).map(fetched).collect())
             };
@@ -120,7 +120,7 @@ fn with_error(requested: &PartitionFilter, error: ErrorCode) -> FetchedOffsets {
     requested.iter().flatten().map(topic).collect()
 }
 
-/// Offset, leader epoch, text and error, as the wire has them.
+/// Returns the wire values of the offset, leader epoch, metadata and error code.
 fn to_wire(fetched: Result<Option<CommittedOffset>, ErrorCode>) -> (i64, i32, StrBytes, i16) {
     let error = fetched.as_ref().err().map_or(ErrorCode::None, |error| *error);
     match fetched.ok().flatten() {

@@ -1,4 +1,4 @@
-//! OffsetForLeaderEpoch (23): where a leader epoch ends in the leader's log (KIP-101, KIP-320).
+//! OffsetForLeaderEpoch (23): returns the end offset of a leader epoch in the leader's log (KIP-101, KIP-320).
 
 use super::{
     Services,
@@ -18,7 +18,7 @@ use protocol::{
 };
 use std::sync::Arc;
 
-/// Answers at once. An epoch of which the log knows nothing has end offset -1 and no error.
+/// Responds immediately. An epoch that is unknown to the log gets end offset -1 and no error.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,

@@ -1,7 +1,7 @@
-//! Produce (0): batches into the logs of partitions that this broker leads.
+//! Produce (0): appends batches to the partitions that this broker leads.
 //!
-//! Everything that can be refused is refused before anything is appended to that partition; partitions do not depend on one
-//! another. With acks=all the answer waits for the high watermark, and other requests of the connection go on meanwhile.
+//! A partition's batch is fully validated before it is appended, and partitions succeed or fail independently. With
+//! acks=all the response waits for the high watermark, while later requests on the connection proceed.
 
 mod validation;
 
@@ -40,52 +40,52 @@ use runtime::{
 use std::{sync::Arc, time::Duration};
 use validation::BatchValidator;
 
-/// The first version that names topics by their ids (KIP-516).
+/// The first version that identifies topics by id (KIP-516).
 const TOPIC_IDS_SINCE: i16 = 13;
-/// The first version that says why, and which record.
+/// The first version with an error message and per-record errors.
 const RECORD_ERRORS_SINCE: i16 = 8;
-/// The first version that says who leads instead (KIP-951).
+/// The first version that returns the current leader (KIP-951).
 const CURRENT_LEADER_SINCE: i16 = 10;
-/// "No timestamp" on the wire.
+/// The wire value for an unknown timestamp.
 const NO_TIMESTAMP: i64 = -1;
 
-/// The batches of one topic of a request. Nothing in it but the records is a part of the request's own memory, so that a
-/// request of one batch can be stamped where it lies.
+/// The batches for one topic of a request. Only the records reference the request buffer, so that a single-batch
+/// request can have its offsets assigned in place.
 struct TopicBatches {
-    /// As the answer names it.
+    /// The topic name for the response.
     name: StrBytes,
     topic_id: TopicId,
-    /// Why the topic as a whole is refused.
+    /// The error that rejects all partitions of the topic.
     topic_error: Option<ErrorCode>,
     batches: Vec<(PartitionIndex, Bytes)>,
 }
 
-/// A batch that is in the log, and whose answer is still open.
+/// A batch that is appended but not yet acknowledged.
 struct PendingAck {
-    /// Its place in the response: topic, partition.
+    /// The topic index and the partition index in the response.
     position: (usize, usize),
     condition: AckCondition,
 }
 
-/// What must happen before a batch is acknowledged.
+/// The condition for acknowledging a batch.
 enum AckCondition {
-    /// It is committed (acks=all).
+    /// The high watermark passes the batch (acks=all).
     Committed(DelayedProduce),
-    /// It is on the leader's device (acks=1, where the topic flushes).
+    /// The leader has flushed the batch to disk (acks=1, if the topic is configured to flush).
     Flushed(PendingFlush),
 }
 
-/// Why a batch is refused.
+/// The reason why a batch is rejected.
 enum Rejection {
     Code(ErrorCode),
     Batch(BatchError),
     Append(AppendError),
 }
 
-/// Appends, and answers at once unless something must be waited for: other replicas (acks=all), the device (topics that
-/// flush), a long validation, or the leader of a new partition.
+/// Appends the batches and responds immediately, unless the request must wait for replication (acks=all), a flush, an
+/// expensive validation, or the leader of a new partition.
 ///
-/// With acks=0 there is no answer; an error closes the connection, so that the client notices (`KafkaApis`).
+/// With acks=0 there is no response; an error closes the connection, so that the client notices it (`KafkaApis`).
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ProduceRequest) -> HandlerResult {
     new_partitions::when_ready(services, context, request, produce)
 }
@@ -120,7 +120,7 @@ fn produce(services: &Arc<Services>, context: &RequestContext, request: ProduceR
     appending.as_mut().now_or_never().unwrap_or_else(|| HandlerResult::Running(appending))
 }
 
-/// What the request holds, without the memory that it came in but for the records.
+/// Extracts the batches by topic, and drops every reference to the request buffer except the records.
 fn extract_batches(image: &Image, request: ProduceRequest, version: i16) -> Vec<TopicBatches> {
     let topics = request.topic_data.into_iter().map(|topic| {
         let found = topic_ref(&topic, version).find(image);
@@ -202,10 +202,11 @@ async fn append_one(
     let config = services.topic_configs.get(image, topic);
     let (records, header) = validator.validate(records, config).await?;
     if header.is_transactional() {
-        // Nobody can have begun a transaction: there is no coordinator (see `init_producer_id`).
+        // No transaction can be open: there is no transaction coordinator (see `init_producer_id`).
         return Err(Rejection::Code(ErrorCode::InvalidTxnState));
     }
-    // Offsets and epoch are stamped in place when the request's memory holds nothing else; otherwise in a copy.
+    // Offsets and leader epoch are assigned in place if nothing else references the request buffer; otherwise in a
+    // copy.
     let mut batch = records.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
     let appended = replica.append_as_leader(&mut batch, &[header], acks);
     let appended = appended.inspect_err(|_| replica.traffic().failed_produces.add(1)).map_err(Rejection::Append)?;
@@ -217,7 +218,7 @@ async fn append_one(
     Ok((result, committed.or(appended.flush.map(AckCondition::Flushed))))
 }
 
-/// Waits for every batch, and says which are not acknowledged and why.
+/// Waits for every pending batch, and returns the response position and error code of each one that failed.
 async fn await_acks(pending: Vec<PendingAck>, deadline: Instant) -> Vec<((usize, usize), ErrorCode)> {
     if buggify!("a produce looks late whether its records are committed") {
         time::sleep(Duration::from_millis(rand::range(1..300))).await;
@@ -241,7 +242,7 @@ impl PendingAck {
     }
 }
 
-/// A partition's answer of which nothing is known yet.
+/// Returns a partition response with unknown offsets and timestamp.
 fn partition_result(partition: PartitionIndex) -> PartitionProduceResponse {
     PartitionProduceResponse::default()
         .with_index(partition.0)

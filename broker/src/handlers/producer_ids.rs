@@ -1,7 +1,8 @@
-//! Producer ids to give away: a block of them at a time, from the controller, so that none is given twice (KIP-730).
+//! Producer id allocation: the broker obtains blocks of ids from the controller, so that no id is assigned twice
+//! (KIP-730).
 //!
-//! It never gives an id of a block that the controller has not committed, and forgets what is left of one at a restart.
-//! Driven by InitProducerId.
+//! It assigns ids only from blocks that the controller has committed, and discards the rest of a block at a restart.
+//! Used by InitProducerId.
 
 use crate::controller_link::{ControllerLink, ControllerLinkError};
 use protocol::{
@@ -14,24 +15,24 @@ use runtime::{
     time::Instant,
 };
 
-/// The rank of the block's lock: taken under no other, and no other under it.
+/// The rank of the block's lock, which is never held together with another lock.
 const RANK: u8 = 56;
 
-/// Ids that are this broker's to give away.
+/// Assigns producer ids from this broker's current block.
 pub struct ProducerIdManager {
     node_id: BrokerId,
     block: Lock<Block>,
-    /// Held by whoever asks the controller for the next block.
+    /// Held by the task that requests the next block from the controller.
     allocating: AsyncMutex<()>,
 }
 
-/// Why there is no id to give.
+/// The reason why no producer id is available.
 #[derive(Debug, thiserror::Error)]
 pub enum ProducerIdError {
-    /// The controller did not answer.
+    /// The controller did not respond.
     #[error(transparent)]
     NoController(#[from] ControllerLinkError),
-    /// The controller refused.
+    /// The controller rejected the request.
     #[error("the controller gives no producer ids: {0}")]
     Rejected(ErrorCode),
     /// The controller was restored from a backup, and no broker has reported that yet.
@@ -39,7 +40,7 @@ pub enum ProducerIdError {
     Reused,
 }
 
-/// A range of ids that shrinks from its start.
+/// The unassigned ids of a block: `next..end`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Block {
     next: i64,
@@ -56,21 +57,21 @@ impl Block {
 }
 
 impl ProducerIdManager {
-    /// No block yet: the first id waits for one.
+    /// Creates a manager without a block. The first request waits for one.
     pub fn new(node_id: BrokerId) -> Self {
         Self { node_id, block: Lock::new(RANK, Block::default()), allocating: AsyncMutex::new(()) }
     }
 
-    /// An id from the block at hand; `None` when it is used up.
+    /// Returns the next id of the current block, or `None` if the block is exhausted.
     pub fn take(&self) -> Option<ProducerId> {
         self.block.lock().take()
     }
 
-    /// An id, from the next block if need be, for which the controller is asked. `allocated_below` is the first free id in the
-    /// broker's metadata.
+    /// Returns the next id, and requests a new block from the controller if necessary. `allocated_below` is the first
+    /// unallocated id in the broker's metadata.
     ///
     /// # Errors
-    /// When the controller gives none by the deadline.
+    /// If the controller provides no valid block by the deadline.
     pub async fn next(
         &self,
         controllers: &ControllerLink,
@@ -80,7 +81,7 @@ impl ProducerIdManager {
     ) -> Result<ProducerId, ProducerIdError> {
         let _allocating = self.allocating.lock().await;
         loop {
-            // Somebody else may have brought a block while we waited for our turn.
+            // Another task may have obtained a block while this one waited for the lock.
             if let Some(id) = self.take() {
                 return Ok(id);
             }

@@ -1,4 +1,5 @@
-//! ProducerSnapshot (20004): a follower whose log is empty asks for the producers of the records before it.
+//! ProducerSnapshot (20004): a follower with an empty log fetches the producer state for the records below its start
+//! offset.
 
 use super::{
     Services,
@@ -12,7 +13,7 @@ use protocol::{
 use std::sync::Arc;
 use storage::ProducerState;
 
-/// Responds at once, from memory. The errors are those of a Fetch.
+/// Responds immediately, from memory. The errors are the same as for Fetch.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,

@@ -1,4 +1,4 @@
-//! SyncGroup (14): a member asks for its assignment; the leader brings everybody's.
+//! SyncGroup (14): a member fetches its assignment; the group leader supplies the assignments of all members.
 
 use super::{
     Services,
@@ -17,10 +17,10 @@ use protocol::{
 };
 use std::sync::Arc;
 
-/// The first version in which a client says which protocol it expects (KIP-559).
+/// The first version in which a client sends the expected protocol type and name (KIP-559).
 const PROTOCOL_SINCE: i16 = 5;
 
-/// The answer comes once the leader's assignment is committed, whenever that is.
+/// Responds once the group leader's assignment is committed.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: SyncGroupRequest) -> HandlerResult {
     if context.api_version >= PROTOCOL_SINCE && (request.protocol_type.is_none() || request.protocol_name.is_none()) {
         return HandlerResult::Done(respond(context, SyncResponse::rejected(ErrorCode::InconsistentGroupProtocol)));
@@ -56,7 +56,8 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     }))
 }
 
-/// A coordinator that is still loading knows of no rebalance: the member is to join again (`GroupCoordinatorService.syncGroup`).
+/// Maps a loading coordinator to `REBALANCE_IN_PROGRESS`: it has no rebalance state, so the member must rejoin
+/// (`GroupCoordinatorService.syncGroup`).
 fn sync_error(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::CoordinatorLoadInProgress => ErrorCode::RebalanceInProgress,

@@ -1,7 +1,7 @@
-//! The settings of topics as a request needs them, resolved once for each image of the metadata.
+//! A cache of resolved topic configurations, valid for one metadata image.
 //!
-//! It never changes a setting. Read by Produce for every batch, so a look-up must cost little: resolving a topic reads some
-//! thirty keys.
+//! It never changes a configuration. Produce reads it for every batch, so a lookup must be cheap: resolving a topic
+//! reads about thirty keys.
 
 use metadata::{
     config::{Properties, TopicConfig},
@@ -11,10 +11,10 @@ use protocol::ids::TopicId;
 use runtime::sync::Lock;
 use std::{collections::BTreeMap, sync::Arc};
 
-/// The rank of the list: taken under no other lock, and no other under it.
+/// The rank of the cache's lock, which is never held together with another lock.
 const RANK: u8 = 57;
 
-/// The settings of the topics that were asked for since the metadata last changed.
+/// The configurations of the topics that were looked up since the last metadata change.
 pub struct TopicConfigCache {
     properties: Arc<Properties>,
     resolved: Lock<Resolved>,
@@ -27,12 +27,12 @@ struct Resolved {
 }
 
 impl TopicConfigCache {
-    /// Nothing resolved yet.
+    /// Creates an empty cache over the static broker configuration.
     pub fn new(properties: Arc<Properties>) -> Self {
         Self { properties, resolved: Lock::new(RANK, Resolved::default()) }
     }
 
-    /// The settings of a topic of this image.
+    /// Returns the effective configuration of a topic in `image`.
     pub fn get(&self, image: &Arc<Image>, topic: &TopicImage) -> Arc<TopicConfig> {
         let mut resolved = self.resolved.lock();
         if !Arc::ptr_eq(&resolved.image, image) {

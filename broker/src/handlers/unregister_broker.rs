@@ -1,4 +1,4 @@
-//! UnregisterBroker (64): the controller decides.
+//! UnregisterBroker (64): forwarded to the active controller.
 
 use super::{
     Services,
@@ -9,9 +9,9 @@ use super::{
 use protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use std::sync::Arc;
 
-/// Passes the request on to the active controller. A broker that lives registers again only when it starts again.
+/// Forwards the request to the active controller. A broker that is still running registers again only after a restart.
 ///
-/// Without an answer from the controller: `REQUEST_TIMED_OUT`.
+/// Returns `REQUEST_TIMED_OUT` if the controller does not respond.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,

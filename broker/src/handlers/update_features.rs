@@ -1,4 +1,4 @@
-//! UpdateFeatures (57): the controller decides.
+//! UpdateFeatures (57): forwarded to the active controller.
 
 use super::{
     Services,
@@ -9,9 +9,10 @@ use super::{
 use protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use std::sync::Arc;
 
-/// Passes the request on to the active controller. It asks nothing of this broker, whose registration says what it runs at.
+/// Forwards the request to the active controller. No local check is needed: the broker's registration lists its
+/// supported levels.
 ///
-/// Without an answer from the controller: `REQUEST_TIMED_OUT`.
+/// Returns `REQUEST_TIMED_OUT` if the controller does not respond.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,

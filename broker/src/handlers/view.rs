@@ -1,7 +1,7 @@
-//! Pure. The cluster as the clients of one listener see it.
+//! Pure. The cluster metadata as seen by the clients of one listener.
 //!
-//! A broker that is fenced, or lacks that listener, is not there for them (`KRaftMetadataCache.scala`). Read by every
-//! handler that describes brokers or partitions.
+//! A broker that is fenced, or does not have that listener, is hidden from them (`KRaftMetadataCache.scala`). Used by
+//! every handler that describes brokers or partitions.
 
 use metadata::{
     image::{BrokerImage, Image, PartitionImage},
@@ -12,44 +12,45 @@ use protocol::{
     messages::{StrBytes, WireBrokerId},
 };
 
-/// What everybody may do with a topic where nobody is authorized: read, write, create, delete, alter, describe, describe
-/// and alter its configs; a bit for each code of `AclOperation.java`, for `AclEntry.supportedOperations(TOPIC)`.
+/// The authorized operations on a topic when there is no authorizer: read, write, create, delete, alter, describe,
+/// describe configs and alter configs. One bit per code of `AclOperation.java`, as in
+/// `AclEntry.supportedOperations(TOPIC)`.
 pub(super) const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
-/// What everybody may do with the cluster where nobody is authorized: create, alter, describe, cluster action, describe
-/// and alter configs, idempotent write (`AclEntry.supportedOperations(CLUSTER)`).
+/// The authorized operations on the cluster when there is no authorizer: create, alter, describe, cluster action,
+/// describe configs, alter configs and idempotent write (`AclEntry.supportedOperations(CLUSTER)`).
 pub(super) const CLUSTER_OPERATIONS: i32 = 0b1_1111_1010_0000;
-/// "The operations were not asked for" on the wire.
+/// The wire value for authorized operations that were not requested.
 pub(super) const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 
 /// The cluster at one metadata offset, seen through one listener.
 #[derive(Clone, Copy)]
 pub(super) struct ClusterView<'a> {
-    /// The metadata.
+    /// The metadata image.
     pub image: &'a Image,
     /// The listener's name.
     pub listener: &'a str,
-    /// The broker that is asked.
+    /// The broker that handles the request.
     pub node_id: BrokerId,
 }
 
 impl<'a> ClusterView<'a> {
-    /// Every registered broker that has this listener, fenced or not, with the listener's endpoint.
+    /// Returns every registered broker that has this listener, fenced or not, with the listener's endpoint.
     pub fn brokers(self) -> impl Iterator<Item = (BrokerId, &'a BrokerImage, &'a Endpoint)> {
         self.image.brokers().filter_map(move |(id, broker)| Some((id, broker, broker.listener(self.listener)?)))
     }
 
-    /// As [`Self::brokers`], without the fenced ones.
+    /// Like [`Self::brokers`], but without the fenced brokers.
     pub fn alive(self) -> impl Iterator<Item = (BrokerId, &'a BrokerImage, &'a Endpoint)> {
         self.brokers().filter(|(_, broker, _)| !broker.fenced)
     }
 
-    /// Whether clients of this listener can reach the broker.
+    /// Returns whether clients of this listener can reach the broker.
     pub fn is_alive(self, broker_id: BrokerId) -> bool {
         self.image.broker(broker_id).is_some_and(|broker| !broker.fenced && broker.listener(self.listener).is_some())
     }
 
-    /// Whom clients should send requests for the controller to. With KRaft that is any live broker, for each forwards
-    /// them (KIP-590): the one that is asked, if it lives.
+    /// Returns the controller id to report to clients. With KRaft any live broker will do, because each one forwards
+    /// controller requests (KIP-590). Prefers this broker if it is live.
     pub fn controller_id(self) -> BrokerId {
         if self.is_alive(self.node_id) {
             return self.node_id;
@@ -57,28 +58,28 @@ impl<'a> ClusterView<'a> {
         self.alive().next().map_or(BrokerId::NONE, |(id, ..)| id)
     }
 
-    /// The partition's leader, if clients can reach it.
+    /// Returns the partition's leader, if clients can reach it.
     pub fn leader(self, partition: &PartitionImage) -> Option<BrokerId> {
         partition.leader.filter(|leader| self.is_alive(*leader))
     }
 
-    /// The replicas that clients cannot reach.
+    /// Returns the replicas that clients cannot reach.
     pub fn offline(self, partition: &PartitionImage) -> Vec<WireBrokerId> {
         partition.replicas.iter().filter(|replica| !self.is_alive(**replica)).map(|replica| (*replica).into()).collect()
     }
 }
 
-/// Whether a topic is Kafka's own (`Topic.java`, `INTERNAL_TOPICS`).
+/// Returns whether a topic is one of Kafka's internal topics (`Topic.java`, `INTERNAL_TOPICS`).
 pub(super) fn is_internal(topic: &str) -> bool {
     matches!(topic, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
 }
 
-/// Ids as the messages want them.
+/// Converts broker ids to their protocol message type.
 pub(super) fn wire_ids(ids: &[BrokerId]) -> Vec<WireBrokerId> {
     ids.iter().map(|id| (*id).into()).collect()
 }
 
-/// Text as the messages want it.
+/// Copies a string into the protocol message type.
 pub(super) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }

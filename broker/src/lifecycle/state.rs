@@ -1,58 +1,59 @@
-//! Pure. What a broker is to the controller, and what it says to it next.
+//! Pure. The broker lifecycle state machine, which decides the next request to the controller.
 //!
-//! Registration, heartbeats, fencing and leaving as in KIP-631 (`BrokerLifecycleManager.java`), with one difference: a
-//! registration that the controller no longer knows is made again instead of ending the process. Driven by `lifecycle`, which sends
-//! what is said and brings the answers.
+//! Registration, heartbeats, fencing and controlled shutdown follow KIP-631 (`BrokerLifecycleManager.java`), with one
+//! difference: if the controller no longer knows the registration, the broker registers again instead of exiting.
+//! Driven by `lifecycle`, which sends the requests and delivers the responses.
 
 use protocol::{error_code::ErrorCode, ids::BrokerEpoch};
 use std::time::Duration;
 
-/// The wait before the next heartbeat while the controller is about to change its mind: to unfence, or to let go.
+/// The heartbeat interval while the broker waits to be unfenced or for approval of its controlled shutdown.
 const FAST_INTERVAL: Duration = Duration::from_millis(20);
-/// The wait before a refused registration is tried again, at first and at most.
+/// The initial and the maximum backoff before a rejected registration is retried.
 const REGISTRATION_RETRY: Duration = Duration::from_millis(50);
 const REGISTRATION_RETRY_MAX: Duration = Duration::from_millis(500);
 
-/// How far a broker has come. It goes forward only.
+/// The phase of the broker's lifecycle. Phases only advance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum LifecyclePhase {
-    /// Recovering its logs and catching up with the metadata: wants to stay fenced.
+    /// The broker is recovering its logs and catching up on metadata, and requests to stay fenced.
     Starting,
-    /// Able to lead and follow: wants to be unfenced.
+    /// The broker can act as leader and follower, and requests to be unfenced.
     Running,
-    /// Wants to shut down, once the controller has moved its leaderships.
+    /// The broker has requested a controlled shutdown and waits for the controller to move its leaderships.
     ControlledShutdown,
-    /// The controller let it go, or it gave up asking.
+    /// The controller approved the shutdown, or the broker stopped waiting for approval.
     ShuttingDown,
 }
 
-/// What a broker says to the controller.
+/// The next request that the broker sends to the controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LifecycleStep {
-    /// That it is there, and which registration it had when it last stopped in good order, if it did.
+    /// A BrokerRegistration request, with the broker epoch of the last clean shutdown, if any.
     Register { previous_broker_epoch: BrokerEpoch },
-    /// That it is still there, and what it wants.
+    /// A BrokerHeartbeat request, with the desired fencing and shutdown state.
     Heartbeat { broker_epoch: BrokerEpoch, want_fence: bool, want_shut_down: bool },
-    /// Nothing more.
+    /// No further requests are sent.
     Done,
 }
 
-/// A broker's registration and phase.
+/// The broker's registration state and lifecycle phase.
 #[derive(Clone, Debug)]
 pub(super) struct LifecycleState {
     phase: LifecyclePhase,
     broker_epoch: Option<BrokerEpoch>,
-    /// The registration that this broker's logs are known to be whole since.
+    /// The broker epoch since which the logs are known to be intact.
     previous_epoch: BrokerEpoch,
-    /// Whether the controller knows the registration; false again once it refused it as stale.
+    /// Whether the controller knows the registration. Reset when the controller rejects it as stale.
     registered: bool,
     fenced: bool,
-    /// The waits between the refused registrations in a row, added up.
+    /// The total backoff across consecutive rejected registrations.
     total_backoff: Duration,
 }
 
 impl LifecycleState {
-    /// A broker that just started; `previous` is what the clean shutdown file holds, [`BrokerEpoch::UNKNOWN`] without one.
+    /// Creates the state of a starting broker. `previous_epoch` is the epoch in the clean shutdown file, or
+    /// [`BrokerEpoch::UNKNOWN`].
     pub(super) fn new(previous_epoch: BrokerEpoch) -> Self {
         Self {
             phase: LifecyclePhase::Starting,
@@ -64,17 +65,17 @@ impl LifecycleState {
         }
     }
 
-    /// Under which registration it acts; the newest one, also while it is made again.
+    /// Returns the latest broker epoch, even while the broker is registering again.
     pub(super) fn broker_epoch(&self) -> Option<BrokerEpoch> {
         self.broker_epoch
     }
 
-    /// Moves on to a later phase; an earlier one is ignored.
+    /// Advances to `phase`. An earlier phase is ignored.
     pub(super) fn advance(&mut self, phase: LifecyclePhase) {
         self.phase = self.phase.max(phase);
     }
 
-    /// What to say next.
+    /// Returns the next request to send.
     pub(super) fn next(&self) -> LifecycleStep {
         match (self.phase, self.broker_epoch) {
             (LifecyclePhase::ShuttingDown, _) => LifecycleStep::Done,
@@ -83,42 +84,43 @@ impl LifecycleState {
                 want_fence: phase == LifecyclePhase::Starting,
                 want_shut_down: phase == LifecyclePhase::ControlledShutdown,
             },
-            // One that was never registered has nothing to leave.
+            // A broker that never registered needs no controlled shutdown.
             (LifecyclePhase::ControlledShutdown, None) => LifecycleStep::Done,
             _ => LifecycleStep::Register { previous_broker_epoch: self.previous_epoch },
         }
     }
 
-    /// The registration was accepted. Controllers that were restored from a backup may give a lower epoch than before.
+    /// Records an accepted registration. Controllers restored from a backup may assign a lower epoch than before.
     pub(super) fn on_registered(&mut self, broker_epoch: BrokerEpoch) -> Duration {
         self.total_backoff = Duration::ZERO;
         self.registered = true;
         self.broker_epoch = Some(broker_epoch);
-        // The process has not stopped since: should it register again, its logs are whole.
+        // If this process registers again, it has not stopped since this epoch, so its logs are intact.
         self.previous_epoch = broker_epoch;
         Duration::ZERO
     }
 
-    /// The registration was refused: with `DUPLICATE_BROKER_REGISTRATION` until the session of an earlier incarnation
-    /// ends, with anything else until somebody mends the configuration. Returns the wait before it is tried again.
+    /// Records a rejected registration and returns the retry backoff. `DUPLICATE_BROKER_REGISTRATION` lasts until the
+    /// session of the previous incarnation expires; other errors last until an operator fixes the configuration.
     pub(super) fn on_registration_rejected(&mut self) -> Duration {
         let wait = (self.total_backoff / 2).clamp(REGISTRATION_RETRY, REGISTRATION_RETRY_MAX);
         self.total_backoff += wait;
         wait
     }
 
-    /// The next step is a registration.
+    /// Makes the next request a registration.
     pub(super) fn register_again(&mut self) {
         self.registered = false;
     }
 
-    /// Whether the registration is refused for the first time.
+    /// Returns whether no rejection has been recorded since the start or the last accepted registration.
     pub(super) fn is_first_rejection(&self) -> bool {
         self.total_backoff.is_zero()
     }
 
-    /// Whether a refusal ends the broker: it has lasted for two session timeouts, and waiting does not help. `heartbeat_age` is that
-    /// of the process which holds the id; a predecessor has sent no heartbeat since this process started.
+    /// Returns whether a rejection is fatal: it has lasted two session timeouts and retrying cannot help.
+    /// `heartbeat_age` refers to the process that holds the broker id; a previous incarnation has sent no heartbeat
+    /// since this process started.
     pub(super) fn is_fatal(&self, code: ErrorCode, heartbeat_age: Option<Duration>, session_timeout: Duration) -> bool {
         let is_permanent = match code {
             ErrorCode::DuplicateBrokerRegistration => heartbeat_age.is_some_and(|age| age < session_timeout),
@@ -128,7 +130,7 @@ impl LifecycleState {
         is_permanent && self.total_backoff >= 2 * session_timeout
     }
 
-    /// A heartbeat was accepted. Returns the wait before the next one.
+    /// Records an accepted heartbeat and returns the delay before the next one.
     pub(super) fn on_heartbeat(&mut self, is_fenced: bool, should_shut_down: bool, interval: Duration) -> Duration {
         self.fenced = is_fenced;
         match self.phase {
@@ -142,7 +144,7 @@ impl LifecycleState {
         }
     }
 
-    /// A heartbeat was refused. Returns the wait before the next step.
+    /// Records a rejected heartbeat and returns the delay before the next request.
     pub(super) fn on_heartbeat_rejected(&mut self, code: ErrorCode, interval: Duration) -> Duration {
         if matches!(code, ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered) {
             self.registered = false;

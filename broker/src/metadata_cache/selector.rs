@@ -1,49 +1,49 @@
-//! Pure. Which controller a broker asks for metadata next.
+//! Pure. Controller selection and failover for metadata fetches.
 //!
-//! Any controller answers, but one that was cut off from the others answers with what it knew then. So: the one that
-//! leads is preferred; silence moves on; and now and then, when nothing new has come for a while, another one is asked,
-//! so that a broker cannot stay with a controller that believes it still leads. Driven by `metadata_cache`.
+//! Any controller serves fetches, but one that is partitioned from the quorum serves stale metadata. The broker
+//! therefore prefers the quorum leader and fails over when a fetch fails. After a period without new records it also
+//! probes another controller, so that it cannot remain on a deposed leader. Driven by `metadata_cache`.
 
 use protocol::ids::{BrokerId, MonotonicMillis};
 use std::time::Duration;
 
-/// How long a controller that knows no leader is believed.
+/// The time without new records after which the broker leaves a controller that reports no leader.
 const LEADERLESS_MAX_MS: u64 = 1_000;
-/// How long any controller may have nothing new before another one is asked.
+/// The time without new records after which the broker probes another controller.
 const IDLE_MAX_MS: u64 = 3_000;
-/// The wait after every controller failed once; doubled for each further round.
+/// The backoff after every controller has failed once. It doubles with each further round.
 const BACKOFF: Duration = Duration::from_millis(20);
-/// The longest wait between rounds.
+/// The maximum backoff between rounds.
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
-/// The controllers in a ring, and the one to ask.
+/// Selects the controller for the next metadata fetch, in round-robin order.
 #[derive(Debug)]
 pub(super) struct ControllerSelector {
     controllers: Vec<BrokerId>,
     current: usize,
-    /// Where the last look elsewhere went, so that the next one goes on from there.
+    /// The index of the last probed controller. The next probe goes to the one after it.
     last_probed: usize,
     failures: usize,
     idle_since: MonotonicMillis,
 }
 
 impl ControllerSelector {
-    /// Begins anywhere: `start` picks the first controller, so that brokers do not all ask the same one.
+    /// Creates a selector. `start` picks the first controller, which spreads the brokers across the controllers.
     ///
     /// # Panics
-    /// When there is no controller.
+    /// If `controllers` is empty.
     pub(super) fn new(controllers: Vec<BrokerId>, start: u64, now: MonotonicMillis) -> Self {
         assert!(!controllers.is_empty(), "a broker has at least one controller");
         let current = usize::try_from(start % controllers.len() as u64).expect("smaller than a length");
         Self { controllers, current, last_probed: current, failures: 0, idle_since: now }
     }
 
-    /// Whom to ask.
+    /// Returns the controller to fetch from.
     pub(super) fn target(&self) -> BrokerId {
         self.controllers[self.current]
     }
 
-    /// No answer, or a bad one: the next controller is asked, after the wait that is returned.
+    /// Advances to the next controller after a failed fetch, and returns the backoff.
     pub(super) fn on_failure(&mut self) -> Duration {
         self.current = (self.current + 1) % self.controllers.len();
         self.failures += 1;
@@ -54,7 +54,7 @@ impl ControllerSelector {
         BACKOFF.saturating_mul(1 << (rounds - 1).min(10)).min(BACKOFF_MAX)
     }
 
-    /// An answer that names `leader`, and brought something new or did not.
+    /// Records a successful fetch: the reported `leader`, and whether the response contained new metadata.
     pub(super) fn on_response(&mut self, leader: Option<BrokerId>, has_changes: bool, now: MonotonicMillis) {
         self.failures = 0;
         if has_changes {

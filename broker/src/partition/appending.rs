@@ -1,7 +1,8 @@
-//! Appending to a replica that leads, and waiting until what was appended is committed.
+//! Leader appends, and the delayed produces that wait for their batches to be committed.
 //!
-//! The path of an append is: lock, check, append, wake, unlock. A produce with acks=all gets a [`Ticket`] and waits outside
-//! the lock. Driven by the handler of Produce, and by coordinators.
+//! An append takes the lock, checks the role, writes to the log, wakes the delayed fetches and releases the lock. A
+//! produce with acks=all gets a [`DelayedProduce`] and waits outside the lock. Driven by the Produce handler and by
+//! coordinators.
 
 use super::context::{monotonic_now, wall_now};
 use super::flushing::PendingFlush;
@@ -22,19 +23,19 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-/// When a produce is answered: Kafka's `acks`.
+/// The producer's `acks` setting, which determines when the broker responds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// Never (0).
+    /// The broker sends no response (0).
     None,
-    /// Once the leader has it (1).
+    /// The broker responds once the leader has appended the batch (1).
     Leader,
-    /// Once everybody in sync has it (-1).
+    /// The broker responds once all in-sync replicas have the batch (-1).
     All,
 }
 
 impl Acks {
-    /// From the wire; nothing for a number that Kafka does not define (`INVALID_REQUIRED_ACKS`).
+    /// Parses the wire value. Returns `None` for a value that Kafka does not define (`INVALID_REQUIRED_ACKS`).
     pub fn from_wire(acks: i16) -> Option<Self> {
         match acks {
             0 => Some(Self::None),
@@ -45,19 +46,20 @@ impl Acks {
     }
 }
 
-/// Why nothing was appended. Every variant but `Log` is definite: the records are not in the log, and never will be.
+/// The reason why a leader append failed. For every variant but `Log`, the records are not in the log and never will
+/// be.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum AppendError {
-    /// This replica may not.
+    /// The replica's state does not allow the append.
     #[error(transparent)]
     Rejected(#[from] AppendRejection),
-    /// The log refuses, or failed.
+    /// The log rejected the batch, or failed.
     #[error(transparent)]
     Log(#[from] storage::AppendError),
 }
 
 impl AppendError {
-    /// The code that Kafka answers with.
+    /// Returns the error code that Kafka uses for this error.
     pub fn error_code(&self) -> ErrorCode {
         match self {
             Self::Rejected(rejection) => rejection.error_code(),
@@ -66,25 +68,25 @@ impl AppendError {
     }
 }
 
-/// Why a batch that was appended is not acknowledged. It may be committed all the same.
+/// The reason why an appended batch is not acknowledged. The batch may still be committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AckError {
-    /// The leader epoch in which it was appended is over.
+    /// The leader epoch of the append has ended (`NOT_LEADER_OR_FOLLOWER`).
     #[error("the leader stepped down before the batch was committed")]
     NotLeader,
-    /// It is committed, and too few replicas are in sync to say so.
+    /// The batch is committed, but the ISR is below `min.insync.replicas` (`NOT_ENOUGH_REPLICAS_AFTER_APPEND`).
     #[error("too few replicas are in sync")]
     NotEnoughReplicasAfterAppend,
-    /// Not everybody in sync had it in time.
+    /// The batch was not committed before the deadline (`REQUEST_TIMED_OUT`).
     #[error("the batch was not committed in time")]
     TimedOut,
-    /// The log failed.
+    /// The log is offline (`KAFKA_STORAGE_ERROR`).
     #[error("the log went offline before the batch was committed")]
     Offline,
 }
 
 impl AckError {
-    /// The code that Kafka answers with (`Partition.checkEnoughReplicasReachOffset`, `DelayedProduce`).
+    /// Returns the error code that Kafka uses (`Partition.checkEnoughReplicasReachOffset`, `DelayedProduce`).
     pub fn error_code(self) -> ErrorCode {
         match self {
             Self::NotLeader => ErrorCode::NotLeaderOrFollower,
@@ -95,7 +97,7 @@ impl AckError {
     }
 }
 
-/// What was appended.
+/// The result of a leader append.
 #[derive(Debug)]
 pub struct LogAppendResult {
     /// The offset of the first record.
@@ -104,19 +106,19 @@ pub struct LogAppendResult {
     pub last_offset: Offset,
     /// The leader epoch of the append.
     pub leader_epoch: LeaderEpoch,
-    /// The broker's time that was written into the batch, if its topic asks for that.
+    /// The timestamp that the broker assigned to the batch, if the topic uses `LogAppendTime`.
     pub log_append_time: Option<WallMillis>,
-    /// The first offset that the log keeps.
+    /// The log start offset at the time of the append.
     pub log_start_offset: Offset,
-    /// Whether this is a batch that was appended before, and was not appended again.
+    /// Whether the batch is a duplicate of an earlier one and was therefore not appended again.
     pub duplicate: bool,
-    /// With acks=1: what must end before the batch counts as written, if the topic asks for a flush (`flush.messages`).
+    /// For acks=1: the flush to await before responding, if `flush.messages` requires one.
     pub flush: Option<PendingFlush>,
-    /// With acks=all: what to wait for. Nothing if the batch is acknowledged already.
+    /// For acks=all: the delayed produce to await, or `None` if the batch is already acknowledged.
     pub delayed: Option<DelayedProduce>,
 }
 
-/// A produce with acks=all that waits. Dropping it gives up waiting; the batch stays appended.
+/// An acks=all produce that waits for the high watermark. Dropping it cancels the wait, but not the append.
 #[derive(Debug)]
 pub struct DelayedProduce {
     partition: Arc<Partition>,
@@ -125,14 +127,14 @@ pub struct DelayedProduce {
     is_awaited: bool,
 }
 
-/// What a waiting produce needs in order to be told.
+/// The state needed to complete a delayed produce.
 struct Waiter {
     waker: Option<Waker>,
     base_offset: Offset,
     duplicate: bool,
 }
 
-/// The produces that wait, and those that were told and have not looked yet.
+/// The produce purgatory of one replica: waiting produces, and the results that their tasks have not yet polled.
 #[derive(Default)]
 pub(super) struct DelayedProduces {
     queue: ProduceQueue<Waiter>,
@@ -150,7 +152,7 @@ impl DelayedProduces {
         self.queue.insert(leader_epoch, required, waiter)
     }
 
-    /// Tells those whose records are below the high watermark, in order: success, if enough replicas are in sync still.
+    /// Completes, in order, the produces below the high watermark. They succeed only if the ISR is still large enough.
     pub(super) fn complete_committed(
         &mut self,
         partition: TopicPartition,
@@ -166,14 +168,14 @@ impl DelayedProduces {
         }
     }
 
-    /// Tells everybody the same.
+    /// Completes all waiting produces with `outcome`.
     pub(super) fn complete_all(&mut self, outcome: Result<(), AckError>) {
         while let Some((key, waiter)) = self.queue.pop_first() {
             self.complete(key, waiter, outcome);
         }
     }
 
-    /// Tells everybody success, whatever the high watermark: what the bug zoo's Z10 does.
+    /// Mutant Z10: acknowledges all waiting produces regardless of the high watermark.
     pub(super) fn acknowledge_all(&mut self, partition: TopicPartition, high_watermark: Offset) {
         while let Some((key, waiter)) = self.queue.pop_first() {
             self.acknowledge(partition, key, waiter, high_watermark);
@@ -202,21 +204,20 @@ impl DelayedProduces {
 }
 
 impl Partition {
-    /// Whether the replica has no role yet, or is becoming leader in the first leader epoch.
+    /// Returns whether the replica is not the leader yet and has seen no leader epoch after the first.
     pub fn awaits_first_leadership(&self) -> bool {
         let state = &self.replica.lock().state;
         matches!(state.role(), ReplicaRole::Follower | ReplicaRole::BecomingLeader(_))
             && state.leader_epoch() <= LeaderEpoch(0)
     }
 
-    /// Appends batches from a producer, which have been validated, at the end of the log, and stamps them with the leader
-    /// epoch (`Partition.appendRecordsToLeader`).
+    /// Appends validated producer batches to the log and stamps them with the leader epoch
+    /// (`Partition.appendRecordsToLeader`).
     ///
-    /// A batch that this partition has already from its producer is not appended again, and waits for its old offsets
-    /// (KIP-98).
+    /// A duplicate batch from an idempotent producer is not appended again; it waits for its original offsets (KIP-98).
     ///
     /// # Errors
-    /// See [`AppendError`]. After an error of the disk the replica is offline.
+    /// See [`AppendError`]. An I/O error takes the replica offline.
     pub fn append_as_leader(
         self: &Arc<Self>,
         batches: &mut [u8],
@@ -288,7 +289,7 @@ impl Partition {
         })
     }
 
-    /// A place in the queue; one that the high watermark has reached already is told there and then.
+    /// Enqueues a delayed produce. Returns `None` if the batch can be acknowledged immediately.
     fn delay_produce(
         self: &Arc<Self>,
         replica: &mut LockGuard<'_, Replica>,
@@ -307,7 +308,7 @@ impl Partition {
         Some(DelayedProduce { partition: self.clone(), key, is_complete: false, is_awaited: false })
     }
 
-    /// A place in the queue of whoever appended nothing and waits all the same: for what it has seen.
+    /// Enqueues a wait for the high watermark to reach `end`, for a caller that appended nothing.
     pub(super) fn wait_for_commit(
         self: &Arc<Self>,
         replica: &mut LockGuard<'_, Replica>,
@@ -319,7 +320,7 @@ impl Partition {
         DelayedProduce { partition: self.clone(), key, is_complete: false, is_awaited: false }
     }
 
-    /// S01 of the bug zoo: the producer hears of success before anything is in the log.
+    /// Mutant S01: the leader acknowledges a batch before appending it.
     fn acknowledge_before_append(&self, replica: &Replica, headers: &[BatchHeader], leader_epoch: LeaderEpoch) {
         mutant_diverged!("S01");
         let base_offset = replica.state.log_end_offset();
@@ -336,8 +337,8 @@ impl Partition {
     }
 }
 
-/// Whether a produce may be appended, and in which leader epoch. S05 of the bug zoo refuses for too few in sync only after
-/// the append.
+/// Checks that a produce may be appended and returns the leader epoch. Mutant S05 defers `NOT_ENOUGH_REPLICAS` until
+/// after the append.
 fn check_append(replica: &Replica, acks: Acks) -> Result<(LeaderEpoch, Option<AppendRejection>), AppendRejection> {
     match replica.state.check_append(acks == Acks::All) {
         Err(rejection @ AppendRejection::NotEnoughReplicas { .. }) if mutant!("S05") => {
@@ -349,7 +350,7 @@ fn check_append(replica: &Replica, acks: Acks) -> Result<(LeaderEpoch, Option<Ap
 }
 
 impl DelayedProduce {
-    /// Waits until the batch is committed, or the deadline has passed.
+    /// Waits until the batch is committed or the deadline passes.
     ///
     /// # Errors
     /// See [`AckError`].

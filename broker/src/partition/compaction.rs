@@ -1,6 +1,6 @@
-//! What a replica does for the cleaning of its log.
+//! Log compaction: the steps that need the replica's lock.
 //!
-//! It never decides what may go: [`storage::cleaner`] does, and works outside this replica's lock. Driven by `partitions`.
+//! [`storage::cleaner`] decides which records to remove and works outside the lock. Driven by `partitions`.
 
 use super::Partition;
 use super::state::ReplicaRole;
@@ -10,7 +10,7 @@ use storage::{
 };
 
 impl Partition {
-    /// How much of the log is to be cleaned, if it is due (`LogCleanerManager.grabFilthiestCompactedLog`).
+    /// Returns the cleanable range of the log if compaction is due (`LogCleanerManager.grabFilthiestCompactedLog`).
     pub fn due_compaction(&self) -> Option<CleanableRange> {
         let replica = self.replica.lock();
         if matches!(replica.state.role(), ReplicaRole::Offline) {
@@ -20,21 +20,22 @@ impl Partition {
         cleanable.is_due(replica.log.config()).then_some(cleanable)
     }
 
-    /// Bytes of the segments that could be cleaned now.
+    /// Returns the size in bytes of the segments that are cleanable now.
     pub fn cleanable_bytes(&self) -> u64 {
         let replica = self.replica.lock();
         let cleanable = replica.log.cleanable(replica.state.high_watermark(), self.context.expiry.now());
         cleanable.map_or(0, |cleanable| cleanable.cleanable_bytes)
     }
 
-    /// Up to where the log is clean, if that is further than its beginning; for the checkpoint file.
+    /// Returns the first dirty offset for the cleaner checkpoint, or `None` unless it is above the log start offset.
     pub fn first_dirty_offset(&self) -> Option<Offset> {
         let replica = self.replica.lock();
         let first_dirty = replica.log.first_dirty_offset();
         (first_dirty > replica.log.log_start_offset()).then_some(first_dirty)
     }
 
-    /// Begins to clean the log up to its high watermark at most; nothing where it is not compacted any more, or offline.
+    /// Starts to compact the log, at most up to the high watermark. Returns `None` if the topic is no longer compacted
+    /// or the replica is offline.
     pub fn begin_compaction(&self, cleaner: CleanerConfig) -> Option<LogCompaction> {
         let replica = self.replica.lock();
         if matches!(replica.state.role(), ReplicaRole::Offline) {
@@ -43,11 +44,11 @@ impl Partition {
         replica.log.begin_compaction(cleaner, replica.state.high_watermark(), self.context.expiry.now())
     }
 
-    /// Puts a cleaned segment in the place of those that it was made of, whose files are returned: they are to be removed
-    /// after [`Partition::file_delete_delay`].
+    /// Replaces the source segments with the cleaned segment. Returns their files, which the caller removes after
+    /// [`Partition::file_delete_delay`].
     ///
     /// # Errors
-    /// `Changed` when the replica is offline, or its log was cut or moved since; `Log` when the disk refuses.
+    /// `Changed` if the replica is offline or its log was truncated or moved in the meantime; `Log` on an I/O error.
     pub fn swap_in(&self, segment: CleanedSegment) -> Result<DeletedFiles, CleanError> {
         let mut replica = self.replica.lock();
         let swapped = replica.log.swap_in(segment);
@@ -57,24 +58,24 @@ impl Partition {
         swapped
     }
 
-    /// Every cleaned segment is in its place: the task makes that durable.
+    /// Returns the task that makes the compaction durable. Call it after all cleaned segments are swapped in.
     ///
     /// # Errors
-    /// `Changed`, as [`Self::swap_in`].
+    /// `Changed`, as for [`Self::swap_in`].
     pub fn end_compaction(&self, compaction: &LogCompaction) -> Result<SyncTask, CleanError> {
         self.replica.lock().log.end_compaction(compaction)
     }
 
-    /// The cleaning is durable: what it went through is clean.
+    /// Marks the compacted range as clean. Call it once the compaction is durable.
     ///
     /// # Errors
-    /// `Changed`, as [`Self::swap_in`].
+    /// `Changed`, as for [`Self::swap_in`].
     pub fn mark_compacted(&self, compaction: &LogCompaction) -> Result<(), CleanError> {
         self.replica.lock().log.mark_compacted(compaction)
     }
 
-    /// A cleaning failed. A log that is not what was written is damaged, as if a reader had found it; other troubles of one
-    /// file leave the log alone.
+    /// Handles a failed compaction. Corruption and disk failures are treated as on a read; other errors of a single
+    /// file do not affect the log.
     pub fn on_compaction_failure(&self, error: &LogError) {
         if error.is_corruption() || error.is_disk_failure() {
             self.on_failure(error);

@@ -1,32 +1,32 @@
-//! What a topic's settings, and the broker's throttles, make of a replica.
+//! Replica configuration: the topic configs and replication throttles that apply to one replica.
 
 use super::Replica;
 use metadata::config::{TimestampType as TopicTimestampType, TopicConfig};
 use protocol::record_batch::TimestampType;
 use storage::LogConfig;
 
-/// Whether a replica is copied no faster than the broker's throttles allow, in each of its roles.
+/// The roles in which the broker's replication throttles apply to a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ThrottledRoles {
-    /// While it leads.
+    /// Whether the replica is listed in `leader.replication.throttled.replicas`.
     pub leader: bool,
-    /// While it follows.
+    /// Whether the replica is listed in `follower.replication.throttled.replicas`.
     pub follower: bool,
 }
 
-/// A topic's settings, as far as they concern a replica.
+/// The part of a topic's configuration that applies to a replica.
 #[derive(Clone, Debug)]
 pub struct ReplicaConfig {
-    /// Of its log.
+    /// The configuration of the log.
     pub log: LogConfig,
-    /// `min.insync.replicas`.
+    /// The topic's `min.insync.replicas`.
     pub min_insync_replicas: usize,
-    /// Whether it is copied no faster than the throttles allow.
+    /// The roles in which replication is throttled.
     pub throttled: ThrottledRoles,
 }
 
 impl Replica {
-    /// Takes them; whoever calls sees to what follows from them.
+    /// Applies the configuration. The caller must re-evaluate the high watermark.
     pub(super) fn set_config(&mut self, config: ReplicaConfig) {
         self.throttled = config.throttled;
         self.log.set_config(config.log);
@@ -34,7 +34,7 @@ impl Replica {
     }
 }
 
-/// The settings of a topic, as its logs need them.
+/// Converts a topic configuration to a log configuration.
 pub fn log_config(config: &TopicConfig) -> LogConfig {
     let signed = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
     LogConfig {

@@ -1,6 +1,6 @@
-//! What every replica of a broker shares: who the broker is, the newest metadata, and the ways to what stands above.
+//! State shared by all replicas of a broker: the broker id, the latest metadata, and channels to the higher layers.
 //!
-//! It never decides anything. Made by [`crate::partitions`], read under a partition's lock.
+//! This module makes no decisions. Created by [`crate::partitions`] and read under a partition's lock.
 
 use super::isr::{BrokerLookup, IsrProposal};
 use crate::expiry::ExpiryClock;
@@ -11,12 +11,12 @@ use runtime::sync::{Lock, Semaphore, mpsc};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The rank of the image's lock: taken under a partition's, and none under it.
+/// The lock-order rank of the image. It may be locked under a partition's lock, and no lock is taken under it.
 const RANK: u8 = 20;
-/// The rank of the lock of the clock for what expires: nothing is taken under it.
+/// The lock-order rank of the expiry clock. No lock is taken under it.
 const EXPIRY_RANK: u8 = 100;
 
-/// The newest image that was published.
+/// The most recently published metadata image.
 pub struct CurrentImage(Lock<Arc<Image>>);
 
 impl Default for CurrentImage {
@@ -26,7 +26,7 @@ impl Default for CurrentImage {
 }
 
 impl CurrentImage {
-    /// The image. Cheap.
+    /// Returns the image. This only clones an `Arc`.
     pub fn get(&self) -> Arc<Image> {
         self.0.lock().clone()
     }
@@ -47,74 +47,75 @@ impl BrokerLookup for CurrentImage {
     }
 }
 
-/// A proposal on its way to the controller.
+/// An ISR proposal that is queued for an AlterPartition request.
 #[derive(Clone, Debug)]
 pub struct QueuedIsrProposal {
-    /// Whose in-sync replicas.
+    /// The partition whose ISR is to change.
     pub partition: TopicPartition,
-    /// Which ones.
+    /// The proposed ISR.
     pub proposal: IsrProposal,
 }
 
-/// Where a replica is, to be told to the controller.
+/// The log directory of a replica, to be reported to the controller with AssignReplicasToDirs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DirAssignment {
-    /// Which replica of this broker.
+    /// The partition of the local replica.
     pub partition: TopicPartition,
-    /// In which directory.
+    /// The log directory that holds the replica, or `DirectoryId::LOST`.
     pub directory: DirectoryId,
 }
 
-/// What the replicas of one broker share.
+/// The state shared by all replicas of one broker.
 pub struct ReplicaContext {
-    /// This broker.
+    /// This broker's id.
     pub local: BrokerId,
-    /// `replica.lag.time.max.ms`
+    /// The value of `replica.lag.time.max.ms`.
     pub lag_max: Duration,
-    /// The newest metadata.
+    /// The latest metadata image.
     pub image: CurrentImage,
-    /// Where proposals go.
+    /// The queue of ISR proposals for the controller.
     pub proposals: mpsc::UnboundedSender<QueuedIsrProposal>,
-    /// Where the number of a log directory goes whose disk failed.
+    /// The queue of failed log directories, by index.
     pub failures: mpsc::UnboundedSender<usize>,
-    /// Where it goes that a replica is in another directory than the controller thinks, or damaged.
+    /// The queue of directory assignments for replicas that are corrupt, or not in the directory that the metadata
+    /// lists.
     pub assignments: mpsc::UnboundedSender<DirAssignment>,
-    /// How fast named replicas may be copied.
+    /// The rate limits for throttled replicas.
     pub throttles: Throttles,
-    /// What time it is for whatever expires.
+    /// The clock for retention and expiration.
     pub expiry: SharedExpiryClock,
-    /// For each log directory the right to set records aside: a few replicas at a time do.
+    /// One semaphore per log directory, which limits concurrent quarantine copies.
     pub quarantine_permits: Vec<Semaphore>,
 }
 
-/// How many replicas of a log directory set records aside at a time.
+/// The maximum number of concurrent quarantine copies per log directory.
 pub const QUARANTINE_COPIES_MAX: usize = 4;
 
-/// The time by which records, producers and offsets expire: the wall clock, but for jumps that nothing else confirms.
+/// The clock by which records, producers and offsets expire: the wall clock without unconfirmed jumps.
 pub struct SharedExpiryClock(Lock<ExpiryClock>);
 
 impl Default for SharedExpiryClock {
     fn default() -> Self {
         let clock = Self(Lock::new(EXPIRY_RANK, ExpiryClock::default()));
-        // Jumps count from the first reading, and a clock is most often set just after a machine has started.
+        // Jumps are measured from the first reading, and the wall clock is most often stepped just after boot.
         clock.now();
         clock
     }
 }
 
 impl SharedExpiryClock {
-    /// What time it is. Ask at least every few seconds.
+    /// Returns the current time. Call it at least every few seconds.
     pub fn now(&self) -> WallMillis {
         self.0.lock().now(wall_now(), monotonic_now())
     }
 }
 
-/// The node's monotonic clock.
+/// Returns the node's monotonic time.
 pub fn monotonic_now() -> MonotonicMillis {
     MonotonicMillis(runtime::time::now().as_millis())
 }
 
-/// The node's wall clock.
+/// Returns the node's wall-clock time.
 pub fn wall_now() -> WallMillis {
     WallMillis(runtime::time::wall_now())
 }

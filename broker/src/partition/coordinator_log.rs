@@ -1,7 +1,6 @@
-//! What a coordinator needs of the partition that keeps its records: to read all of it as its leader, and to wait until what
-//! it has seen is committed.
+//! Coordinator access to the partition that stores its records: loading the log as leader, and waiting for commits.
 //!
-//! Driven by [`crate::coordinator`]. A coordinator acts in one leader epoch, and whatever it asks in another is refused.
+//! Driven by [`crate::coordinator`]. A coordinator acts in one leader epoch, and its calls are rejected in any other.
 
 use super::appending::{AckError, DelayedProduce};
 use super::fetching::FetchError;
@@ -12,7 +11,7 @@ use std::sync::Arc;
 use storage::{LogError, LogSlice, ReadError};
 
 impl Partition {
-    /// Where the log ends, if this replica leads in this leader epoch.
+    /// Returns the log end offset if this replica is the leader in `leader_epoch`.
     pub fn log_end_if_leader(&self, leader_epoch: LeaderEpoch) -> Option<Offset> {
         let replica = self.replica.lock();
         let (high_watermark, log_end_offset) = (replica.state.high_watermark(), replica.state.log_end_offset());
@@ -23,10 +22,10 @@ impl Partition {
         is_leader_in(&replica, leader_epoch).then_some(log_end_offset)
     }
 
-    /// Whether something can be appended in this leader epoch that everybody in sync is to have.
+    /// Checks that an append with acks=all is possible in `leader_epoch`.
     ///
     /// # Errors
-    /// See [`AppendRefusal`].
+    /// See [`AppendRejection`].
     pub fn check_append_in_epoch(&self, leader_epoch: LeaderEpoch) -> Result<(), AppendRejection> {
         let replica = self.replica.lock();
         match replica.state.check_append(true)? {
@@ -35,9 +34,9 @@ impl Partition {
         }
     }
 
-    /// Reads batches from an offset on, committed or not, as whoever leads in this epoch: at least one, if there is any. The
-    /// caller checks them ([`LogSlice::check`]), without a lock, and says what is wrong with them to [`Self::on_unreadable`], with
-    /// the number that comes with them.
+    /// Reads batches from `from` as the leader of `leader_epoch`, including uncommitted ones, and at least one if any
+    /// exists. The caller verifies them without the lock ([`LogSlice::check`]) and reports errors to
+    /// [`Self::on_read_error`] with the returned log generation.
     ///
     /// # Errors
     /// See [`FetchError`].
@@ -64,23 +63,23 @@ impl Partition {
         }
     }
 
-    /// Reports the error of a read that ran without the lock. Returns false, and ignores the error, if the log was truncated or
-    /// moved since: other records may be in that place now.
+    /// Reports the error of a read that ran without the lock. Returns false and ignores the error if the log has since
+    /// been truncated or moved, because other records may now occupy that position.
     pub fn on_read_error(&self, error: &LogError, generation: u64) -> bool {
         let mut replica = self.replica.lock();
         let is_current = replica.log_generation() == generation;
-        // A segment that retention or compaction removed may have been closed for lack of descriptors.
+        // A segment that retention or compaction removed may have been closed to free file descriptors.
         if is_current && !error.is_removed_file() {
             self.fail(&mut replica, error);
         }
         is_current
     }
 
-    /// What to wait for until everything below `end` is committed; nothing if it is. In another leader epoch than that in
-    /// which it was seen it may never be.
+    /// Returns a future that completes when the high watermark reaches `end`, or `None` if it already has. The wait is
+    /// bound to `leader_epoch`, because the records may never be committed in a later epoch.
     ///
     /// # Errors
-    /// `NotLeader` where this replica does not lead in that epoch.
+    /// `NotLeader` if this replica is not the leader in that epoch.
     pub fn wait_committed(
         self: &Arc<Self>,
         leader_epoch: LeaderEpoch,

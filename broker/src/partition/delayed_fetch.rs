@@ -1,22 +1,23 @@
-//! How a fetch waits on many partitions at once: one bell that each of them can ring.
+//! Delayed fetches: one fetch waits on many partitions through a signal that any of them can set.
 //!
-//! It never looks at a log: whoever is woken reads again. Made by the handler of Fetch, rung by [`crate::partition`].
+//! The signal carries no data: a woken fetch reads the logs again. Created by the Fetch handler and notified by
+//! [`crate::partition`].
 
 use runtime::{sync::Notify, time};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-/// How long a follower's fetch that has only a newer high watermark to tell waits for records to send along. While records
-/// come more often than this, followers are told with them, and fetch no more often than without; on an idle partition
-/// each follower is told once.
+/// How long a follower fetch waits for records when only the high watermark has changed. If records arrive more often
+/// than this, the high watermark travels with them and causes no extra fetches. On an idle partition, each follower
+/// gets one extra response.
 const HIGH_WATERMARK_LINGER: Duration = Duration::from_millis(10);
 
-/// There may be more to read.
+/// Flag: more data may be available.
 const READY: u8 = 1;
-/// There is a high watermark that the sender does not know.
+/// Flag: the follower's high watermark is out of date.
 const STALE: u8 = 2;
-/// Nobody waits any more.
+/// Flag: the fetch is no longer waiting.
 const CANCELLED: u8 = 4;
 
 struct FetchSignal {
@@ -24,22 +25,22 @@ struct FetchSignal {
     wakeup: Notify,
 }
 
-/// A fetch that waits. Dropping it takes it back from every partition.
+/// A fetch that waits for data. Dropping it cancels the wait on every partition.
 pub struct DelayedFetch(Arc<FetchSignal>);
 
-/// A partition's end of a [`FetchWait`].
+/// The handle with which a partition wakes a [`DelayedFetch`].
 #[derive(Clone)]
 pub struct FetchNotifier(Arc<FetchSignal>);
 
 impl DelayedFetch {
-    /// A wait that nothing has ended yet.
+    /// Creates a delayed fetch that has not been notified.
     #[expect(clippy::new_without_default, reason = "a wait is not a value that something defaults to")]
     pub fn new() -> Self {
         Self(Arc::new(FetchSignal { state: AtomicU8::new(0), wakeup: Notify::new() }))
     }
 
-    /// Waits until a partition has more to read, or a high watermark that has gone untold long enough. The caller reads
-    /// again, and waits anew (with a new wait) if that is not enough.
+    /// Waits until a partition has more data, or a high watermark update has been pending for long enough. The caller
+    /// then reads again, and creates a new delayed fetch if the data is still insufficient.
     pub async fn ready(&self) {
         loop {
             match self.0.state.load(Ordering::Acquire) {
@@ -54,12 +55,12 @@ impl DelayedFetch {
         }
     }
 
-    /// Whether [`Self::ready`] would return without waiting.
+    /// Returns whether [`Self::ready`] would return immediately.
     pub fn is_notified(&self) -> bool {
         self.0.state.load(Ordering::Acquire) & READY != 0
     }
 
-    /// What a partition needs in order to end the wait.
+    /// Returns a notifier to register with a partition.
     pub fn notifier(&self) -> FetchNotifier {
         FetchNotifier(self.0.clone())
     }
@@ -72,17 +73,17 @@ impl Drop for DelayedFetch {
 }
 
 impl FetchNotifier {
-    /// There may be more to read.
+    /// Signals that more data may be available.
     pub fn notify(&self) {
         self.set_flag(READY);
     }
 
-    /// There is a high watermark that the sender does not know.
+    /// Signals that the follower's high watermark is out of date.
     pub fn notify_high_watermark(&self) {
         self.set_flag(STALE);
     }
 
-    /// Whether nobody waits any more.
+    /// Returns whether the fetch has stopped waiting.
     pub fn is_cancelled(&self) -> bool {
         self.0.state.load(Ordering::Acquire) & CANCELLED != 0
     }

@@ -1,7 +1,7 @@
-//! What a replica deletes from the beginning of its log.
+//! Retention and DeleteRecords: advancing the log start offset and deleting the segments below it.
 //!
-//! It never decides which segments are old: [`storage`] does. Driven by `partitions`, which writes the log start offset
-//! down between the two steps, and by the handler of DeleteRecords.
+//! [`storage`] decides which segments have expired. Driven by the DeleteRecords handler and by `partitions`, which
+//! checkpoints the log start offset between the two steps.
 
 use super::Partition;
 use super::rejection::DeleteRecordsError;
@@ -11,7 +11,7 @@ use runtime::time::{self, Instant};
 use std::sync::Arc;
 use storage::DeletedFiles;
 
-/// Records that are being deleted: here they are.
+/// A DeleteRecords operation that the leader has applied and that waits for the followers.
 #[derive(Debug)]
 pub struct DelayedDeleteRecords {
     partition: Arc<Partition>,
@@ -19,15 +19,15 @@ pub struct DelayedDeleteRecords {
 }
 
 impl DelayedDeleteRecords {
-    /// The replica.
+    /// Returns the leader replica.
     pub fn partition(&self) -> &Arc<Partition> {
         &self.partition
     }
 
-    /// Waits until every live replica begins there, and returns where they all begin (`DelayedDeleteRecords`).
+    /// Waits until the low watermark reaches the requested offset, and returns it (`DelayedDeleteRecords`).
     ///
     /// # Errors
-    /// See [`DeletionRefusal`]. The records are deleted here all the same.
+    /// See [`DeleteRecordsError`]. The records remain deleted on this replica.
     pub async fn wait_for_replicas(&self, deadline: Instant) -> Result<Offset, DeleteRecordsError> {
         loop {
             let moved = self.partition.replica.lock().low_watermark_moved.clone();
@@ -47,11 +47,11 @@ impl DelayedDeleteRecords {
 }
 
 impl Partition {
-    /// Deletes the records before an offset, or all that are committed: the log begins there now
-    /// (`Partition.deleteRecordsOnLeader`). Whole segments go with the next look at what is old.
+    /// Advances the log start offset to `before`, or to the high watermark for `None`
+    /// (`Partition.deleteRecordsOnLeader`). The next retention check deletes the segments below it.
     ///
     /// # Errors
-    /// See [`DeletionRefusal`]; then nothing is deleted.
+    /// See [`DeleteRecordsError`]. No records are deleted in that case.
     pub fn delete_records(
         self: &Arc<Self>,
         before: Option<Offset>,
@@ -70,9 +70,9 @@ impl Partition {
         Ok(DelayedDeleteRecords { partition: self.clone(), before })
     }
 
-    /// Raises the log start past what the topic does not retain, and forgets producers that were silent for long
-    /// (`UnifiedLog.deleteOldSegments`). Answers whether there are segments below the log start, to be deleted by
-    /// [`Self::delete_segments_below`].
+    /// Advances the log start offset past the segments that exceed retention, and expires idle producers
+    /// (`UnifiedLog.deleteOldSegments`). Returns whether there are segments below the log start offset for
+    /// [`Self::delete_segments_below`] to delete.
     pub fn apply_retention(&self) -> bool {
         let now = self.context.expiry.now();
         let mut replica = self.replica.lock();
@@ -94,8 +94,8 @@ impl Partition {
         }
     }
 
-    /// Renames the files of the segments below the log start offset that is written down, and returns those, to be removed
-    /// after [`Partition::file_delete_delay`].
+    /// Renames the files of the segments below the checkpointed log start offset. Returns them for removal after
+    /// [`Partition::file_delete_delay`].
     pub fn delete_segments_below(&self, stored: Offset) -> DeletedFiles {
         let mut replica = self.replica.lock();
         if matches!(replica.state.role(), ReplicaRole::Offline) {

@@ -1,4 +1,4 @@
-//! A log that fails, or does not hold what was written.
+//! Log failure handling: I/O errors, corruption, and the repair of gaps from the leader.
 
 use super::appending::AckError;
 use super::context::{DirAssignment, monotonic_now};
@@ -13,21 +13,21 @@ use runtime::{mutant, observe, task};
 use std::sync::Arc;
 use storage::LogError;
 
-/// How soon the controller is told again that a replica is damaged: whoever reads there may try again at once.
+/// The minimum interval between corruption reports to the controller, since a reader may retry immediately.
 const CORRUPTION_REPORT_INTERVAL_MS: u64 = 1_000;
 
 impl Partition {
-    /// Whether its log failed: nothing of it can be served.
+    /// Returns whether the replica is offline and therefore serves no requests.
     pub fn is_offline(&self) -> bool {
         matches!(self.replica.lock().state.role(), ReplicaRole::Offline)
     }
 
-    /// The log failed, found outside this lock.
+    /// Handles a log error that was detected outside the lock.
     pub fn on_failure(&self, error: &LogError) {
         self.fail(&mut self.replica.lock(), error);
     }
 
-    /// The disk failed elsewhere: this log is not trusted either.
+    /// Takes the replica offline because its log directory has failed.
     pub fn go_offline(&self) {
         let mut replica = self.replica.lock();
         if !matches!(replica.state.role(), ReplicaRole::Offline) {
@@ -37,15 +37,15 @@ impl Partition {
         }
     }
 
-    /// Whether stored bytes were found not to be what was written.
+    /// Returns whether corruption was detected in the log.
     pub fn is_corrupt(&self) -> bool {
         self.replica.lock().corruption_reported_at.is_some()
     }
 
-    /// A disk error is final for the log: nothing is appended after it, and nothing is served (KAFKA-3955, KIP-112). It is
-    /// final for the whole directory, unless only the contents of the log are not what they should be.
+    /// Handles a log error. An I/O error takes the log and its whole log directory offline (KAFKA-3955, KIP-112).
+    /// Corruption affects only this log.
     pub(super) fn fail(&self, replica: &mut LockGuard<'_, Replica>, error: &LogError) {
-        // A log that only waits for an earlier cut to be durable has not failed.
+        // A log that is only waiting for a truncation to become durable has not failed.
         if matches!(replica.state.role(), ReplicaRole::Offline) || matches!(error, LogError::SyncPending { .. }) {
             return;
         }
@@ -64,17 +64,17 @@ impl Partition {
         replica.delayed_produces.complete_all(Err(AckError::Offline));
         replica.wake_all_fetches();
         if !error.is_corruption() {
-            // A receiver that is gone has stopped already.
+            // The send fails only if the receiver has already stopped.
             let _ = self.context.failures.send(self.directory());
         }
     }
 
-    /// Whether records are missing that were in its log: then the replica proves nothing to the controller.
+    /// Returns whether the log has lost records, in which case the controller must not treat the replica as complete.
     pub fn is_missing_records(&self) -> bool {
         self.replica.lock().log.is_missing_records()
     }
 
-    /// This replica leads although records are missing in its log: no other that can lead has them.
+    /// Accepts the gaps in the log on becoming leader, because no other electable replica has the missing records.
     pub(super) fn accept_gaps(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>) {
         let from = replica.log.first_gap().map(|gap| gap.from.0);
         match replica.log.accept_missing(Offset(i64::MAX)) {
@@ -88,12 +88,12 @@ impl Partition {
         }
     }
 
-    /// The leader sent what it has from the first record on that is missing here, if any is: what it begins with, if there was something.
-    /// Where the leader has the record, the log is truncated there. Answers whether one was missing.
+    /// Handles the response to a fetch from the start of the first gap. Accepts the gap if the leader is also missing
+    /// the records, and otherwise truncates the log to it. Returns whether the log had a gap.
     pub(super) fn close_gap(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>, data: &LeaderData<'_>) -> bool {
         let Some(gap) = replica.log.first_gap() else { return false };
         let first_offset = BatchHeader::parse(data.records).ok().map(|first| first.base_offset);
-        // A leader that sends nothing although it has more is throttled.
+        // A leader that has more records but sends none is throttled.
         let has_more = first_offset.is_none() && data.high_watermark > gap.from;
         if replica.is_truncating || replica.is_frozen || has_more {
             return true;
@@ -143,12 +143,12 @@ impl Partition {
                     }
                 }
             };
-            // One that fails takes the replica offline.
+            // A failed step takes the replica offline.
             let _ = step.await;
         }
     }
 
-    /// The log refused an append. Where it waits for a flush, that begins at once.
+    /// Handles an append that the log rejected. If the log is waiting for a flush, the flush starts immediately.
     pub(super) fn on_append_error(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>, error: &LogError) {
         match error {
             LogError::SyncPending { .. } if replica.pending_syncs == 0 => self.begin_flush(replica),
@@ -156,8 +156,8 @@ impl Partition {
         }
     }
 
-    /// What is stored is not what was written. The controller is asked to count on this replica no more; it refuses while
-    /// nobody else has all that is committed, so it is asked again when somebody meets the damage later.
+    /// Reports the corrupt replica to the controller as lost. The controller rejects this while no other replica has
+    /// all committed records, so the report is repeated when a later access hits the corruption.
     fn report_corruption(&self, replica: &mut LockGuard<'_, Replica>, error: &LogError) {
         let now = monotonic_now();
         if replica
@@ -174,7 +174,7 @@ impl Partition {
                 tracing::warn!(partition = %self.id, %error, "the next start does not check the whole log");
             }
         }
-        // Under the lock, so that it cannot come after where the next copy of the replica is.
+        // Sent under the lock, so that it cannot arrive after the directory assignment of the replacement log.
         let _ = self.context.assignments.send(DirAssignment { partition: self.id, directory: DirectoryId::LOST });
     }
 }

@@ -1,7 +1,7 @@
-//! Reading from a replica: fetches of consumers and followers, and the look-up of offsets.
+//! The read path of a replica: consumer and follower fetches, and offset lookups.
 //!
-//! It copies no record: a fetch gets slices of files. A fetch that finds too little parks here and is rung. Driven by the
-//! handlers of Fetch, ListOffsets and OffsetForLeaderEpoch.
+//! A fetch returns file slices and copies no records. A fetch that finds too little data registers here as a delayed
+//! fetch. Driven by the Fetch, ListOffsets and OffsetForLeaderEpoch handlers.
 
 use super::context::monotonic_now;
 use super::delayed_fetch::DelayedFetch;
@@ -21,56 +21,57 @@ use storage::log::{InvalidSlice, TimestampAndOffset};
 use storage::producer_state::ProducerEntry;
 use storage::{LogError, LogSlice, ReadError};
 
-/// How many cached bytes a fetch verifies on an async thread before other tasks run.
+/// The maximum number of cached bytes that a fetch verifies on an async thread before other tasks run.
 pub const INLINE_CHECK_BYTES_MAX: u64 = 2 << 20;
 
-/// How much a fetch may take from this partition.
+/// The size limits of a fetch from one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchLimits {
-    /// At most so many bytes, whole batches only.
+    /// The maximum number of bytes to return, in complete batches only.
     pub bytes_max: usize,
-    /// Whether one batch may be sent even if it is larger than that (KIP-74).
+    /// Whether to return the first batch even if it exceeds `bytes_max` (KIP-74).
     pub at_least_one: bool,
 }
 
-/// Whether a fetch is seen for the first time. A follower's progress is counted then only.
+/// Distinguishes the first read of a fetch from its retries. Only the first read updates a follower's progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchAttempt {
-    /// It has just arrived.
+    /// The request has just arrived.
     First,
-    /// It was parked, and looks again.
+    /// A retry after the fetch was delayed.
     Delayed,
-    /// It looks again after it has waited for the page cache.
+    /// A retry after the data was loaded into the page cache.
     Prefetched,
-    /// It looks again after prefetching did not help, and may wait for the device.
+    /// A retry after prefetching did not help. It may block on the disk.
     Blocking,
 }
 
-/// What a fetch got of one partition.
+/// The result of a fetch from one partition.
 #[derive(Clone, Debug)]
 pub struct LogReadResult {
-    /// Whole batches, if there are any.
+    /// Complete batches, if any.
     pub records: Option<LogSlice>,
-    /// Where the sender's log parts from this one; then there are no records (KIP-595).
+    /// The diverging epoch, if the sender's log diverges from this one. No records are returned in that case (KIP-595).
     pub diverging: Option<EpochEnd>,
-    /// The high watermark, after this fetch was counted.
+    /// The high watermark after this fetch updated the follower's progress.
     pub high_watermark: Offset,
     /// The last stable offset.
     pub last_stable_offset: Offset,
-    /// The first offset kept.
+    /// The log start offset.
     pub log_start_offset: Offset,
-    /// What could have been read, exclusive: what to park at.
+    /// The exclusive upper bound of the read. A delayed fetch waits for it to change.
     pub upto: Offset,
-    /// Set if the records could not be located from the page cache: [`Partition::prefetch`] so many bytes, and fetch again.
+    /// Set if locating the records missed the page cache. The caller should [`Partition::prefetch`] this many bytes and
+    /// retry.
     pub uncached_bytes: Option<usize>,
-    /// Of the log when the records were located.
+    /// The log generation at which the records were located.
     generation: u64,
 }
 
-/// Why a fetch got nothing.
+/// The reason why a fetch failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum FetchError {
-    /// The replica refuses.
+    /// The replica rejected the request.
     #[error(transparent)]
     Rejected(#[from] FetchRejection),
     /// The log cannot be read.
@@ -79,7 +80,7 @@ pub enum FetchError {
 }
 
 impl FetchError {
-    /// The code that Kafka answers with.
+    /// Returns the error code that Kafka uses for this error.
     pub fn error_code(&self) -> ErrorCode {
         match self {
             Self::Rejected(rejection) => rejection.error_code(),
@@ -88,45 +89,45 @@ impl FetchError {
     }
 }
 
-/// Which offset is looked up (ListOffsets).
+/// The offset that a ListOffsets request looks up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetSpec {
-    /// The first one kept (-2, and -4: nothing is tiered).
+    /// The log start offset (-2, and also -4 because there is no tiered storage).
     Earliest,
-    /// One past the last one that the asker may see (-1).
+    /// The offset after the last record that is visible to the requester (-1).
     Latest,
-    /// The one with the largest timestamp (-3, KIP-734).
+    /// The offset of the record with the largest timestamp (-3, KIP-734).
     MaxTimestamp,
-    /// The first one whose timestamp is not smaller.
+    /// The offset of the first record whose timestamp is at least the given one.
     AtTimestamp(WallMillis),
 }
 
-/// Who looks an offset up.
+/// The sender of a ListOffsets request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LookupOrigin {
-    /// Another replica, which sees all.
+    /// Another replica, which can see up to the log end offset.
     Replica,
-    /// A client.
+    /// A client, with its isolation level.
     Client(IsolationLevel),
 }
 
-/// An offset that was looked up.
+/// The result of an offset lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListedOffset {
-    /// The offset.
+    /// The offset that was found.
     pub offset: Offset,
-    /// The timestamp of its record, where one was asked about.
+    /// The record's timestamp, for lookups by timestamp.
     pub timestamp: Option<WallMillis>,
-    /// The epoch of its record, or the current one for the end.
+    /// The record's leader epoch, or the current leader epoch for the latest offset.
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
 impl Partition {
-    /// Checks the CRCs of what is about to be sent, without the lock, and drops a corrupt batch and all after it. Kafka leaves
-    /// that to the receiver. It waits only for records that are large or not in the page cache.
+    /// Verifies the CRCs of the fetched records without the lock, and drops the first corrupt batch and all later ones.
+    /// Kafka leaves this check to the receiver. The call waits only if the records are large or not in the page cache.
     ///
     /// # Errors
-    /// `Read` when the first batch is corrupt or the disk fails.
+    /// `Read` if the first batch is corrupt or the disk fails.
     pub async fn verify(&self, kind: DiskWork, fetched: &mut LogReadResult) -> Result<(), FetchError> {
         let Some(records) = &fetched.records else { return Ok(()) };
         let is_small = records.bytes_to_check() <= INLINE_CHECK_BYTES_MAX;
@@ -138,7 +139,7 @@ impl Partition {
             }
         };
         let Err(corrupt) = checked else { return Ok(()) };
-        // Mutant S16 is what Kafka does.
+        // Mutant S16: corrupt batches are sent, as in Kafka.
         if mutant!("S16") {
             mutant_diverged!("S16");
             return Ok(());
@@ -149,7 +150,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Whether the log was truncated or moved since these records were located: others may be in their place.
+    /// Returns whether the log was truncated or moved after these records were located, which invalidates the slice.
     pub fn is_stale(&self, fetched: &LogReadResult) -> bool {
         fetched.records.is_some() && self.replica.lock().log_generation() != fetched.generation
     }
@@ -163,8 +164,8 @@ impl Partition {
         done.map_err(|error| LogError::io("read", self.directory_name(), error).into())
     }
 
-    /// Locates the records for a consumer or a follower, and records a follower's progress (`Partition.fetchRecords`). The
-    /// caller must [`Self::verify`] them before it sends them.
+    /// Locates the records for a consumer or a follower, and updates a follower's progress (`Partition.fetchRecords`).
+    /// The caller must [`Self::verify`] the records before sending them.
     ///
     /// # Errors
     /// See [`FetchError`].
@@ -235,8 +236,9 @@ impl Partition {
         })
     }
 
-    /// Whether a follower is left without records: the topic names this leader, the throttle is used up, and the follower
-    /// is not in sync (`ReplicaManager.shouldLeaderThrottle`). One that is in sync stays so.
+    /// Returns whether to withhold records from a follower: the leader replica is throttled, the quota is exceeded, and
+    /// the follower is not in the ISR (`ReplicaManager.shouldLeaderThrottle`). ISR members are exempt so that they stay
+    /// in sync.
     fn is_throttled(&self, replica: &Replica, reader: &FetchOrigin) -> bool {
         let FetchOrigin::Follower(FollowerFetch { follower, .. }) = reader else { return false };
         let in_sync = || replica.state.follower_progress().is_some_and(|in_sync| in_sync.isr().contains(follower));
@@ -246,7 +248,7 @@ impl Partition {
         throttled
     }
 
-    /// So many bytes of records leave for a follower.
+    /// Records `bytes` sent to a follower in the metrics and the leader's replication quota.
     pub fn on_sent_to_follower(&self, bytes: u64) {
         self.traffic.replication_bytes_out.add(bytes);
         if self.replica.lock().throttled.leader {
@@ -254,7 +256,7 @@ impl Partition {
         }
     }
 
-    /// Whether the topic names this follower as throttled.
+    /// Returns whether the topic lists this replica in `follower.replication.throttled.replicas`.
     pub fn is_throttled_follower(&self) -> bool {
         self.replica.lock().throttled.follower
     }
@@ -281,7 +283,7 @@ impl Partition {
             Ok(found) => Ok((!found.slice.is_empty()).then_some(found)),
             Err(ReadError::Log(cause)) => {
                 self.fail(replica, &cause);
-                // The corrupt header may be that of a later batch.
+                // The corrupt header may belong to a later batch.
                 match cause.is_corruption().then(|| replica.log.read_one(from, upto)) {
                     Some(Ok(Some(first))) => {
                         Ok((limits.at_least_one || first.slice.length <= bytes_max as u64).then_some(first))
@@ -293,8 +295,8 @@ impl Partition {
         })
     }
 
-    /// Lets a fetch wait here until there is more than it could read when it got `upto`. It is rung at once if there is
-    /// already, or if it would be refused now.
+    /// Registers a delayed fetch that waits for the readable bound to move from `upto`. The fetch is notified
+    /// immediately if the bound has already moved, or if the fetch would now be rejected.
     pub fn delay_fetch(&self, wait: &DelayedFetch, position: &FetchPosition, reader: &FetchOrigin, upto: Offset) {
         let notifier = wait.notifier();
         let mut replica = self.replica.lock();
@@ -325,13 +327,13 @@ impl Partition {
         }
     }
 
-    /// Looks an offset up (`Partition.fetchOffsetForTimestamp`).
+    /// Looks up an offset (`Partition.fetchOffsetForTimestamp`). Returns `None` if no record matches the timestamp.
     ///
-    /// A leader that may lag behind what an earlier one committed does not tell a client the newest offset, lest it go back
-    /// (KIP-207). Nothing when no record has such a timestamp.
+    /// A new leader whose high watermark may be behind the previous leader's does not return the latest offset to
+    /// clients, so that the offset never appears to decrease (KIP-207).
     ///
     /// # Errors
-    /// See [`FetchRefusal`], and what the disk says.
+    /// A [`FetchRejection`], or an I/O error.
     pub async fn list_offset(
         &self,
         current_leader_epoch: Option<LeaderEpoch>,
@@ -378,7 +380,8 @@ impl Partition {
         if stale { Err(FetchRejection::OffsetNotAvailable { offset, high_watermark }.into()) } else { Ok(None) }
     }
 
-    /// Finds the first record with this timestamp or a later one, or else with the largest, on a thread of the disk.
+    /// Finds the first record at or after `timestamp`, or the one with the largest timestamp for `None`. Runs on a disk
+    /// thread.
     async fn find_timestamp(
         &self,
         current_leader_epoch: Option<LeaderEpoch>,
@@ -395,7 +398,8 @@ impl Partition {
         };
         let (lookup, generation) = disk::prefetch(DiskWork::Read, prepare).await.unwrap_or_else(prepare)?;
         let mut step = lookup.map(ControlFlow::Continue);
-        // Each step queues again: a long search delays others by one step, and ends with its request.
+        // Each step is queued separately, so a long search delays other work by only one step and is cancelled with its
+        // request.
         let found = loop {
             match step {
                 Ok(ControlFlow::Continue(lookup)) => {
@@ -413,21 +417,21 @@ impl Partition {
         }
     }
 
-    /// What the log knows of its producers, as of its end (`UnifiedLog.activeProducers`). A follower answers too.
+    /// Returns the producer state at the log end offset (`UnifiedLog.activeProducers`). Followers also serve this.
     ///
     /// # Errors
-    /// When the log failed.
+    /// If the log is offline.
     pub fn producers(&self) -> Result<Vec<(ProducerId, ProducerEntry)>, FetchRejection> {
         let replica = self.replica.lock();
         replica.state.check_epoch(None, false)?;
         Ok(replica.log.producers().iter().map(|(producer_id, entry)| (producer_id, *entry)).collect())
     }
 
-    /// Where an epoch ends in this leader's log, or the largest one below it (`Partition.lastOffsetForLeaderEpoch`);
-    /// nothing when that cannot be said.
+    /// Returns the leader's end offset for `leader_epoch`, or for the largest epoch below it
+    /// (`Partition.lastOffsetForLeaderEpoch`). Returns `None` if the end offset is undefined.
     ///
     /// # Errors
-    /// See [`FetchRefusal`].
+    /// See [`FetchRejection`].
     pub fn end_offset_for_epoch(
         &self,
         current_leader_epoch: Option<LeaderEpoch>,
@@ -439,8 +443,8 @@ impl Partition {
     }
 }
 
-/// Z02 of the bug zoo: the rule before KIP-279. An end offset is told without the epoch that it belongs to, so that a
-/// follower takes the end of a smaller epoch for that of its own.
+/// Mutant Z02: as before KIP-279, the leader returns an end offset without its epoch, so the follower mistakes the end
+/// of an earlier epoch for the end of the requested one.
 fn without_epoch_if_mutant(requested: LeaderEpoch, end: EpochEnd) -> EpochEnd {
     if !mutant!("Z02") || end.leader_epoch == requested {
         return end;
@@ -449,7 +453,7 @@ fn without_epoch_if_mutant(requested: LeaderEpoch, end: EpochEnd) -> EpochEnd {
     EpochEnd { leader_epoch: requested, ..end }
 }
 
-/// Where an epoch ends in a log.
+/// Returns the end offset of `leader_epoch` in `log`, or of the largest epoch below it.
 pub(super) fn epoch_end(log: &storage::Log, leader_epoch: LeaderEpoch) -> Option<EpochEnd> {
     log.end_offset_for(leader_epoch).map(|end| EpochEnd { leader_epoch: end.leader_epoch, end_offset: end.end_offset })
 }

@@ -1,9 +1,9 @@
-//! Flushes that a topic asks for before a record counts as written (`flush.messages`).
+//! Forced flushes (`flush.messages`), which must complete before a record is acknowledged.
 //!
-//! One at a time runs for a replica, in a task of its own, and covers all that was appended before it began: whoever asked for it may
-//! go away, and its error reaches the replica all the same. What an append writes that asks for one is committed only once it is
-//! on this replica's device, as in Kafka, which flushes before the append returns (`UnifiedLog.append`). What asks for none is not
-//! held back.
+//! A replica runs at most one flush at a time, which covers everything appended before it started. The flush has its
+//! own task, so its error reaches the replica even if the request is cancelled. An append that triggers a flush is
+//! committed only once it is durable on this replica, as in Kafka, which flushes before the append returns
+//! (`UnifiedLog.append`). Other appends are not delayed.
 
 use super::appending::AckError;
 use super::state::ReplicaRole;
@@ -15,21 +15,21 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::{LogError, SyncTask};
 
-/// Records that are being brought to the device.
+/// A handle for awaiting the flush of appended records.
 #[derive(Debug)]
 pub struct PendingFlush {
     partition: Arc<Partition>,
-    /// One past the last of them.
+    /// The offset after the last record to flush.
     end: Offset,
-    /// How often the log had been cut when they were appended.
+    /// The log's truncation count at the time of the append.
     truncations: u64,
 }
 
 impl PendingFlush {
-    /// Waits until they are on the device.
+    /// Waits until the records are durable.
     ///
     /// # Errors
-    /// `Offline` when the disk fails, `NotLeader` when they were cut off again.
+    /// `Offline` if the disk fails, or `NotLeader` if the log was truncated in the meantime.
     pub async fn finish(self) -> Result<(), AckError> {
         loop {
             let ended = self.partition.replica.lock().flush_ended.clone();
@@ -42,7 +42,7 @@ impl PendingFlush {
                 if replica.truncations != self.truncations {
                     return Err(AckError::NotLeader);
                 }
-                // Where too few came after the last flush for another, they count as they are.
+                // If too few records followed the last flush to trigger another, they complete without one.
                 if replica.log.recovery_point() >= self.end || !replica.is_flushing {
                     return Ok(());
                 }
@@ -52,7 +52,7 @@ impl PendingFlush {
     }
 }
 
-/// S43 of the bug zoo: every second asker soon goes away, and the flush with it.
+/// Mutant S43: half of the requests are cancelled early, and their flush is cancelled with them.
 async fn flush_while_awaited(flush: SyncTask) -> Result<(), LogError> {
     let cancel_after_ms = if rand::range(0..2) == 0 { rand::range(0..3) } else { 60_000 };
     runtime::select! {
@@ -65,7 +65,7 @@ async fn flush_while_awaited(flush: SyncTask) -> Result<(), LogError> {
 }
 
 impl Replica {
-    /// Whether the topic asks for a flush of what has been appended by now.
+    /// Returns whether the number of unflushed records has reached `flush.messages`.
     pub(super) fn needs_flush(&self) -> bool {
         let unflushed = self.log.log_end_offset().0 - self.log.recovery_point().0;
         u64::try_from(unflushed).is_ok_and(|unflushed| unflushed >= self.log.config().flush_messages)
@@ -73,7 +73,8 @@ impl Replica {
 }
 
 impl Partition {
-    /// Begins a flush, if the topic asks for one now, and answers what to wait for. What begins at `from` is committed only after it.
+    /// Starts a flush if `flush.messages` requires one, and returns its handle. The high watermark does not pass `from`
+    /// until it completes.
     pub(super) fn flush_if_needed(
         self: &Arc<Self>,
         replica: &mut LockGuard<'_, Replica>,
@@ -91,7 +92,7 @@ impl Partition {
         })
     }
 
-    /// Begins a flush of all that there is, unless one is running: the next one follows it where it is asked for.
+    /// Starts a flush of the whole log unless one is running. A running flush starts the next one if needed.
     pub(super) fn begin_flush(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>) {
         if !replica.is_flushing {
             replica.is_flushing = true;

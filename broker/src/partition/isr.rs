@@ -1,60 +1,62 @@
-//! Pure. The leader's account of its followers: how far each has come, who is in sync, and who should be.
+//! Pure. ISR management on the leader: follower progress, ISR expansion and ISR shrinking.
 //!
-//! It never reads a log and never speaks to the controller: [`super::state`] tells it what happened, and carries what it
-//! proposes. One account lasts one leader epoch: nothing of an earlier epoch may count in a later one.
+//! This module never reads a log or contacts the controller: [`super::state`] feeds it events and forwards its
+//! proposals. The state lasts for one leader epoch, because progress from an earlier epoch must not count in a later
+//! one.
 
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionEpoch};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// How long the leader waits before it proposes a replica again that the controller has just called ineligible.
+/// The backoff before the next ISR expansion after the controller rejects a proposal, for example with
+/// `INELIGIBLE_REPLICA`.
 const EXPAND_BACKOFF: Duration = Duration::from_millis(100);
 
-/// What the cluster's metadata says of brokers, as far as being in sync depends on it (KIP-841, KIP-903).
+/// The broker metadata that determines whether a replica may join the ISR (KIP-841, KIP-903).
 pub trait BrokerLookup {
-    /// The epoch of the broker's registration, fenced or not.
+    /// Returns the epoch of the broker's registration, whether or not the broker is fenced.
     fn broker_epoch(&self, broker_id: BrokerId) -> Option<BrokerEpoch>;
 
-    /// Whether the broker is registered, unfenced and not in controlled shutdown.
+    /// Returns whether the broker is registered, unfenced and not in controlled shutdown.
     fn is_active(&self, broker_id: BrokerId) -> bool;
 }
 
-/// What a follower says of itself when it fetches.
+/// The replica state that a follower reports in a fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerFetch {
-    /// Who fetches.
+    /// The follower's broker id.
     pub follower: BrokerId,
-    /// Under which registration.
+    /// The follower's broker epoch.
     pub broker_epoch: BrokerEpoch,
-    /// Its log end offset: everything below is in its log.
+    /// The fetch offset. The follower has all records below it.
     pub fetch_offset: Offset,
-    /// The first offset that it keeps.
+    /// The follower's log start offset.
     pub log_start_offset: Offset,
-    /// The high watermark that it knows; nothing in requests before version 18 (KIP-1166).
+    /// The follower's high watermark, or `None` before Fetch version 18 (KIP-1166).
     pub high_watermark: Option<Offset>,
 }
 
-/// Names one proposal of one leader, so that a late answer to an earlier one is known for what it is.
+/// Identifies one proposal of a leader, so that a late response to an earlier proposal can be discarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProposalId(pub u64);
 
-/// In-sync replicas that the leader asks the controller to commit (AlterPartition, KIP-497).
+/// A new ISR that the leader requests the controller to commit (AlterPartition, KIP-497).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrProposal {
-    /// Which proposal.
+    /// The id that matches the response to this proposal.
     pub id: ProposalId,
-    /// The leader epoch that it is made in.
+    /// The leader epoch in which the proposal is made.
     pub leader_epoch: LeaderEpoch,
-    /// The partition epoch that it builds on.
+    /// The partition epoch on which the proposal is based.
     pub partition_epoch: PartitionEpoch,
-    /// The members, each with the broker epoch that it fetched under; unknown for the leader itself, and for a member that
-    /// has not fetched in this leader epoch (KIP-903).
+    /// The proposed members, each with the broker epoch of its last fetch. The epoch is unknown for the leader and for
+    /// a member that has not fetched in this leader epoch (KIP-903).
     pub members: Vec<(BrokerId, BrokerEpoch)>,
 }
 
 impl IsrProposal {
-    /// The members' ids.
+    /// Returns the broker ids of the proposed members.
     pub fn isr(&self) -> BTreeSet<BrokerId> {
         self.members.iter().map(|(member, _)| *member).collect()
     }
@@ -64,34 +66,35 @@ impl IsrProposal {
     }
 }
 
-/// What the controller answered to a proposal.
+/// The controller's AlterPartition response for one proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IsrResponse {
-    /// These are the committed in-sync replicas now.
+    /// The controller committed a new ISR.
     Committed {
-        /// In which leader epoch.
+        /// The partition's leader epoch.
         leader_epoch: LeaderEpoch,
-        /// At which partition epoch.
+        /// The partition epoch after the change.
         partition_epoch: PartitionEpoch,
-        /// Who is in sync.
+        /// The committed ISR.
         isr: BTreeSet<BrokerId>,
     },
-    /// It refused, or it could not be asked.
+    /// The controller rejected the proposal, or the request failed.
     Rejected(ErrorCode),
 }
 
-/// What a refusal means for the proposal (`Partition.handleAlterPartitionError`).
+/// The leader's reaction to an AlterPartition error (`Partition.handleAlterPartitionError`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IsrErrorAction {
-    /// It was certainly not applied, now or ever: back to what is committed.
+    /// The proposal was not applied and never will be. The leader reverts to the committed ISR.
     RollBack,
-    /// It may have been applied, and our metadata is behind: it stays in flight until newer metadata arrives.
+    /// The proposal may have been applied, and the local metadata is stale. It stays in flight until newer metadata
+    /// arrives.
     AwaitMetadata,
-    /// It may have been applied or not: the same proposal is sent again.
+    /// The outcome is unknown. The leader retries the same proposal.
     Retry,
 }
 
-/// What the controller's error code says of a proposal.
+/// Classifies an AlterPartition error code.
 pub fn error_action(error: ErrorCode) -> IsrErrorAction {
     match error {
         ErrorCode::OperationNotAttempted | ErrorCode::IneligibleReplica => IsrErrorAction::RollBack,
@@ -105,32 +108,32 @@ pub fn error_action(error: ErrorCode) -> IsrErrorAction {
     }
 }
 
-/// What a follower must have reached before it may join the ISR.
+/// The offset that a follower must reach before it may join the ISR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IsrJoinRule {
-    /// The high watermark and the first offset of the leader epoch: the rule.
+    /// Both the high watermark and the start offset of the leader epoch. This is the correct rule.
     EpochStart,
-    /// The high watermark only: the rule before KAFKA-7128, kept so that the checkers can be shown to notice.
+    /// Only the high watermark, as before KAFKA-7128. A mutant uses this to show that the checkers detect the bug.
     HighWatermark,
 }
 
-/// How far a follower has come in this leader epoch.
+/// The state of a follower at its last fetch in this leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct FetchState {
     log_end_offset: Offset,
     log_start_offset: Offset,
     broker_epoch: BrokerEpoch,
     fetched_at: MonotonicMillis,
-    /// The leader's log end offset at that fetch, or the highest at any fetch before.
+    /// The highest leader log end offset at this fetch or any earlier one.
     leader_end_at_fetch: Offset,
 }
 
 #[derive(Clone, Debug)]
 struct Follower {
     broker_id: BrokerId,
-    /// Nothing until it has fetched in this leader epoch.
+    /// `None` until the follower has fetched in this leader epoch.
     progress: Option<FetchState>,
-    /// The last moment at which it had, or was about to have, all that the leader had.
+    /// The last time at which the follower was caught up with the leader's log end offset.
     caught_up_at: Option<MonotonicMillis>,
 }
 
@@ -139,37 +142,37 @@ impl Follower {
         Self { broker_id, progress: None, caught_up_at }
     }
 
-    /// Its log end offset as far as it counts: below every offset until it has fetched in this leader epoch.
+    /// Returns the follower's log end offset, or a value below every offset until it has fetched in this leader epoch.
     fn log_end_offset(&self) -> Offset {
         self.progress.map_or(Offset::UNKNOWN, |progress| progress.log_end_offset)
     }
 
-    /// Whether it is no further behind than `lag_max` (`ReplicaState.isCaughtUp`).
+    /// Returns whether the follower is at the log end, or was caught up within `lag_max` (`ReplicaState.isCaughtUp`).
     fn is_caught_up(&self, leader_end: Offset, now: MonotonicMillis, lag_max: Duration) -> bool {
         self.log_end_offset() == leader_end
             || self.caught_up_at.is_some_and(|at| Duration::from_millis(now.since(at)) <= lag_max)
     }
 }
 
-/// The followers of one partition in one leader epoch, as their leader sees them.
+/// The leader's view of a partition's followers and ISR in one leader epoch.
 #[derive(Clone, Debug)]
 pub struct FollowerProgress {
     local: BrokerId,
     lag_max: Duration,
-    /// The first offset of the leader epoch.
+    /// The start offset of the leader epoch.
     epoch_start: Offset,
     join_rule: IsrJoinRule,
     followers: Vec<Follower>,
-    /// The committed in-sync replicas.
+    /// The committed ISR.
     isr: BTreeSet<BrokerId>,
     in_flight: Option<IsrProposal>,
     proposals: u64,
-    /// No expansion before this.
+    /// The earliest time at which an ISR expansion may be proposed.
     expand_from: MonotonicMillis,
 }
 
 impl FollowerProgress {
-    /// The account at the start of a leader epoch, whose first offset is `epoch_start`: nobody has fetched yet.
+    /// Creates the state for a leader epoch that starts at offset `epoch_start`. No follower has fetched yet.
     pub fn new(local: BrokerId, lag_max: Duration, epoch_start: Offset, join_rule: IsrJoinRule) -> Self {
         Self {
             local,
@@ -184,11 +187,11 @@ impl FollowerProgress {
         }
     }
 
-    /// Takes what the metadata says of the partition in this leader epoch. Followers that are new and in sync count as
-    /// caught up now; progress that was counted stays.
+    /// Applies the assignment and the ISR from the metadata. New followers in the ISR count as caught up at `now`;
+    /// existing followers keep their progress.
     ///
     /// # Panics
-    /// When the leader is not among the replicas, or a member of the ISR is not.
+    /// If the leader or an ISR member is not in `replicas`.
     pub fn assign(&mut self, replicas: &[BrokerId], isr: &[BrokerId], now: MonotonicMillis) {
         assert!(replicas.contains(&self.local), "leader {} left the replicas {replicas:?}", self.local);
         self.followers.retain(|follower| replicas.contains(&follower.broker_id));
@@ -202,60 +205,60 @@ impl FollowerProgress {
         assert!(self.isr.iter().all(|member| replicas.contains(member)), "ISR {isr:?} is among replicas {replicas:?}");
     }
 
-    /// Forgets the proposal in flight, for newer metadata has arrived: the proposal built on an older partition epoch, so
-    /// it was applied before, or never will be.
+    /// Discards the in-flight proposal after newer metadata arrives. The proposal is based on an older partition epoch,
+    /// so it either was already applied or never will be.
     pub fn clear_in_flight(&mut self) {
         self.in_flight = None;
     }
 
-    /// The committed in-sync replicas.
+    /// Returns the committed ISR.
     pub fn isr(&self) -> &BTreeSet<BrokerId> {
         &self.isr
     }
 
-    /// The committed in-sync replicas and those proposed: whichever of the two sets the controller holds, this holds it
-    /// (KIP-497).
+    /// Returns the union of the committed and the proposed ISR. It is a superset of the controller's ISR, whether or
+    /// not the proposal was applied (KIP-497).
     pub fn maximal_isr(&self) -> BTreeSet<BrokerId> {
         let mut maximal = self.isr.clone();
         maximal.extend(self.in_flight.iter().flat_map(IsrProposal::isr));
         maximal
     }
 
-    /// How many the maximal in-sync replicas are.
+    /// Returns the size of the maximal ISR without allocating.
     pub fn maximal_isr_size(&self) -> usize {
         let proposed = self.in_flight.iter().flat_map(|proposal| &proposal.members);
         self.isr.len() + proposed.filter(|(member, _)| !self.isr.contains(member)).count()
     }
 
-    /// Whether a proposal waits for its answer.
+    /// Returns whether a proposal is in flight.
     pub fn is_in_flight(&self) -> bool {
         self.in_flight.is_some()
     }
 
-    /// The first offset of the leader epoch.
+    /// Returns the start offset of the leader epoch.
     pub fn epoch_start(&self) -> Offset {
         self.epoch_start
     }
 
-    /// The follower's log end offset, when it is a replica that has fetched in this leader epoch.
+    /// Returns a follower's log end offset, if it has fetched in this leader epoch.
     pub fn log_end_offset_of(&self, follower: BrokerId) -> Option<Offset> {
         self.follower(follower)?.progress.map(|progress| progress.log_end_offset)
     }
 
-    /// From where on a follower keeps the log, if it has fetched in this leader epoch.
+    /// Returns a follower's log start offset, if it has fetched in this leader epoch.
     pub fn log_start_offset_of(&self, follower: BrokerId) -> Option<Offset> {
         self.follower(follower)?.progress.map(|progress| progress.log_start_offset)
     }
 
-    /// The followers with their log end offsets, unknown ones as [`Offset::UNKNOWN`], in the order of ids.
+    /// Returns each follower with its log end offset or [`Offset::UNKNOWN`], ordered by broker id.
     pub fn followers(&self) -> impl Iterator<Item = (BrokerId, Offset)> {
         self.followers.iter().map(|follower| (follower.broker_id, follower.log_end_offset()))
     }
 
-    /// The lowest log start offset among the leader's and those of followers that are in touch
+    /// Returns the lowest log start offset of the leader and its followers on active brokers
     /// (`Partition.lowWatermarkIfLeader`).
     pub fn low_watermark(&self, log_start_offset: Offset, brokers: &impl BrokerLookup) -> Offset {
-        // S08 of the bug zoo: records count as deleted once the leader has deleted them.
+        // Mutant S08: records count as deleted as soon as the leader has deleted them.
         if runtime::mutant!("S08") {
             runtime::mutant_diverged!("S08");
             return log_start_offset;
@@ -266,18 +269,18 @@ impl FollowerProgress {
         starts.fold(log_start_offset, Offset::min)
     }
 
-    /// Whether the broker is one of the partition's followers.
+    /// Returns whether the broker is one of the partition's followers.
     pub fn is_follower(&self, broker_id: BrokerId) -> bool {
         self.follower(broker_id).is_some()
     }
 
-    /// Whether this registration of the follower is older than one already known, from metadata or from its own fetches:
-    /// then a later life of it may have lost what this fetch claims to have (KIP-903).
+    /// Returns whether `broker_epoch` is older than one known from the metadata or from the follower's fetches. If so,
+    /// a later incarnation may have lost the records that this fetch reports (KIP-903).
     pub fn is_stale(&self, follower: BrokerId, broker_epoch: BrokerEpoch, brokers: &impl BrokerLookup) -> bool {
         let registered = brokers.broker_epoch(follower);
         let seen = self.follower(follower).and_then(|follower| follower.progress).map(|progress| progress.broker_epoch);
         let is_stale = registered.max(seen).is_some_and(|known| broker_epoch < known);
-        // Z08 of the bug zoo is the rule before KIP-903, here and in the controller.
+        // Mutant Z08: the behaviour before KIP-903, here and in the controller.
         if is_stale && runtime::mutant!("Z08") {
             runtime::mutant_diverged!("Z08");
             return false;
@@ -285,10 +288,10 @@ impl FollowerProgress {
         is_stale
     }
 
-    /// Records that a follower asked for `fetch_offset`, which says that it has everything below.
+    /// Records a follower's fetch, which confirms that it has all records below `fetch_offset`. Ignores other brokers.
     ///
-    /// `leader_end` is the leader's log end offset before the fetch was served, so that appends that follow do not keep a
-    /// follower out of sync for ever (`Replica.updateFetchStateOrThrow`). Ignored for a broker that is no follower.
+    /// `leader_end` is the leader's log end offset before the fetch was served, so that continuous appends do not keep
+    /// a follower out of sync forever (`Replica.updateFetchStateOrThrow`).
     pub fn on_fetch(&mut self, fetch: &FollowerFetch, leader_end: Offset, now: MonotonicMillis) {
         let Some(follower) = self.followers.iter_mut().find(|follower| follower.broker_id == fetch.follower) else {
             return;
@@ -310,16 +313,15 @@ impl FollowerProgress {
         });
     }
 
-    /// The highest offset that the high watermark may have: what every replica has that is in sync, may be in sync already
-    /// without our knowing, or is about to be (`Partition.maybeIncrementLeaderHW`).
+    /// Returns the upper bound of the high watermark: the lowest log end offset among the maximal ISR and the caught-up
+    /// followers that are eligible to join it (`Partition.maybeIncrementLeaderHW`).
     ///
-    /// The last kind is waited for so that a follower can catch up at all with a leader that is alone in sync.
+    /// Without the second group, a follower might never catch up with a leader that is alone in the ISR.
     pub fn replicated_to(&self, log_end_offset: Offset, now: MonotonicMillis, brokers: &impl BrokerLookup) -> Offset {
         let mut lowest = log_end_offset;
         for follower in &self.followers {
             let reached = follower.log_end_offset();
-            // Z05 of the bug zoo is the rule before KIP-497: only who is committed is waited for while a proposal is in
-            // flight.
+            // Mutant Z05: as before KIP-497, the leader waits only for the committed ISR while a proposal is in flight.
             if runtime::mutant!("Z05") && self.is_in_flight() && !self.isr.contains(&follower.broker_id) {
                 if reached < lowest && self.is_in_maximal_isr(follower.broker_id) {
                     runtime::mutant_diverged!("Z05");
@@ -336,14 +338,16 @@ impl FollowerProgress {
         lowest
     }
 
-    /// Proposes to add every follower that is in sync now and not a member, unless a proposal is in flight
-    /// (`Partition.maybeExpandIsr`).
+    /// Proposes to add every in-sync follower to the ISR, unless a proposal is in flight (`Partition.maybeExpandIsr`).
+    /// The maximal ISR includes the new members immediately, before the controller responds.
     ///
-    /// In sync is who has reached the high watermark *and* this epoch's first offset. Without the second half, a follower
-    /// that lacks records committed by an earlier leader could be elected, for the high watermark of a new leader may be
-    /// behind them (KAFKA-7128). And it still fetches: Kafka asks only when a follower does, here it is asked again whenever
-    /// anything changes, and where the high watermark cannot pass whoever fell silent, that one would come back at once by what
-    /// it had fetched before. The maximal ISR holds the new members from here on, before the controller has answered.
+    /// A follower must have reached the high watermark *and* the start offset of this epoch. A new leader's high
+    /// watermark may be behind the committed records, so a follower without those records could otherwise be elected
+    /// (KAFKA-7128).
+    ///
+    /// The follower must also have fetched recently. Kafka checks for expansion only on a fetch, but gregor checks on
+    /// every change. While the high watermark cannot advance, a follower that stopped fetching would otherwise rejoin
+    /// immediately.
     pub fn propose_expansion(
         &mut self,
         leader_epoch: LeaderEpoch,
@@ -373,10 +377,10 @@ impl FollowerProgress {
         Some(self.propose(leader_epoch, partition_epoch, proposed))
     }
 
-    /// Proposes to drop the members that have not been caught up for longer than `replica.lag.time.max.ms`, unless a
-    /// proposal is in flight (`Partition.maybeShrinkIsr`).
+    /// Proposes to remove the members that have not been caught up within `replica.lag.time.max.ms`, unless a proposal
+    /// is in flight (`Partition.maybeShrinkIsr`).
     ///
-    /// The maximal ISR stays as it is until the controller has answered: the proposal may fail.
+    /// The maximal ISR does not shrink yet, because the proposal may fail.
     pub fn propose_shrink(
         &mut self,
         leader_epoch: LeaderEpoch,
@@ -395,19 +399,20 @@ impl FollowerProgress {
         (staying.len() < self.isr.len()).then(|| self.propose(leader_epoch, partition_epoch, staying))
     }
 
-    /// The proposal in flight, when it is this one.
+    /// Returns the in-flight proposal if its id is `id`.
     pub fn in_flight(&self, id: ProposalId) -> Option<&IsrProposal> {
         self.in_flight.as_ref().filter(|proposal| proposal.id == id)
     }
 
-    /// These are the committed in-sync replicas now, and nothing is in flight any more.
+    /// Sets the committed ISR and clears the in-flight proposal.
     pub fn commit(&mut self, isr: BTreeSet<BrokerId>) {
         assert!(isr.contains(&self.local), "leader {} left {isr:?}", self.local);
         self.isr = isr;
         self.in_flight = None;
     }
 
-    /// The proposal in flight was not applied and never will be: back to what is committed.
+    /// Reverts to the committed ISR after the in-flight proposal was definitively rejected, and starts the expansion
+    /// backoff.
     pub fn roll_back(&mut self, now: MonotonicMillis) {
         self.in_flight = None;
         self.expand_from = now.plus(EXPAND_BACKOFF.as_millis() as u64);
@@ -442,7 +447,7 @@ impl FollowerProgress {
         self.isr.contains(&broker_id) || self.in_flight.as_ref().is_some_and(|proposal| proposal.contains(broker_id))
     }
 
-    /// Whether it has fetched within `replica.lag.time.max.ms`.
+    /// Returns whether the follower has fetched within `replica.lag.time.max.ms`.
     fn has_fetched_recently(&self, follower: &Follower, now: MonotonicMillis) -> bool {
         let is_recent = |progress: FetchState| Duration::from_millis(now.since(progress.fetched_at)) <= self.lag_max;
         let fetches = follower.progress.is_some_and(is_recent);
@@ -463,14 +468,14 @@ impl FollowerProgress {
         follower.is_caught_up(leader_end, now, self.lag_max) && self.is_eligible(follower, brokers)
     }
 
-    /// Whether the controller would take the follower into the ISR: it has fetched in this leader epoch, under the
-    /// registration that the metadata holds, and that one is active (`Partition.isReplicaIsrEligible`).
+    /// Returns whether the controller would accept the follower into the ISR: its broker is active, and it has fetched
+    /// in this leader epoch with the broker epoch that the metadata lists (`Partition.isReplicaIsrEligible`).
     fn is_eligible(&self, follower: &Follower, brokers: &impl BrokerLookup) -> bool {
         let registered = brokers.broker_epoch(follower.broker_id);
         let is_active = brokers.is_active(follower.broker_id);
         let same_incarnation =
             |progress: FetchState| registered == Some(progress.broker_epoch) || runtime::mutant!("Z08");
-        // Z09 of the bug zoo is the rule before KIP-841, here and in the controller.
+        // Mutant Z09: the behaviour before KIP-841, here and in the controller.
         (is_active || runtime::mutant!("Z09")) && follower.progress.is_some_and(same_incarnation)
     }
 }

@@ -1,8 +1,8 @@
-//! A replica whose log moves to another directory (KIP-113): what there is to copy, and the moment in which the copy takes
-//! the log's place.
+//! Replica movement between log directories (KIP-113): reading the current log, and replacing it with the future
+//! replica.
 //!
-//! It never copies: `partitions::moving` does, and comes back here. While the last of it is copied, nothing is appended and
-//! nothing cut: producers and the fetcher are told to come again.
+//! `partitions::moving` copies the data. During the final catch-up the log is frozen: appends and truncations fail, and
+//! producers and the fetcher retry.
 
 use super::state::ReplicaRole;
 use super::{Partition, Replica};
@@ -12,26 +12,26 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use storage::{EpochEntry, Log, LogConfig, LogError, LogSlice};
 
-/// What is copied, as it was when it was looked at.
+/// A snapshot of the source log of a move between log directories.
 #[derive(Clone, Debug)]
 pub struct MoveSource {
-    /// How often the log was cut. A copy that began under another number is worth nothing.
+    /// The log's truncation count. A copy that started at another count is invalid.
     pub truncations: u64,
-    /// For [`Partition::on_unreadable`].
+    /// The log generation, for [`Partition::on_read_error`].
     pub generation: u64,
-    /// The first offset kept.
+    /// The offset of the first retained record.
     pub log_start_offset: Offset,
-    /// One past the last record.
+    /// The offset after the last record.
     pub log_end_offset: Offset,
-    /// Its epochs.
+    /// The entries of the leader epoch cache.
     pub epochs: Vec<EpochEntry>,
-    /// Its settings.
+    /// The log's configuration.
     pub config: LogConfig,
-    /// Whether offsets may be missing in it.
+    /// Whether the log may have gaps in its offsets.
     pub has_gaps: bool,
 }
 
-/// The log stands still until this is dropped.
+/// A guard that blocks appends and truncations until it is dropped.
 pub struct FreezeGuard(Arc<Partition>);
 
 impl Drop for FreezeGuard {
@@ -41,17 +41,18 @@ impl Drop for FreezeGuard {
 }
 
 impl Replica {
-    /// Whether the log may change. Refused as while a cut is not durable yet, which all callers know how to meet.
+    /// Checks that the log may be modified. Uses the same error as a pending truncation sync, which all callers already
+    /// handle.
     ///
     /// # Errors
-    /// `Unsettled` while it is held.
+    /// `SyncPending` while the log is frozen.
     pub(super) fn check_not_frozen(&self) -> Result<(), LogError> {
         if self.is_frozen { Err(LogError::SyncPending { directory: self.log.directory().to_owned() }) } else { Ok(()) }
     }
 }
 
 impl Partition {
-    /// What there is to copy; nothing once the replica is offline.
+    /// Returns a snapshot of the log to copy, or `None` if the replica is offline.
     pub fn move_source(&self) -> Option<MoveSource> {
         let replica = self.replica.lock();
         is_online(&replica).then(|| MoveSource {
@@ -65,10 +66,10 @@ impl Partition {
         })
     }
 
-    /// The next batches from `from` on, empty at the log's end; nothing if a copy must begin anew.
+    /// Reads the next batches from `from`; the slice is empty at the log end. Returns `None` if the copy must restart.
     ///
     /// # Errors
-    /// When the log cannot be read there: it may have been deleted meanwhile.
+    /// If the log cannot be read at that offset, for example because the records have been deleted.
     pub fn read_to_copy(
         &self,
         from: Offset,
@@ -83,7 +84,7 @@ impl Partition {
         replica.log.read(from, end, bytes_max, true).map(Some)
     }
 
-    /// Lets the log stand still; nothing if a copy must begin anew.
+    /// Freezes the log. Returns `None` if the copy must restart.
     pub fn freeze(self: &Arc<Self>, view: &MoveSource) -> Option<FreezeGuard> {
         let mut replica = self.replica.lock();
         if !is_online(&replica) || replica.truncations != view.truncations || replica.is_frozen {
@@ -93,11 +94,12 @@ impl Partition {
         Some(FreezeGuard(self.clone()))
     }
 
-    /// Puts the copy in the log's place, and returns the log that was there; or returns the copy, if it is not the same any
-    /// more (`ReplicaManager.maybeReplaceCurrentWithFutureReplica`). Only while the log is held.
+    /// Replaces the frozen log with `copy` and returns the old log
+    /// (`ReplicaManager.maybeReplaceCurrentWithFutureReplica`).
     ///
     /// # Errors
-    /// The copy, when the replica is offline, was elected meanwhile, or begins elsewhere.
+    /// Returns the copy if the replica is offline, or if the logs differ in start offset, end offset or latest leader
+    /// epoch.
     pub fn replace_log(&self, copy: Log, directory: usize, _guard: &FreezeGuard) -> Result<Log, Box<Log>> {
         let mut replica = self.replica.lock();
         let same = replica.log.log_end_offset() == copy.log_end_offset()

@@ -1,88 +1,90 @@
-//! Pure. Who reads a replica, from where, and what that comes to: the words of a fetch.
+//! Pure. The types that describe a fetch: its origin, its position and its result.
 //!
-//! It decides nothing: [`super::state`] does.
+//! The logic that uses them is in [`super::state`].
 
 use super::isr::FollowerFetch;
 use protocol::ids::{LeaderEpoch, Offset};
 
-/// Which records a reader may see.
+/// The consumer's `isolation.level`, which determines the visible records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IsolationLevel {
-    /// All below the high watermark.
+    /// All records below the high watermark.
     #[default]
     ReadUncommitted,
-    /// All below the last stable offset: no record of an open transaction (KIP-98).
+    /// All records below the last stable offset, which excludes open transactions (KIP-98).
     ReadCommitted,
 }
 
-/// Who fetches.
+/// The sender of a fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchOrigin {
-    /// A replica of the partition.
+    /// A follower replica of the partition.
     Follower(FollowerFetch),
-    /// A client.
+    /// A consumer client.
     Consumer {
-        /// What it may see.
+        /// The consumer's isolation level.
         isolation: IsolationLevel,
-        /// Whether only the leader may answer: requests before version 11, which know no follower reads (KIP-392).
+        /// Whether only the leader may serve the fetch. True before version 11, which added follower fetching
+        /// (KIP-392).
         leader_only: bool,
     },
 }
 
-/// Where a fetch begins, and what its sender knows.
+/// The offset and the epochs in a fetch request for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchPosition {
-    /// The leader epoch that the sender believes is current; nothing in old requests (KIP-320).
+    /// The sender's current leader epoch, or `None` in old request versions (KIP-320).
     pub current_leader_epoch: Option<LeaderEpoch>,
-    /// The first offset wanted.
+    /// The first offset to return.
     pub fetch_offset: Offset,
-    /// The leader epoch of the record before; nothing if there is none, or in old requests (KIP-595).
+    /// The leader epoch of the preceding record, or `None` if there is no such record or the request version is old
+    /// (KIP-595).
     pub last_fetched_epoch: Option<LeaderEpoch>,
 }
 
-/// From where a follower copies, and what it tells its leader of itself.
+/// The replica state that a follower sends in its next fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerPosition {
-    /// The leader epoch that it follows in.
+    /// The follower's current leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// Its log end offset.
+    /// The follower's log end offset, or the start of its first gap.
     pub fetch_offset: Offset,
-    /// The newest epoch in its log, if there is any.
+    /// The latest leader epoch in the log, or the one before the first gap, if any.
     pub last_fetched_epoch: Option<LeaderEpoch>,
-    /// The first offset that it keeps.
+    /// The follower's log start offset.
     pub log_start_offset: Offset,
-    /// The high watermark that it knows.
+    /// The follower's high watermark.
     pub high_watermark: Offset,
 }
 
-/// Where a follower cuts its log.
+/// The truncation that a follower applies to its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Truncation {
-    /// It ends here from now on.
+    /// Truncate the log so that it ends at this offset.
     To(Offset),
-    /// It is emptied, and begins and ends here.
+    /// Truncate the log fully and restart it at this offset.
     RestartAt(Offset),
-    /// It stays as it is.
+    /// Leave the log unchanged.
     None,
 }
 
 /// A leader epoch and the offset after its last record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// The epoch asked for, or the largest below it that the log has.
+    /// The requested epoch, or the largest epoch below it in the log.
     pub leader_epoch: LeaderEpoch,
-    /// The first offset that does not belong to it.
+    /// The exclusive end offset of the epoch.
     pub end_offset: Offset,
 }
 
-/// What a fetch gets.
+/// The decision on how to serve a valid fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchPlan {
-    /// No records: the sender's log parts from this one no later than there (KIP-595).
+    /// Return no records: the sender's log diverges from this one at or before the given offset (KIP-595).
     Diverges(EpochEnd),
-    /// Records from the fetch offset up to this one, exclusive.
+    /// Return records starting at the fetch offset.
     Read {
-        /// Nothing at or past this may be sent.
+        /// The exclusive upper bound of the read.
         upto: Offset,
     },
 }

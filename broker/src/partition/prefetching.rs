@@ -1,7 +1,7 @@
-//! Loads records into the page cache, without holding the partition's lock while the device works.
+//! Prefetching: loads records into the page cache without holding the partition's lock during disk I/O.
 //!
-//! A consumer's fetch waits for that. A follower's does not, because producers wait for its other partitions: it gets no records
-//! of this one, and is notified when they are loaded.
+//! A consumer fetch waits for the load. A follower fetch does not, because producers are waiting on its other
+//! partitions. It gets no records for this partition and is notified when they are loaded.
 
 use super::{Partition, Replica};
 use protocol::ids::{BrokerId, Offset};
@@ -10,21 +10,22 @@ use runtime::task;
 use std::{ops::Range, sync::Arc};
 use storage::LogSlice;
 
-/// The state of a load for one follower.
+/// The state of a background prefetch for one follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FollowerPrefetch {
     Running,
-    /// The next fetch waits for the device if it must, so that it makes progress or meets the disk's error.
+    /// The next fetch may block on the disk, so that it either makes progress or hits the I/O error.
     Completed,
 }
 
 impl Partition {
-    /// The disk that holds the log now.
+    /// Returns the disk that currently holds the log.
     pub fn disk(&self) -> Disk {
         self.replica.lock().log.disk().clone()
     }
 
-    /// Loads the indexes and headers that locate these records, and returns where they were; `None` after any error.
+    /// Loads the indexes and batch headers that locate these records, and returns their slice. Returns `None` on any
+    /// error.
     pub async fn prefetch(&self, kind: DiskWork, offsets: Range<Offset>, bytes_max: usize) -> Option<LogSlice> {
         let locate = || {
             let log = &self.replica.lock().log;
@@ -33,7 +34,7 @@ impl Partition {
         disk::prefetch(kind, locate).await?.ok()
     }
 
-    /// Begins to load these records for a follower.
+    /// Starts a background prefetch of these records for a follower.
     pub(super) fn prefetch_for(
         self: &Arc<Self>,
         replica: &mut Replica,
@@ -46,7 +47,7 @@ impl Partition {
         let partition = self.clone();
         task::spawn_critical(async move {
             if let Some(records) = partition.prefetch(DiskWork::InternalRead, offsets, bytes_max).await {
-                // The next fetch meets the error.
+                // The next fetch reports any error.
                 let _ = records.slice.clone().load(DiskWork::InternalRead).await;
                 if records.has_stored_gap_index() {
                     let _ = partition.disk().blocking(DiskWork::InternalRead, move || records.load_gap_entries()).await;
@@ -60,7 +61,7 @@ impl Partition {
 }
 
 impl Replica {
-    /// The state of a follower's load; one that has ended is returned once.
+    /// Returns the state of a follower's prefetch. A completed prefetch is returned only once.
     pub(super) fn take_prefetch(&mut self, follower: BrokerId) -> Option<FollowerPrefetch> {
         match self.loads.get(&follower)? {
             FollowerPrefetch::Running => Some(FollowerPrefetch::Running),
@@ -68,7 +69,7 @@ impl Replica {
         }
     }
 
-    /// Changes when what was read without the lock stops saying anything about this log and its disk.
+    /// Returns a counter that changes on each truncation or move, which invalidates reads made without the lock.
     pub(super) fn log_generation(&self) -> u64 {
         self.truncations + self.moves
     }

@@ -1,8 +1,9 @@
-//! The producer state that precedes an empty log.
+//! Producer state transfer to a follower whose log is empty.
 //!
-//! A follower that starts at its leader's log start has not seen the deleted batches. Elected without their producers, it would
-//! append a retry of one of them again, as Kafka does. So it gets the producers from the leader before it fetches, as a
-//! follower of a tiered partition does (KIP-405). Driven by `replication::fetcher`; watched by `one_offset_per_value`.
+//! A follower that starts at the leader's log start offset has not seen the deleted batches. If it became leader
+//! without their producer state, it would append a retry of such a batch as a duplicate, as Kafka does. It therefore
+//! gets the producer state from the leader before it fetches, like a follower of a tiered partition (KIP-405). Driven
+//! by `replication::fetcher`; checked by the invariant `one_offset_per_value`.
 
 use super::Partition;
 use super::rejection::FetchRejection;
@@ -14,11 +15,11 @@ use std::sync::Arc;
 use storage::{LogError, ProducerState};
 
 impl Partition {
-    /// The leader's producers as of `offset`. None where that offset cannot be committed yet: a batch that may still be truncated
-    /// must not count as appended.
+    /// Returns the leader's producer state as of `offset`. The state is empty if that offset cannot be committed yet,
+    /// because a batch that may still be truncated must not count as appended.
     ///
     /// # Errors
-    /// When this replica does not lead in that leader epoch.
+    /// If this replica is not the leader in that leader epoch.
     pub fn committed_producers_below(
         &self,
         current_leader_epoch: LeaderEpoch,
@@ -26,28 +27,29 @@ impl Partition {
     ) -> Result<ProducerState, FetchRejection> {
         let replica = self.replica.lock();
         replica.state.check_epoch(Some(current_leader_epoch), true)?;
-        // A follower's log start was below an earlier high watermark, which a new leader's may not have reached yet.
+        // The follower's log start offset was below an earlier high watermark, which a new leader may not have reached
+        // yet.
         let epoch_start = replica.state.follower_progress().map_or(Offset::ZERO, |progress| progress.epoch_start());
         let is_committed = offset <= replica.state.high_watermark().max(epoch_start);
         Ok(if is_committed { replica.log.producers().below(offset) } else { ProducerState::new(offset) })
     }
 
-    /// This replica's producers as of `offset`, which is not above its log start.
+    /// Returns this replica's producer state as of `offset`, which must not exceed the log start offset.
     pub fn producers_below(&self, offset: Offset) -> ProducerState {
         self.replica.lock().log.producers().below(offset)
     }
 
-    /// Whether the log is empty, knows no producers, and has not asked a leader for them since it was last truncated.
+    /// Returns whether the log is empty, has no producer state, and has not been seeded since its last truncation.
     pub fn needs_producer_state(&self) -> bool {
         let replica = self.replica.lock();
         replica.producers_seeded != Some(replica.truncations) && replica.log.needs_producer_state()
     }
 
-    /// Gives the empty log the producers before it, unless the replica has moved on from `asked`. Returns what must end before the
-    /// next fetch.
+    /// Seeds the empty log with the preceding producer state, unless `position` is stale. Returns the sync to await
+    /// before the next fetch.
     ///
     /// # Errors
-    /// While the log moves to another directory; or when the disk fails, which takes the replica offline.
+    /// If the log is frozen for a move to another log directory; or if the disk fails, which takes the replica offline.
     pub fn seed_producers(
         self: &Arc<Self>,
         position: &FollowerPosition,
@@ -59,7 +61,7 @@ impl Partition {
         }
         if !producers.is_empty() {
             replica.check_not_frozen()?;
-            // A copy in another log directory lacks them, and must start again.
+            // A future replica in another log directory does not have this state, so its copy must restart.
             replica.truncations += 1;
         }
         let durable = replica.log.seed_producers(producers).inspect_err(|error| self.fail(&mut replica, error))?;

@@ -1,24 +1,25 @@
-//! Pure. Who waits on one replica: produces until the high watermark has passed them, fetches until there is more to read.
+//! Pure. The purgatory of one replica: delayed produces wait for the high watermark, and delayed fetches wait for data.
 //!
-//! It never decides what a waiter is told and never wakes one itself: it hands them out in order. Driven by
-//! [`crate::partition`], under that replica's lock. `W` is whatever the owner needs in order to reach the waiter.
+//! These queues only return waiters in order. The owner, [`crate::partition`], completes and wakes them under the
+//! replica's lock. `W` is the handle with which the owner reaches a waiter.
 
 use protocol::ids::{LeaderEpoch, Offset};
 use std::collections::BTreeMap;
 
-/// Parked fetches are looked through for those that have given up once there are this many, and at each doubling.
+/// The number of delayed fetches at which cancelled ones are first purged. The next purge runs when the count has
+/// doubled.
 const PURGE_THRESHOLD: usize = 16;
 
-/// Where a produce stands in the queue. Ordered as the produces are released.
+/// The key of a delayed produce in its queue. Keys sort in completion order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProduceKey {
-    /// The high watermark that it waits for: one past its last record.
+    /// The required high watermark: the offset after the last record of the produce.
     pub required: Offset,
     arrival: u64,
 }
 
-/// The produces with acks=all that wait, in the order in which the high watermark will reach them. All belong to one leader
-/// epoch: when it ends, everyone is told (never "my record is still in the log").
+/// The waiting acks=all produces, ordered by required offset. All belong to one leader epoch, and all must be completed
+/// when it ends, even if their records are still in the log.
 #[derive(Clone, Debug)]
 pub struct ProduceQueue<W> {
     leader_epoch: LeaderEpoch,
@@ -33,10 +34,10 @@ impl<W> Default for ProduceQueue<W> {
 }
 
 impl<W> ProduceQueue<W> {
-    /// Lets a produce wait until the high watermark is at `required`, within `leader_epoch`.
+    /// Adds a produce that waits for the high watermark to reach `required` within `leader_epoch`.
     ///
     /// # Panics
-    /// When somebody waits from another leader epoch.
+    /// If the queue contains a waiter of another leader epoch.
     pub fn insert(&mut self, leader_epoch: LeaderEpoch, required: Offset, waiter: W) -> ProduceKey {
         assert!(
             self.queue.is_empty() || self.leader_epoch == leader_epoch,
@@ -50,49 +51,50 @@ impl<W> ProduceQueue<W> {
         key
     }
 
-    /// Takes out the first waiter that the high watermark has reached.
+    /// Removes and returns the first waiter if the high watermark has reached its offset.
     pub fn pop_committed(&mut self, high_watermark: Offset) -> Option<(ProduceKey, W)> {
         let first = self.queue.first_entry().filter(|first| first.key().required <= high_watermark)?;
         Some(first.remove_entry())
     }
 
-    /// Takes out the first waiter, reached or not.
+    /// Removes and returns the first waiter regardless of its offset.
     pub fn pop_first(&mut self) -> Option<(ProduceKey, W)> {
         self.queue.pop_first()
     }
 
-    /// The waiter at a place, while it waits.
+    /// Returns the waiter with the given key, if it is still waiting.
     pub fn get_mut(&mut self, key: ProduceKey) -> Option<&mut W> {
         self.queue.get_mut(&key)
     }
 
-    /// Takes out a waiter that has given up.
+    /// Removes a cancelled waiter.
     pub fn remove(&mut self, key: ProduceKey) -> Option<W> {
         self.queue.remove(&key)
     }
 
-    /// How many wait.
+    /// Returns the number of waiting produces.
     pub fn len(&self) -> usize {
         self.queue.len()
     }
 
-    /// Whether nobody waits.
+    /// Returns whether no produce is waiting.
     pub fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }
 }
 
-/// A follower's fetch that waits for more of the log.
+/// A delayed follower fetch.
 #[derive(Clone, Debug)]
 struct FollowerWaiter<W> {
     waiter: W,
-    /// The high watermark that the follower knows, if it says so.
+    /// The follower's high watermark, if the request includes it.
     high_watermark: Option<Offset>,
-    /// Whether the waiter has been handed out because that is behind.
+    /// Whether the waiter was already notified of a newer high watermark.
     notified: bool,
 }
 
-/// The fetches that wait: followers' for the log end to move, consumers' for the high watermark.
+/// The delayed fetches of one replica. Followers wait for the log end offset to advance, and consumers for the high
+/// watermark.
 #[derive(Clone, Debug)]
 pub struct DelayedFetches<W> {
     followers: Vec<FollowerWaiter<W>>,
@@ -107,31 +109,33 @@ impl<W> Default for DelayedFetches<W> {
 }
 
 impl<W> DelayedFetches<W> {
-    /// Lets a follower's fetch wait until something is appended. `is_over` says of a waiter that nobody waits on it any
-    /// more.
+    /// Adds a follower fetch that waits for an append. `is_cancelled` identifies cancelled waiters, which may be
+    /// purged.
     pub fn add_follower(&mut self, waiter: W, high_watermark: Option<Offset>, is_cancelled: impl Fn(&W) -> bool) {
         self.purge(is_cancelled);
         self.followers.push(FollowerWaiter { waiter, high_watermark, notified: false });
     }
 
-    /// Lets a consumer's fetch wait until the high watermark moves. `is_over` as in [`Self::park_follower`].
+    /// Adds a consumer fetch that waits for the high watermark to advance. `is_cancelled` is as for
+    /// [`Self::add_follower`].
     pub fn add_consumer(&mut self, waiter: W, is_cancelled: impl Fn(&W) -> bool) {
         self.purge(is_cancelled);
         self.consumers.push(waiter);
     }
 
-    /// Something was appended: hands out every follower's fetch.
+    /// Removes and returns all follower fetches, for example after an append.
     pub fn take_followers(&mut self) -> impl Iterator<Item = W> {
         self.followers.drain(..).map(|follower| follower.waiter)
     }
 
-    /// The high watermark moved: hands out every consumer's fetch.
+    /// Removes and returns all consumer fetches, for example after the high watermark advances.
     pub fn take_consumers(&mut self) -> impl Iterator<Item = W> {
         self.consumers.drain(..)
     }
 
-    /// The high watermark moved: the followers' fetches whose senders now know an older one, each once. They stay parked
-    /// (KIP-392: a follower that serves consumers needs a fresh high watermark; KIP-1166: it says which one it knows).
+    /// Returns, once each, the follower fetches whose high watermark is below `high_watermark`, without removing them.
+    /// A follower that serves consumers needs a current high watermark (KIP-392) and reports its own in the fetch
+    /// (KIP-1166).
     pub fn followers_behind(&mut self, high_watermark: Offset) -> impl Iterator<Item = &W> {
         self.followers.iter_mut().filter_map(move |follower| {
             let behind = !follower.notified && follower.high_watermark.is_some_and(|known| known < high_watermark);
@@ -140,12 +144,12 @@ impl<W> DelayedFetches<W> {
         })
     }
 
-    /// How many wait, or did and gave up.
+    /// Returns the number of delayed fetches, including cancelled ones that have not been purged.
     pub fn len(&self) -> usize {
         self.followers.len() + self.consumers.len()
     }
 
-    /// Whether nobody waits.
+    /// Returns whether there are no delayed fetches.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

@@ -1,7 +1,8 @@
-//! Records that a follower is about to truncate although they may have been acknowledged: a copy of them is set aside first.
+//! Quarantine before truncation: a follower first copies records that may have been acknowledged to a `-stray`
+//! directory.
 //!
-//! A leader that was elected cleanly has every acknowledged record, and a follower truncates only what nobody was promised.
-//! After an unclean election that does not hold: then the follower's may be the last copy.
+//! A cleanly elected leader has every acknowledged record, so a follower truncates only unacknowledged ones. After an
+//! unclean leader election, the follower may hold the last copy of acknowledged records.
 
 use super::state::ReplicaRole;
 use super::{Partition, Replica};
@@ -16,27 +17,27 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::{LogError, LogSlice, ReadError, StrayCopy};
 
-/// Bytes that are copied at once.
+/// The number of bytes to copy per step.
 const CHUNK_BYTES: usize = 1 << 20;
-/// How soon a follower looks again whether what it has copied is on the device.
+/// The fetcher's poll interval while replicated records are being flushed.
 const FLUSH_PAUSE: Duration = Duration::from_millis(5);
-/// How soon it looks again whether its records are set aside.
+/// The fetcher's poll interval while records are being quarantined.
 const COPY_PAUSE: Duration = Duration::from_millis(100);
-/// How soon a copy for which there is no space is tried again.
+/// The backoff before a failed copy is retried, for example on a full disk.
 const RETRY_BACKOFF: Duration = Duration::from_secs(5);
 
-/// Which records of a log have been set aside.
+/// The progress of quarantining the tail of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum QuarantineState {
     #[default]
     Idle,
-    /// They are being copied.
+    /// The copy is in progress.
     Copying,
-    /// All from this offset to the log's end, as they were after so many truncations.
+    /// The records from `from` to the log end were copied, as of the given truncation count.
     Copied { from: Offset, log_end_offset: Offset, truncations: u64 },
 }
 
-/// Why records were not set aside.
+/// The reason why records were not quarantined.
 #[derive(Debug, thiserror::Error)]
 enum QuarantineError {
     #[error("the log changed")]
@@ -46,8 +47,8 @@ enum QuarantineError {
 }
 
 impl Partition {
-    /// How long to wait before this follower fetches again, if it may not now: while records that it has copied are brought to the
-    /// device, it does not say that it has them; while others are set aside, its log is about to be truncated.
+    /// Returns how long the follower must wait before it fetches, if at all. It must not report records as replicated
+    /// during a flush, and its log is about to be truncated during a quarantine.
     pub fn fetch_pause(&self) -> Option<Duration> {
         let replica = self.replica.lock();
         if replica.is_flushing {
@@ -56,7 +57,8 @@ impl Partition {
         (replica.quarantine == QuarantineState::Copying || replica.is_truncating).then_some(COPY_PAUSE)
     }
 
-    /// Whether a truncation has to wait until what it takes is set aside, which begins now if it has not.
+    /// Returns whether a truncation to `to` must wait for the removed records to be quarantined, and starts the copy if
+    /// needed.
     pub(super) fn start_quarantine(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>, to: Offset) -> bool {
         let log_end_offset = replica.state.log_end_offset();
         if to >= log_end_offset {
@@ -81,16 +83,17 @@ impl Partition {
         }
     }
 
-    /// Whether acknowledged records may be here alone: a leader was elected uncleanly, and this log has nothing of that leader epoch, nor
-    /// of a later one, and was not found to be as its leader's since.
+    /// Returns whether this log may hold the only copy of acknowledged records: there was an unclean election, the log
+    /// has no batch of that leader epoch or a later one, and it has not matched a leader's log since.
     pub(super) fn may_be_last_copy(&self, replica: &Replica) -> bool {
-        // The CRC does not cover a batch's leader epoch. One that the partition has not reached is corrupt, and proves nothing.
+        // The CRC does not cover a batch's leader epoch. An epoch above the partition's is corrupt and is ignored.
         let latest_epoch = replica.log.latest_epoch().filter(|epoch| *epoch <= replica.state.leader_epoch());
         latest_epoch.max(replica.agreed_epoch) < self.unclean_epoch()
     }
 
-    /// Whether the log is to be kept when the replica leaves its partition: it has records from before an unclean election. Having
-    /// followed the elected leader proves nothing about those, because a fetch does not show gaps earlier in the leader's log.
+    /// Returns whether to keep the log when the replica leaves the assignment, because it has records from before an
+    /// unclean election. Having followed the elected leader is not enough: a fetch does not reveal earlier gaps in the
+    /// leader's log.
     pub fn predates_unclean_election(&self) -> bool {
         let replica = self.replica.lock();
         let oldest_epoch = replica.log.epoch_for(replica.log.log_start_offset());
@@ -113,10 +116,10 @@ impl Partition {
         self.replica.lock().quarantine = state;
     }
 
-    /// Sets aside what follows the first record that is missing in a follower's log, which is about to be truncated there. The leader may
-    /// not have all of it, and may fail before all is copied again. Answers whether the log may be truncated.
+    /// Quarantines the records after the first gap before the follower truncates there. The leader may not have all of
+    /// them, or may fail before they are re-replicated. Returns whether the log may be truncated.
     ///
-    /// Where there is no space, it may, unless the records may be here alone.
+    /// If the disk is full, the truncation proceeds unless this may be the last copy.
     pub(super) async fn quarantine_after_gap(&self, may_be_last_copy: bool) -> bool {
         let from = {
             let replica = self.replica.lock();
@@ -140,7 +143,7 @@ impl Partition {
         }
     }
 
-    /// Records could not be set aside: waits before that is tried again.
+    /// Handles a failed quarantine copy and waits for the retry backoff.
     async fn on_quarantine_failure(&self, from: Offset, error: QuarantineError) {
         let QuarantineError::Log(error) = error else { return };
         tracing::error!(
@@ -154,9 +157,9 @@ impl Partition {
         time::sleep(RETRY_BACKOFF).await;
     }
 
-    /// Copies the records from an offset on into a directory of their own.
+    /// Copies the records starting at `from` to a new `-stray` directory.
     async fn quarantine(&self, from: Offset) -> Result<QuarantineState, QuarantineError> {
-        // Many partitions may truncate at once, and all wait for the same disk.
+        // Many partitions may truncate at the same time, and they share the disk.
         let _permit = self.context.quarantine_permits[self.directory()].acquire().await;
         let (copy, start) = {
             let replica = self.replica.lock();
@@ -200,13 +203,14 @@ impl Partition {
             }
         };
         if copied.is_err() {
-            // What is left of it is removed by the next start.
+            // The next start removes any leftovers.
             let _ = disk.blocking(DiskWork::Maintenance, move || copy.discard()).await;
         }
         copied
     }
 
-    /// What is to be copied next from an offset on, or from where the log begins by now. A damaged segment is copied whole.
+    /// Returns the next chunk to copy, from `from` or the current log start offset if higher. A corrupt segment is
+    /// copied in full.
     fn next_chunk(&self, from: Offset, start: CopyStart) -> Result<Option<Chunk>, QuarantineError> {
         let replica = self.replica.lock();
         let is_same = replica.truncations == start.truncations && replica.state.leader_epoch() == start.leader_epoch;
@@ -234,7 +238,7 @@ impl Partition {
     }
 }
 
-/// What a copy was begun of: any change ends it.
+/// The state of the replica when a copy started. A truncation or a new leader epoch aborts the copy.
 #[derive(Clone, Copy)]
 struct CopyStart {
     truncations: u64,
@@ -242,11 +246,11 @@ struct CopyStart {
     log_end_offset: Offset,
 }
 
-/// A part of a segment's file.
+/// A byte range of a segment file.
 struct Chunk {
     base_offset: Offset,
     file: File,
     bytes: Range<u64>,
-    /// The offset from which on to copy after it.
+    /// The offset at which the next chunk starts.
     next: Offset,
 }

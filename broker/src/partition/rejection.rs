@@ -1,31 +1,31 @@
-//! Pure. Why a replica refuses, and which error code of Kafka's says so.
+//! Pure. The reasons why a replica rejects a request, and their Kafka error codes.
 //!
-//! It decides nothing: [`super::state`] refuses, and a handler answers with the code told here.
+//! [`super::state`] makes the decisions, and the handlers respond with these codes.
 
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset};
 
-/// Why a produce is refused before anything is appended.
+/// The reason why a produce is rejected before anything is appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendRejection {
-    /// This replica does not lead.
+    /// This replica is not the leader (`NOT_LEADER_OR_FOLLOWER`).
     #[error("this broker does not lead the partition")]
     NotLeader,
-    /// acks=all, and too few replicas are in sync.
+    /// The request has acks=all and the ISR is too small (`NOT_ENOUGH_REPLICAS`).
     #[error("{in_sync} replicas are in sync, of {effective_min_isr} that are needed")]
     NotEnoughReplicas {
-        /// How many are.
+        /// The size of the ISR.
         in_sync: usize,
-        /// How many must be.
+        /// The required size of the ISR.
         effective_min_isr: usize,
     },
-    /// The log failed.
+    /// The log is offline (`KAFKA_STORAGE_ERROR`).
     #[error("the log is offline")]
     Offline,
 }
 
 impl AppendRejection {
-    /// The code that Kafka answers with (`Partition.appendRecordsToLeader`).
+    /// Returns the error code that Kafka uses (`Partition.appendRecordsToLeader`).
     pub fn error_code(self) -> ErrorCode {
         match self {
             Self::NotLeader => ErrorCode::NotLeaderOrFollower,
@@ -35,33 +35,33 @@ impl AppendRejection {
     }
 }
 
-/// Why records are not deleted.
+/// The reason why a DeleteRecords request fails for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DeleteRecordsError {
-    /// This replica does not lead, or not any more.
+    /// This replica is not, or is no longer, the leader (`NOT_LEADER_OR_FOLLOWER`).
     #[error("this broker does not lead the partition")]
     NotLeader,
-    /// `cleanup.policy` does not contain `delete`.
+    /// `cleanup.policy` does not contain `delete` (`POLICY_VIOLATION`).
     #[error("the topic is only compacted")]
     Compacted,
-    /// What is not committed is not deleted, and there is nothing before the first record.
+    /// The offset is negative or above the high watermark (`OFFSET_OUT_OF_RANGE`).
     #[error("offset {offset} is not in 0 to the high watermark {high_watermark}")]
     OffsetOutOfRange {
-        /// The offset asked for.
+        /// The requested offset.
         offset: Offset,
-        /// The high watermark.
+        /// The leader's high watermark.
         high_watermark: Offset,
     },
-    /// Not every replica deleted the records in time.
+    /// The low watermark did not reach the offset before the deadline (`REQUEST_TIMED_OUT`).
     #[error("not every replica deleted the records in time")]
     TimedOut,
-    /// The log failed.
+    /// The log is offline (`KAFKA_STORAGE_ERROR`).
     #[error("the log is offline")]
     Offline,
 }
 
 impl DeleteRecordsError {
-    /// The code that Kafka answers with (`Partition.deleteRecordsOnLeader`, `DelayedDeleteRecords`).
+    /// Returns the error code that Kafka uses (`Partition.deleteRecordsOnLeader`, `DelayedDeleteRecords`).
     pub fn error_code(self) -> ErrorCode {
         match self {
             Self::NotLeader => ErrorCode::NotLeaderOrFollower,
@@ -73,67 +73,68 @@ impl DeleteRecordsError {
     }
 }
 
-/// Why a fetch, or a look-up of an offset, is refused.
+/// The reason why a fetch or an offset lookup is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FetchRejection {
-    /// The sender's leader epoch is over.
+    /// The sender's leader epoch is older than this replica's (`FENCED_LEADER_EPOCH`).
     #[error("leader epoch {requested} is fenced by {current}")]
     FencedLeaderEpoch {
-        /// What the sender believes.
+        /// The leader epoch in the request.
         requested: LeaderEpoch,
-        /// What is known here.
+        /// This replica's leader epoch.
         current: LeaderEpoch,
     },
-    /// The sender knows a leader epoch that this broker has not heard of yet.
+    /// The sender's leader epoch is newer than this replica's (`UNKNOWN_LEADER_EPOCH`).
     #[error("leader epoch {requested} is not known yet, {current} is")]
     UnknownLeaderEpoch {
-        /// What the sender believes.
+        /// The leader epoch in the request.
         requested: LeaderEpoch,
-        /// What is known here.
+        /// This replica's leader epoch.
         current: LeaderEpoch,
     },
-    /// This replica does not lead, and only a leader may answer.
+    /// The request requires the leader, and this replica is not the leader (`NOT_LEADER_OR_FOLLOWER`).
     #[error("this broker does not lead the partition")]
     NotLeader,
-    /// The fetching broker is not known as a replica of the partition.
+    /// The fetching broker is not in the partition's assignment, according to this leader's metadata.
     #[error("broker {follower} is not known as a replica")]
     UnknownReplica {
-        /// Who fetched.
+        /// The id of the fetching broker.
         follower: BrokerId,
-        /// Whether its request named the current leader epoch.
+        /// Whether the request included the current leader epoch.
         has_leader_epoch: bool,
     },
-    /// The fetch is of an earlier life of the fetching broker (KIP-903).
+    /// The fetch comes from an earlier incarnation of the follower (`NOT_LEADER_OR_FOLLOWER`, KIP-903).
     #[error("broker {follower} has registered anew since")]
     StaleBrokerEpoch {
-        /// Who fetched.
+        /// The id of the fetching broker.
         follower: BrokerId,
     },
-    /// There is no such offset, or none that can be compared.
+    /// The offset is outside the log, or the last fetched epoch has no end offset (`OFFSET_OUT_OF_RANGE`).
     #[error("offset {offset} is outside {log_start_offset} to {log_end_offset}")]
     OffsetOutOfRange {
-        /// The offset asked for.
+        /// The requested offset.
         offset: Offset,
-        /// The first one there is.
+        /// The offset of the first retained record.
         log_start_offset: Offset,
-        /// One past the last one there is.
+        /// The offset after the last record.
         log_end_offset: Offset,
     },
-    /// The offset may exist, and this replica cannot tell yet (KIP-207, KIP-392).
+    /// The offset may exist, but this replica's high watermark has not reached it (`OFFSET_NOT_AVAILABLE`, KIP-207,
+    /// KIP-392).
     #[error("offset {offset} cannot be told of yet, the high watermark is {high_watermark}")]
     OffsetNotAvailable {
-        /// The offset asked for.
+        /// The requested offset.
         offset: Offset,
-        /// How far this replica knows.
+        /// This replica's high watermark.
         high_watermark: Offset,
     },
-    /// The log failed.
+    /// The log is offline (`KAFKA_STORAGE_ERROR`).
     #[error("the log is offline")]
     Offline,
 }
 
 impl FetchRejection {
-    /// The code that Kafka answers with (`Partition.fetchRecords`).
+    /// Returns the error code that Kafka uses (`Partition.fetchRecords`).
     pub fn error_code(self) -> ErrorCode {
         match self {
             Self::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,

@@ -1,8 +1,7 @@
-//! A replica that follows: where it goes on, and what it does with what its leader sent.
+//! Follower replication: the fetch position, appends of the leader's batches, and truncation.
 //!
-//! Everything is checked again under the lock: the role or the log may have changed while the fetch was on its way. It
-//! never decides where to cut a log that differs: it is told by `replication::truncation`. Driven by
-//! `replication::fetcher`.
+//! Each operation rechecks the role and the position under the lock, because either may change while a fetch is in
+//! flight. `replication::truncation` decides where to truncate a diverging log. Driven by `replication::fetcher`.
 
 use super::Partition;
 use super::fetching::epoch_end;
@@ -16,41 +15,41 @@ use runtime::{mutant, mutant_diverged, observe, sometimes, task};
 use std::sync::Arc;
 use storage::{AppendError, LogError};
 
-/// What the leader sent for one partition.
+/// One partition's data in the leader's fetch response.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaderData<'a> {
-    /// Whole batches from the fetch offset on, and perhaps a piece of one more.
+    /// Complete batches starting at the fetch offset, possibly followed by a partial batch.
     pub records: &'a [u8],
     /// The leader's high watermark.
     pub high_watermark: Offset,
-    /// The first offset that the leader keeps.
+    /// The leader's log start offset.
     pub log_start_offset: Offset,
 }
 
-/// What became of it.
+/// The result of applying a fetch response on a follower.
 #[derive(Debug, Default)]
 pub struct ReplicationResult {
-    /// Whether it was looked at: not when the replica has moved on since it asked.
+    /// Whether the response was used. False if the replica's role, epoch or position changed after the request.
     pub is_current: bool,
-    /// What must end before the next fetch may say that the records are here (`flush.messages`).
+    /// The flush to await before the next fetch reports the records as replicated (`flush.messages`).
     pub flush: Option<PendingFlush>,
-    /// What must end before more can be appended: the cut that was made is being made durable.
+    /// The sync of a truncation, which must complete before the next append.
     pub pending_sync: Option<task::JoinHandle<()>>,
 }
 
-/// Why what a leader sent is not appended. Fetching again may mend it, unless the disk failed.
+/// The reason why a follower append failed. Fetching again may succeed, unless the disk failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum FollowerAppendError {
-    /// The first batch is of a later leader epoch than the one in which it was asked for: whoever sent it lost the
-    /// leadership while it read its file, and has cut and written that anew since (KAFKA-18723).
+    /// The first batch has a later leader epoch than the fetch request. The sender lost leadership while it was reading
+    /// the segment, and has since truncated and rewritten it (KAFKA-18723).
     #[error("a batch of leader epoch {received} came in answer to a fetch in epoch {requested}")]
     LaterEpoch {
-        /// The epoch of the fetch.
+        /// The leader epoch of the fetch request.
         requested: LeaderEpoch,
-        /// The epoch of the batch.
+        /// The leader epoch of the batch.
         received: LeaderEpoch,
     },
-    /// The log refuses it, or failed.
+    /// The log rejected the batch, or failed.
     #[error(transparent)]
     Append(#[from] AppendError),
     /// The log failed.
@@ -59,7 +58,7 @@ pub enum FollowerAppendError {
 }
 
 impl FollowerAppendError {
-    /// Kafka's word for it.
+    /// Returns the corresponding Kafka error code.
     pub fn error_code(&self) -> ErrorCode {
         match self {
             Self::LaterEpoch { .. } => ErrorCode::CorruptMessage,
@@ -69,22 +68,22 @@ impl FollowerAppendError {
     }
 }
 
-/// What a cut is decided on.
+/// The view of the follower's log from which a truncation is computed.
 pub struct TruncationView<'a> {
-    /// One past the last record.
+    /// The log end offset, or the start of the first gap.
     pub log_end_offset: Offset,
     log: &'a storage::Log,
 }
 
 impl TruncationView<'_> {
-    /// Where an epoch ends in this replica's log, or the largest one below it.
+    /// Returns the local end offset of `leader_epoch`, or of the largest epoch below it.
     pub fn epoch_end(&self, leader_epoch: LeaderEpoch) -> Option<EpochEnd> {
         epoch_end(self.log, leader_epoch)
     }
 }
 
 impl Partition {
-    /// Where this replica goes on copying, as long as it follows in this leader epoch.
+    /// Returns the position of the next fetch, or `None` unless this replica is a follower in `leader_epoch`.
     pub fn follower_position(&self, leader_epoch: LeaderEpoch) -> Option<FollowerPosition> {
         let replica = self.replica.lock();
         let is_follower =
@@ -102,8 +101,8 @@ impl Partition {
         })
     }
 
-    /// The leader has the offset that was asked for, and does not know the epoch before it. If that is later than the one in
-    /// which the leader has just answered, no leader ever wrote it: the log is damaged.
+    /// Checks the log after the leader had the fetch offset but did not know the last fetched epoch. If that epoch is
+    /// later than the current leader epoch, no leader ever wrote it, so the log is corrupt.
     pub fn check_last_epoch(&self, position: &FollowerPosition) {
         if let Some(last) = position.last_fetched_epoch.filter(|last| *last > position.leader_epoch)
             && !trusts_log_epochs()
@@ -113,12 +112,12 @@ impl Partition {
         }
     }
 
-    /// Appends what the leader sent in answer to a fetch from `asked` (`ReplicaFetcherThread.processPartitionData`), up to
+    /// Appends the leader's response to a fetch from `position` (`ReplicaFetcherThread.processPartitionData`), up to
     /// the first batch of a later leader epoch.
     ///
     /// # Errors
-    /// When the batches are not sound or do not follow what is here, which fetching again may mend; or when the disk fails,
-    /// which takes the replica offline.
+    /// If the batches are invalid or do not continue the log, in which case fetching again may succeed; or if the disk
+    /// fails, which takes the replica offline.
     pub fn append_as_follower(
         self: &Arc<Self>,
         position: &FollowerPosition,
@@ -144,7 +143,7 @@ impl Partition {
                 AppendError::Invalid(BatchError::BadCrc { .. }) => {
                     observe::emit(|| ReplicaEvent::CorruptBatch { partition: self.id });
                 }
-                // No leader goes back to an earlier epoch: the last batch here is not what was sent.
+                // A leader's epochs never decrease, so the last local batch must be corrupt.
                 AppendError::LeaderEpochDecreased { .. } if !trusts_log_epochs() => {
                     self.fail(&mut replica, &corrupt_epoch_error(self, error.to_string()));
                 }
@@ -158,7 +157,7 @@ impl Partition {
         if replica.state.on_follower_append(log_end_offset, data.high_watermark).is_some() {
             self.on_high_watermark_raised(&mut replica);
         }
-        // The leader's log start is below its high watermark, but ours may be behind both.
+        // The leader's log start offset is below its high watermark, but this log may end before both.
         let start = data.log_start_offset.min(replica.state.log_end_offset());
         if start > replica.state.log_start_offset() {
             replica.log.set_log_start_offset(start).inspect_err(|error| self.fail(&mut replica, error))?;
@@ -171,11 +170,11 @@ impl Partition {
         })
     }
 
-    /// The leader's log begins at `leader_start`, and does not have the record that is missing here. Where that lies behind the gap, what is
-    /// missing was deleted: this log begins there too. Answers whether it was so.
+    /// Advances the log start offset to `leader_start` if that is past the first gap, because the leader has deleted
+    /// the missing records. Returns whether the gap was skipped.
     ///
     /// # Errors
-    /// When the disk fails, which takes the replica offline.
+    /// If the disk fails, which takes the replica offline.
     pub fn skip_deleted_gap(&self, position: &FollowerPosition, leader_start: Offset) -> Result<bool, LogError> {
         let mut replica = self.replica.lock();
         let is_behind = replica.log.first_gap().is_some_and(|gap| gap.to <= leader_start);
@@ -187,12 +186,12 @@ impl Partition {
         Ok(true)
     }
 
-    /// Cuts the log where it differs from the leader's, which answered so to a fetch from `asked`
-    /// (`AbstractFetcherThread.truncateOnFetchResponse`). High watermark and log start are left alone: the next fetch
-    /// brings them. Records that may have been acknowledged are set aside before, and the log is cut when it is asked again.
+    /// Truncates the log at the divergence that the leader reported for a fetch from `position`
+    /// (`AbstractFetcherThread.truncateOnFetchResponse`). The leader's high watermark and log start offset arrive with
+    /// the next fetch. Records that may have been acknowledged are quarantined first, and a later call truncates them.
     ///
     /// # Errors
-    /// When the disk fails, which takes the replica offline.
+    /// If the disk fails, which takes the replica offline.
     pub fn truncate(
         self: &Arc<Self>,
         position: &FollowerPosition,
@@ -205,11 +204,12 @@ impl Partition {
         let truncation = decide(&TruncationView { log_end_offset: fetch_offset(&replica), log: &replica.log });
         let removed_from = match truncation {
             Truncation::To(offset) => Some(offset),
-            // What the leader has deleted is left out. There is more only where a record is missing here that it has.
+            // Records that the leader has deleted are not quarantined. Later records exist only if this log has a gap.
             Truncation::RestartAt(offset) => Some(offset),
             Truncation::None => None,
         };
-        // An empty log has its high watermark at its start, and moves below it if the leader's log starts inside a batch.
+        // An empty log's high watermark is its start offset, and the log restarts below it if the leader's log starts
+        // inside a batch.
         let has_records = replica.log.size() > 0;
         let may_be_acknowledged =
             |from: &Offset| has_records && (*from < replica.state.high_watermark() || self.may_be_last_copy(&replica));
@@ -226,8 +226,9 @@ impl Partition {
         let done = match truncation {
             Truncation::None => return Ok(ReplicationResult { is_current: true, ..ReplicationResult::default() }),
             Truncation::To(offset) => replica.log.truncate_to(offset),
-            // It may be elected before its leader has sent the producers, and those of committed batches are certain,
-            // except after an unclean election: then the leader may have had other batches at these offsets.
+            // The replica may be elected before the leader sends its producer state, so keep the state of committed
+            // batches. After an unclean election that is unsafe: the leader may have had other batches at these
+            // offsets.
             Truncation::RestartAt(offset) if offset <= high_watermark && !self.may_be_last_copy(&replica) => {
                 let producers = replica.log.producers().below(offset);
                 replica.log.truncate_fully_with_producers(producers)
@@ -257,14 +258,14 @@ impl Partition {
     }
 }
 
-/// A log in which the leader epoch of a batch is not the one that it was written in. The epoch is not under the batch's CRC
-/// (`DefaultRecordBatch`), so one that rots shows only beside a leader's log. Kafka's `LeaderEpochFileCache` takes it for true,
-/// and where the leader does not know it, `Partition.readRecords` answers every fetch with `OFFSET_OUT_OF_RANGE`.
+/// Builds the error for a batch with a corrupt leader epoch. The CRC does not cover the epoch (`DefaultRecordBatch`),
+/// so only a comparison with the leader's log detects it. Kafka's `LeaderEpochFileCache` trusts the epoch, and if the
+/// leader does not know it, `Partition.readRecords` fails every fetch with `OFFSET_OUT_OF_RANGE`.
 fn corrupt_epoch_error(partition: &Partition, reason: String) -> LogError {
     LogError::Malformed { path: partition.directory_name(), reason }
 }
 
-/// S17 of the bug zoo does as Kafka: whatever epoch a log ends in is what it was written in.
+/// Mutant S17: the follower trusts the last leader epoch in its log, as Kafka does.
 fn trusts_log_epochs() -> bool {
     let trusts = mutant!("S17");
     if trusts {
@@ -273,11 +274,11 @@ fn trusts_log_epochs() -> bool {
     trusts
 }
 
-/// The batches before the first one of a later leader epoch.
+/// Returns the batches before the first one of a later leader epoch.
 fn up_to_epoch(records: &[u8], requested: LeaderEpoch) -> Result<&[u8], FollowerAppendError> {
     let mut size = 0;
     for batch in batches(records) {
-        // What cannot be parsed is left to the log, which says what is wrong with it.
+        // Leave a malformed batch to the log, which reports the precise error.
         let Ok((header, _)) = batch else { break };
         if header.leader_epoch > requested {
             runtime::reachable!("a leader that had lost its leadership sent what it was writing");
@@ -293,7 +294,7 @@ fn up_to_epoch(records: &[u8], requested: LeaderEpoch) -> Result<&[u8], Follower
     Ok(records)
 }
 
-/// Whether the replica still follows in the leader epoch in which it asked, from the offset from which it asked.
+/// Returns whether the replica is still a follower at the leader epoch and fetch offset of the request.
 pub(super) fn is_current(replica: &super::Replica, position: &FollowerPosition) -> bool {
     let state = &replica.state;
     matches!(state.role(), ReplicaRole::Follower)
@@ -301,7 +302,7 @@ pub(super) fn is_current(replica: &super::Replica, position: &FollowerPosition) 
         && fetch_offset(replica) == position.fetch_offset
 }
 
-/// From where a follower goes on copying: its log's end, or the first record that is missing in it.
+/// Returns the follower's next fetch offset: the log end offset, or the start of the first gap.
 fn fetch_offset(replica: &super::Replica) -> Offset {
     let end = replica.state.log_end_offset();
     replica.log.first_gap().map_or(end, |gap| gap.from.min(end))

@@ -1,8 +1,7 @@
-//! Pure. One replica of a partition: which role it has in which epoch, how far its log and its high watermark go, and what
-//! a produce or a fetch may do with it.
+//! Pure. The replica state machine: role, epochs, log offsets and high watermark, and the checks for produce and fetch.
 //!
-//! It never touches the log: its owner tells it what was appended or truncated, and carries out what it decides. Driven by
-//! [`crate::partition`], under that replica's lock.
+//! It never touches the log. The owner reports appends and truncations, and applies the returned effects. Driven by
+//! [`crate::partition`] under the replica's lock.
 
 mod deletion;
 mod flushed;
@@ -20,85 +19,86 @@ pub use super::position::{
     EpochEnd, FetchOrigin, FetchPlan, FetchPosition, FollowerPosition, IsolationLevel, Truncation,
 };
 
-/// What the replica is.
+/// The replication role of a replica.
 #[derive(Clone, Debug)]
 pub enum ReplicaRole {
-    /// It copies the leader's log, if there is a leader.
+    /// The replica fetches from the leader, if there is one.
     Follower,
-    /// It was elected, and the first offset of its epoch is being made durable. It serves nobody as a leader yet.
+    /// The replica was elected, but does not serve as leader until the start offset of its epoch is durable.
     BecomingLeader(FollowerProgress),
-    /// It leads.
+    /// The replica is the leader.
     Leader(FollowerProgress),
-    /// Its log failed; only a restart of the broker brings it back.
+    /// The log has failed or the replica was stopped. A failed log stays offline until the broker restarts.
     Offline,
 }
 
-/// What the metadata says of the partition.
+/// The leadership, assignment and ISR of a partition, as given by the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionUpdate<'a> {
     /// The leader, if there is one.
     pub leader: Option<BrokerId>,
-    /// Rises with each change of the leader.
+    /// The leader epoch, which increases with each leader change.
     pub leader_epoch: LeaderEpoch,
-    /// Rises with each change of the partition.
+    /// The partition epoch, which increases with each change to the partition.
     pub partition_epoch: PartitionEpoch,
-    /// The assignment.
+    /// The assigned replicas.
     pub replicas: &'a [BrokerId],
-    /// The committed in-sync replicas.
+    /// The committed ISR.
     pub isr: &'a [BrokerId],
 }
 
-/// What a partition update makes of the replica.
+/// The role transition that a metadata update causes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RoleTransition {
-    /// Nothing: what it says is older than what is known, or the log is offline.
+    /// The update is stale, or the replica is offline.
     Ignored,
-    /// It leads in a new leader epoch, once `(leader_epoch, start)` is durable: then
-    /// [`PartitionState::on_epoch_durable`]. Whoever waited on the old epoch must be told.
+    /// The replica was elected. The owner must complete the delayed requests of the old epoch, make `(leader_epoch,
+    /// start)` durable, and then call [`PartitionState::on_epoch_durable`].
     Elected {
         /// The new leader epoch.
         leader_epoch: LeaderEpoch,
-        /// Its first offset: the log end.
+        /// The start offset of the epoch, which is the current log end offset.
         start: Offset,
     },
-    /// It leads as before, in the same leader epoch. The ISR or the replicas may have changed: the high watermark must be
-    /// looked at again ([`PartitionState::reconsider`]).
+    /// The replica remains the leader in the same epoch. The ISR or the assignment may have changed, so the owner must
+    /// call [`PartitionState::reevaluate`].
     StillLeader,
-    /// It follows. Whoever waited on an old epoch must be told when the epoch is new, and fetching must begin anew.
+    /// The replica is a follower. If the epoch is new, the owner must complete the delayed requests and restart
+    /// fetching.
     Follows {
-        /// Whether the leader epoch rose.
+        /// Whether the leader epoch increased.
         new_epoch: bool,
-        /// Whom it follows, if there is a leader.
+        /// The leader, if there is one.
         leader: Option<BrokerId>,
     },
 }
 
-/// What must be done after a change, beside what every append does.
+/// The actions that the owner must take after a state change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct ReplicaEffects {
-    /// The high watermark rose to this: whoever waits for it can be answered.
+    /// The new high watermark, if it advanced. Delayed requests below it can complete.
     pub high_watermark: Option<Offset>,
-    /// Ask the controller for these in-sync replicas.
+    /// The ISR change to send to the controller, if any.
     pub propose: Option<IsrProposal>,
 }
 
-/// What became of a proposal.
+/// The result of applying an AlterPartition response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AlterPartitionResult {
-    /// The answer is to nothing that is in flight: newer metadata or another epoch came first.
+    /// The proposal is no longer in flight: newer metadata or a new epoch superseded it.
     Stale,
-    /// More in-sync replicas are committed. The high watermark must be looked at again ([`PartitionState::reconsider`]).
+    /// The expanded ISR is committed. The owner must call [`PartitionState::reevaluate`].
     Committed,
-    /// It was refused and is forgotten. The high watermark must be looked at again.
+    /// The proposal was rejected and discarded. The owner must re-evaluate the high watermark.
     RolledBack,
-    /// It may have been applied; newer metadata will say.
+    /// The proposal may have been applied. It stays in flight until newer metadata arrives.
     AwaitsMetadata,
-    /// The same proposal must be sent again.
+    /// The owner must send the same proposal again.
     Retry(IsrProposal),
 }
 
-/// One replica of a partition.
+/// The replication state of one replica of a partition.
 #[derive(Clone, Debug)]
 pub struct PartitionState {
     local: BrokerId,
@@ -113,18 +113,18 @@ pub struct PartitionState {
     log_start_offset: Offset,
     log_end_offset: Offset,
     high_watermark: Offset,
-    /// Where what begins that counts only once it is on this replica's device, if there is such a thing.
+    /// The first offset that must be flushed locally before it can be committed, if any.
     unflushed_from: Option<Offset>,
 }
 
-/// The high watermark that a replica starts with: a checkpoint is a hint, which may be behind the log or ahead of it
-/// (`UnifiedLog.updateHighWatermark`).
+/// Returns a replica's initial high watermark. The checkpoint is only a hint and may lie outside the log, so it is
+/// clamped (`UnifiedLog.updateHighWatermark`).
 pub fn initial_high_watermark(checkpoint: Offset, log_start_offset: Offset, log_end_offset: Offset) -> Offset {
     checkpoint.clamp(log_start_offset, log_end_offset)
 }
 
 impl PartitionState {
-    /// A replica whose log was just loaded or created, and which no metadata has spoken of yet.
+    /// Creates the state for a log that was just loaded or created, before any metadata is applied.
     pub fn new(
         local: BrokerId,
         lag_max: Duration,
@@ -150,47 +150,47 @@ impl PartitionState {
         }
     }
 
-    /// The role.
+    /// Returns the replica's current role.
     pub fn role(&self) -> &ReplicaRole {
         &self.role
     }
 
-    /// Whether it leads and serves as leader.
+    /// Returns whether the replica is serving as the leader.
     pub fn is_leader(&self) -> bool {
         matches!(self.role, ReplicaRole::Leader(_))
     }
 
-    /// The leader, if the metadata names one.
+    /// Returns the leader according to the metadata, if any.
     pub fn leader(&self) -> Option<BrokerId> {
         self.leader
     }
 
-    /// The leader epoch of the newest metadata seen.
+    /// Returns the leader epoch of the latest applied metadata.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.leader_epoch
     }
 
-    /// The partition epoch of the newest metadata seen, or committed by the controller on this leader's proposal.
+    /// Returns the partition epoch of the latest applied metadata or AlterPartition response.
     pub fn partition_epoch(&self) -> PartitionEpoch {
         self.partition_epoch
     }
 
-    /// One past the last committed offset, as far as this replica knows.
+    /// Returns the offset after the last record that this replica knows to be committed.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
 
-    /// The first offset kept.
+    /// Returns the offset of the first retained record.
     pub fn log_start_offset(&self) -> Offset {
         self.log_start_offset
     }
 
-    /// One past the last record.
+    /// Returns the offset after the last record.
     pub fn log_end_offset(&self) -> Offset {
         self.log_end_offset
     }
 
-    /// The followers' account, while this replica leads.
+    /// Returns the follower progress if this replica is the leader.
     pub fn follower_progress(&self) -> Option<&FollowerProgress> {
         match &self.role {
             ReplicaRole::Leader(follower_progress) => Some(follower_progress),
@@ -198,22 +198,22 @@ impl PartitionState {
         }
     }
 
-    /// How many replicas must be in sync for acks=all: `min.insync.replicas`, or all replicas where that asks for more
+    /// Returns the ISR size that acks=all requires: `min.insync.replicas`, capped at the number of replicas
     /// (`Partition.effectiveMinIsr`).
     pub fn effective_min_isr(&self) -> usize {
         self.min_insync_replicas.min(self.replicas.len().max(1))
     }
 
-    /// Takes the topic's `min.insync.replicas`. The high watermark must be looked at again ([`Self::reconsider`]).
+    /// Sets the topic's `min.insync.replicas`. The caller must then call [`Self::reevaluate`].
     pub fn set_min_insync_replicas(&mut self, min_insync_replicas: usize) {
         self.min_insync_replicas = min_insync_replicas;
     }
 
-    /// Takes what the metadata says (`Partition.makeLeader`, `Partition.makeFollower`).
+    /// Applies the partition's metadata (`Partition.makeLeader`, `Partition.makeFollower`).
     ///
-    /// An older partition epoch changes nothing. The same one may come after the answer to the proposal that made it, and
-    /// must not make us forget a proposal that was sent since. Followers' progress is forgotten when the leader epoch
-    /// rises, always and only then.
+    /// An older partition epoch is ignored. The current one may arrive after the AlterPartition response that created
+    /// it, and must not discard a proposal sent since then. Follower progress is reset if and only if the leader epoch
+    /// increases.
     pub fn on_metadata(&mut self, update: &PartitionUpdate<'_>, now: MonotonicMillis) -> RoleTransition {
         let offline = matches!(self.role, ReplicaRole::Offline);
         if offline || update.partition_epoch < self.partition_epoch || update.leader_epoch < self.leader_epoch {
@@ -249,8 +249,8 @@ impl PartitionState {
         RoleTransition::StillLeader
     }
 
-    /// The first offset of `leader_epoch` is durable: the replica leads from now on. Nothing when the epoch is over
-    /// already.
+    /// Completes the transition to leader once the start offset of `leader_epoch` is durable. Returns `None` if the
+    /// epoch has ended.
     pub fn on_epoch_durable(
         &mut self,
         leader_epoch: LeaderEpoch,
@@ -267,15 +267,15 @@ impl PartitionState {
         Some(self.reevaluate(now, brokers))
     }
 
-    /// The log failed: nothing is served any more.
+    /// Takes the replica offline. It rejects all further requests.
     pub fn go_offline(&mut self) {
         self.role = ReplicaRole::Offline;
     }
 
-    /// Whether a produce may be appended, and in which leader epoch (`Partition.appendRecordsToLeader`).
+    /// Checks that a produce may be appended and returns the leader epoch (`Partition.appendRecordsToLeader`).
     ///
     /// # Errors
-    /// Not the leader; or acks=all and too few in sync, in this order.
+    /// `NotLeader` or `Offline`; otherwise `NotEnoughReplicas` if the request has acks=all and the ISR is too small.
     pub fn check_append(&self, acks_all: bool) -> Result<LeaderEpoch, AppendRejection> {
         let in_sync = match &self.role {
             ReplicaRole::Leader(in_sync) => in_sync.isr().len(),
@@ -289,14 +289,14 @@ impl PartitionState {
         Ok(self.leader_epoch)
     }
 
-    /// Whether a batch that is below the high watermark may be acknowledged with acks=all: enough replicas must be in sync
-    /// still (`Partition.checkEnoughReplicasReachOffset`).
+    /// Returns whether the maximal ISR is still large enough to acknowledge a committed acks=all batch
+    /// (`Partition.checkEnoughReplicasReachOffset`).
     pub fn may_acknowledge(&self) -> bool {
         self.follower_progress().is_some_and(|progress| progress.maximal_isr_size() >= self.effective_min_isr())
     }
 
-    /// The leader appended: its log ends here now. Returns the high watermark if it rose, which it does when the leader
-    /// alone is in sync.
+    /// Records a leader append. Returns the high watermark if it advanced, which happens when the leader is alone in
+    /// the ISR.
     pub fn on_leader_append(
         &mut self,
         log_end_offset: Offset,
@@ -309,14 +309,15 @@ impl PartitionState {
         self.advance_high_watermark(now, brokers)
     }
 
-    /// What a fetch gets. The checks, and their order, are Kafka's: epoch, role, who asks, where, and whether the logs
-    /// agree (`Partition.fetchRecords`, `readRecords`; KAFKA-12996 for the order of the last two).
+    /// Validates a fetch and decides how to serve it. The checks run in Kafka's order: epoch, role, sender, offset,
+    /// divergence (`Partition.fetchRecords`, `readRecords`; KAFKA-12996 for the order of the last two).
     ///
-    /// `end_of` is the log's [`EpochEnd`] for an epoch. A follower may answer consumers below its own high watermark only;
-    /// past that it cannot tell what exists and never says that an offset is out of range (KIP-392).
+    /// `epoch_end` returns the log's [`EpochEnd`] for an epoch. A follower serves consumers only below its own high
+    /// watermark. Above it, the follower cannot know which offsets exist, so it never returns `OFFSET_OUT_OF_RANGE`
+    /// (KIP-392).
     ///
     /// # Errors
-    /// See [`FetchRefusal`].
+    /// See [`FetchRejection`].
     pub fn plan_fetch(
         &self,
         position: &FetchPosition,
@@ -337,7 +338,8 @@ impl PartitionState {
         if !is_leader && offset > self.high_watermark {
             return Err(not_available);
         }
-        // S06 of the bug zoo: a leader that does not know yet what is committed calls a reader lost that is ahead of it.
+        // Mutant S06: a leader with a stale high watermark returns `OFFSET_OUT_OF_RANGE` to a consumer that is ahead of
+        // it.
         if runtime::mutant!("S06") && matches!(reader, FetchOrigin::Consumer { .. }) && offset > self.high_watermark {
             runtime::mutant_diverged!("S06");
             return Err(out_of_range);
@@ -354,11 +356,11 @@ impl PartitionState {
         Ok(FetchPlan::Read { upto: self.upper_bound(reader, last_stable_offset) })
     }
 
-    /// Nothing at or past this may be sent to the reader.
+    /// Returns the exclusive upper bound of the offsets that `reader` may fetch.
     pub fn upper_bound(&self, reader: &FetchOrigin, last_stable_offset: Offset) -> Offset {
         match reader {
             FetchOrigin::Follower(_) => self.log_end_offset,
-            // S04 of the bug zoo: a consumer reads what may be cut again.
+            // Mutant S04: a consumer reads uncommitted records, which may be truncated.
             FetchOrigin::Consumer { .. } if runtime::mutant!("S04") => {
                 if self.high_watermark < self.log_end_offset {
                     runtime::mutant_diverged!("S04");
@@ -392,14 +394,14 @@ impl PartitionState {
         Ok(())
     }
 
-    /// Whether a fetch is of the current leader epoch, and may be answered here: see [`Self::check_epoch`].
+    /// Checks that a fetch has the current leader epoch and that this replica may serve it.
     ///
     /// # Errors
-    /// As there.
+    /// As for [`Self::check_epoch`].
     pub fn check_position(&self, position: &FetchPosition, reader: &FetchOrigin) -> Result<(), FetchRejection> {
         let leader_only = !matches!(reader, FetchOrigin::Consumer { leader_only: false, .. });
         let requested = position.current_leader_epoch;
-        // Z03 of the bug zoo is the rule before KIP-320: a follower's fetch counts whatever epoch it is in.
+        // Mutant Z03: as before KIP-320, the leader accepts a follower's fetch in any leader epoch.
         if runtime::mutant!("Z03") && matches!(reader, FetchOrigin::Follower(_)) {
             if self.is_leader() && requested.is_some_and(|requested| requested != self.leader_epoch) {
                 runtime::mutant_diverged!("Z03");
@@ -409,12 +411,12 @@ impl PartitionState {
         self.check_epoch(requested, leader_only)
     }
 
-    /// Whether the sender and this replica agree on the leader epoch, and whether this replica leads if it must
-    /// (`Partition.getLocalLog`). What counts a follower's progress stands on this: it only ever counts in the current
-    /// leader epoch (KIP-320).
+    /// Checks the sender's leader epoch and, if `leader_only`, that this replica is the leader
+    /// (`Partition.getLocalLog`). This ensures that a follower's progress counts only in the current leader epoch
+    /// (KIP-320).
     ///
     /// # Errors
-    /// A fenced or unknown epoch, not the leader, offline.
+    /// `Offline`, `FencedLeaderEpoch`, `UnknownLeaderEpoch` or `NotLeader`.
     pub fn check_epoch(&self, requested: Option<LeaderEpoch>, leader_only: bool) -> Result<(), FetchRejection> {
         let current = self.leader_epoch;
         match &self.role {
@@ -429,13 +431,12 @@ impl PartitionState {
         }
     }
 
-    /// Whether this leader may yet lag behind what an earlier one committed: then it does not know the newest committed
-    /// offset (KIP-207).
+    /// Returns whether this leader's high watermark may still be behind the previous leader's (KIP-207).
     pub fn has_stale_high_watermark(&self) -> bool {
         self.follower_progress().is_some_and(|progress| self.high_watermark < progress.epoch_start())
     }
 
-    /// Counts a follower's fetch that was found to agree with the log, and was read up to the present log end
+    /// Updates a follower's progress after a non-diverging fetch that was served at the current log end offset
     /// (`Partition.updateFollowerFetchState`).
     pub fn on_follower_fetch(
         &mut self,
@@ -452,10 +453,10 @@ impl PartitionState {
         ReplicaEffects { high_watermark, propose: self.propose_expansion(now, brokers) }
     }
 
-    /// The leader's records were appended to this follower's log, which ends at `log_end_offset` now; the leader's high
-    /// watermark is `high_watermark`. Returns this replica's own if it rose (`ReplicaFetcherThread.processPartitionData`).
+    /// Records a follower append and the leader's `high_watermark`. Returns the local high watermark if it advanced
+    /// (`ReplicaFetcherThread.processPartitionData`).
     ///
-    /// It never goes back here, although a new leader may know less at first: what was committed stays committed.
+    /// The local high watermark never decreases here, even if a new leader initially reports a lower one.
     pub fn on_follower_append(&mut self, log_end_offset: Offset, high_watermark: Offset) -> Option<Offset> {
         assert!(matches!(self.role, ReplicaRole::Follower), "only a follower copies, this is {:?}", self.role);
         assert!(log_end_offset >= self.log_end_offset, "{log_end_offset} >= {}", self.log_end_offset);
@@ -463,7 +464,7 @@ impl PartitionState {
         self.raise_high_watermark(high_watermark.min(log_end_offset))
     }
 
-    /// The log was cut, and ends at `log_end_offset` now; a cut below its start moves that down too.
+    /// Records a truncation to `log_end_offset`. A truncation below the log start offset lowers that offset too.
     pub fn on_truncated(&mut self, log_start_offset: Offset, log_end_offset: Offset) {
         assert!(matches!(self.role, ReplicaRole::Follower), "only a follower truncates, this is {:?}", self.role);
         assert!(log_end_offset <= self.log_end_offset, "{log_end_offset} <= {}", self.log_end_offset);
@@ -473,7 +474,7 @@ impl PartitionState {
         self.high_watermark = self.high_watermark.min(log_end_offset);
     }
 
-    /// The log was emptied, and begins and ends at `offset` now.
+    /// Records a full truncation, after which the empty log starts at `offset`.
     pub fn on_restarted_at(&mut self, offset: Offset) {
         assert!(matches!(self.role, ReplicaRole::Follower), "only a follower starts anew, this is {:?}", self.role);
         self.log_start_offset = offset;
@@ -481,7 +482,7 @@ impl PartitionState {
         self.high_watermark = offset;
     }
 
-    /// The first kept offset rose.
+    /// Records an increase of the log start offset.
     pub fn on_log_start(&mut self, log_start_offset: Offset) {
         assert!(log_start_offset >= self.log_start_offset, "{log_start_offset} >= {}", self.log_start_offset);
         assert!(log_start_offset <= self.log_end_offset, "{log_start_offset} <= {}", self.log_end_offset);
@@ -489,19 +490,19 @@ impl PartitionState {
         self.high_watermark = self.high_watermark.max(log_start_offset);
     }
 
-    /// Time passed: members that lag are to leave the ISR. The high watermark must be looked at again
-    /// ([`Self::reconsider`]), for a follower that no longer catches up holds nothing back.
+    /// Proposes to remove lagging followers from the ISR. The caller must then call [`Self::reevaluate`], because a
+    /// lagging follower outside the ISR no longer holds back the high watermark.
     pub fn on_tick(&mut self, now: MonotonicMillis) -> Option<IsrProposal> {
         let ReplicaRole::Leader(progress) = &mut self.role else { return None };
         progress.propose_shrink(self.leader_epoch, self.partition_epoch, self.log_end_offset, now)
     }
 
-    /// Takes the controller's answer to a proposal (`Partition.submitAlterPartition`). See [`Answered`] for what must
-    /// follow.
+    /// Applies an AlterPartition response (`Partition.submitAlterPartition`). See [`AlterPartitionResult`] for the
+    /// caller's next step.
     ///
-    /// That fewer are in sync is learned from the metadata, which also says, and earlier, how many must be: the answer may
-    /// overtake a raised `min.insync.replicas`, and the high watermark would pass whoever the controller keeps eligible
-    /// because of it (KIP-966: it moves only while enough are in sync).
+    /// An ISR shrink takes effect only through the metadata, which orders it after any change of `min.insync.replicas`.
+    /// The response could overtake an increase of that config, and the high watermark would then pass replicas that the
+    /// controller keeps in the ELR (KIP-966: it advances only while the ISR is large enough).
     pub fn on_isr_response(
         &mut self,
         id: ProposalId,
@@ -521,7 +522,7 @@ impl PartitionState {
                     return AlterPartitionResult::AwaitsMetadata;
                 }
                 let shrinks = isr.len() < progress.isr().len();
-                // S11 of the bug zoo takes every answer at its word, as Kafka does.
+                // Mutant S11: the leader applies a shrink directly from the response, as Kafka does.
                 if shrinks && !runtime::mutant!("S11") {
                     return AlterPartitionResult::AwaitsMetadata;
                 }
@@ -543,28 +544,28 @@ impl PartitionState {
         }
     }
 
-    /// Looks again at how far the high watermark may go, and then at who may join the ISR: a member that was just dropped
-    /// must first reach what it held back. Costs little when nothing changed.
+    /// Re-evaluates the high watermark and then ISR expansion. In this order, a follower that was just removed must
+    /// first reach the new high watermark. The call is cheap if nothing changed.
     pub fn reevaluate(&mut self, now: MonotonicMillis, brokers: &impl BrokerLookup) -> ReplicaEffects {
         let high_watermark = self.advance_high_watermark(now, brokers);
         ReplicaEffects { high_watermark, propose: self.propose_expansion(now, brokers) }
     }
 
-    /// Looks again at who may join the ISR only.
+    /// Re-evaluates only ISR expansion.
     pub fn propose_expansion(&mut self, now: MonotonicMillis, brokers: &impl BrokerLookup) -> Option<IsrProposal> {
         let ReplicaRole::Leader(progress) = &mut self.role else { return None };
         progress.propose_expansion(self.leader_epoch, self.partition_epoch, self.high_watermark, now, brokers)
     }
 
-    /// Raises the high watermark as far as every replica has come that is, may be, or is about to be in sync, while enough
-    /// are in sync (`Partition.maybeIncrementLeaderHW`, KAFKA-15583).
+    /// Advances the high watermark to the offset that all current, proposed and joining ISR members have reached,
+    /// unless the ISR is below the minimum size (`Partition.maybeIncrementLeaderHW`, KAFKA-15583).
     fn advance_high_watermark(&mut self, now: MonotonicMillis, brokers: &impl BrokerLookup) -> Option<Offset> {
         let progress = self.follower_progress()?;
         if self.high_watermark >= self.log_end_offset {
             return None;
         }
         let enough = progress.isr().len() >= self.effective_min_isr();
-        // Z06 of the bug zoo is the rule before KAFKA-15583.
+        // Mutant Z06: the behaviour before KAFKA-15583.
         if !enough && !runtime::mutant!("Z06") {
             return None;
         }
@@ -584,12 +585,12 @@ impl PartitionState {
         })
     }
 
-    /// The committed in-sync replicas, empty unless this replica leads.
+    /// Returns the committed ISR, or an empty set unless this replica is the leader.
     pub fn isr(&self) -> BTreeSet<BrokerId> {
         self.follower_progress().map(|progress| progress.isr().clone()).unwrap_or_default()
     }
 
-    /// The maximal in-sync replicas, empty unless this replica leads.
+    /// Returns the maximal ISR, or an empty set unless this replica is the leader.
     pub fn maximal_isr(&self) -> BTreeSet<BrokerId> {
         self.follower_progress().map(FollowerProgress::maximal_isr).unwrap_or_default()
     }

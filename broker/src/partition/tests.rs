@@ -1,4 +1,5 @@
-//! The shell of a replica, on a simulated disk: who is told what, and when. What is right is tested in [`super::state`].
+//! Tests of a replica's I/O layer on a simulated disk: how and when requests complete. [`super::state`] tests the
+//! replication rules.
 
 mod cluster;
 mod quarantine;
@@ -43,7 +44,7 @@ fn ids(brokers: &[i32]) -> Vec<BrokerId> {
     brokers.iter().copied().map(BrokerId).collect()
 }
 
-/// Brokers 1, 2 and 3, each under the broker epoch that is its id, all active.
+/// Returns an image with active brokers 1, 2 and 3, each with its id as its broker epoch.
 fn image() -> Image {
     let mut delta = Delta::new(&Image::default());
     delta.apply(&Record::NoOp);
@@ -108,7 +109,7 @@ impl Fixture {
         Self { context, partition, proposals, sim_disk }
     }
 
-    /// Broker 1 leading in leader epoch 0.
+    /// Returns broker 1 as the leader in leader epoch 0.
     async fn leading(isr: &[i32]) -> Self {
         let fixture = Self::new(1).await;
         fixture.configure(isr.len(), ThrottledRoles::default());
@@ -323,7 +324,7 @@ fn follower_fetch_completes_after_linger_when_only_high_watermark_changed() {
         let start = time::now();
         wait.ready().await;
         assert!(start.elapsed() >= Duration::from_millis(10), "{:?}", start.elapsed());
-        // One that knows it already is left in peace.
+        // A follower that already has the high watermark is not woken.
         let (wait, (position, reader)) = (DelayedFetch::new(), follower_at(2, 1, Some(1)));
         fixture.partition.delay_fetch(&wait, &position, &reader, Offset(1));
         assert!(time::timeout(Duration::from_millis(500), wait.ready()).await.is_err());
@@ -404,7 +405,7 @@ fn follower_reports_corruption_when_last_leader_epoch_is_corrupt() {
         follower.update(1, 5, 0, &[1, 2]);
         let mut records = leader.fetch(2, 0).records.unwrap().slice.read().unwrap();
         let second = records.split_off(records.len() / 2);
-        // The leader epoch of a batch is its bytes 12 to 16, and not under its CRC.
+        // A batch's leader epoch occupies bytes 12 to 16, which the CRC does not cover.
         records[15] = 5;
         let append = |records: &[u8]| {
             let position = follower.partition.follower_position(LeaderEpoch(5)).unwrap();
@@ -459,8 +460,8 @@ fn follower_discards_fetch_response_when_offset_or_epoch_is_stale() {
     });
 }
 
-/// A new leader with ten records that all may be committed, of which it knows of none; a follower that has four of them
-/// fetches. Returns whom it proposes.
+/// Returns the ISR that a new leader proposes when a follower fetches at offset 4. The leader's high watermark is 0,
+/// but all ten of its records may be committed.
 async fn proposed_isr_below_epoch_start() -> Option<BTreeSet<BrokerId>> {
     let mut fixture = Fixture::leading(&[1, 2]).await;
     (0..10).for_each(|_| assert!(fixture.append(Acks::None).is_ok()));
@@ -479,7 +480,7 @@ fn mutant_z04_adds_follower_to_isr_below_epoch_start() {
     assert_eq!(mutated.diverged.get("Z04"), Some(&1));
 }
 
-/// A follower falls silent and leaves the ISR, and nothing more happens. Returns what the one produce that waited is told.
+/// Returns the result of a delayed produce after a follower stops fetching and leaves the ISR, with no further events.
 async fn produce_result_after_shrink() -> Result<(), AckError> {
     let mut fixture = Fixture::leading(&[1, 2]).await;
     fixture.configure(1, ThrottledRoles::default());
@@ -503,7 +504,7 @@ fn mutant_z11_leaves_produce_waiting_after_isr_shrink() {
     assert!(mutated.diverged.contains_key("Z11"));
 }
 
-/// Broker 1 alone in sync, of a topic that flushes after so many records.
+/// Returns broker 1 as the only ISR member of a topic with the given `flush.messages`.
 async fn flushing(flush_messages: u64) -> Fixture {
     let fixture = Fixture::leading(&[1]).await;
     let log = LogConfig { flush_messages, ..LogConfig::default() };

@@ -1,4 +1,5 @@
-//! What is written down from time to time, and at a clean stop: how far each log is committed, durable, and begins.
+//! Checkpoints of high watermarks, recovery points, log start offsets and cleaner offsets, written periodically and at
+//! clean shutdown.
 
 use super::{Checkpoints, LogDirectory, OpenFailure, ReplicaManager};
 use crate::partition::Partition;
@@ -12,21 +13,23 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::{Checkpoint, LogError, checkpoint, directory};
 
-/// How often logs are looked over for a flush that is due.
+/// The interval between checks for logs that are due for a flush.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often log starts that have risen are written down, and it is asked whether a disk is nearly full.
+/// The interval between log start offset checkpoints and disk space checks.
 const LOG_START_INTERVAL: Duration = Duration::from_secs(1);
 
-/// When what is old is deleted for the first time after a start, at the latest (`LogManager.InitialTaskDelayMs`): a node that is
-/// started again and again must delete too.
+/// The maximum delay of the first retention check (`LogManager.InitialTaskDelayMs`), so that a node that restarts often
+/// still deletes segments.
 const FIRST_RETENTION_MAX: Duration = Duration::from_secs(30);
 
-/// How often recovery points and log starts are written down (`log.flush.offset.checkpoint.interval.ms`).
+/// The interval between checkpoints of recovery points and log start offsets
+/// (`log.flush.offset.checkpoint.interval.ms`).
 const RECOVERY_POINT_INTERVAL: Duration = Duration::from_secs(60);
 
 impl ReplicaManager {
-    /// Looks after logs and checkpoint files until the shutdown is requested. A device that hangs holds up its own directory alone.
+    /// Runs periodic flushes, checkpoints and retention until shutdown is requested. A hung disk blocks only its own
+    /// log directory.
     pub async fn run(self: Arc<Self>, shutdown: Shutdown) {
         let failures = self.failures.lock().take();
         let failures = failures.expect("it runs once");
@@ -53,7 +56,7 @@ impl ReplicaManager {
                 () = shutdown.requested() => return,
                 () = time::sleep(FLUSH_INTERVAL) => {}
             }
-            // What has begun comes to its end by itself.
+            // A flush that has started completes even if this future is dropped.
             runtime::select! {
                 () = shutdown.requested() => return,
                 () = self.flush_due_logs(dir_index) => {}
@@ -61,7 +64,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Writes down what there is to write down of a directory, and deletes what is old.
+    /// Runs the periodic checkpoints and retention checks of one log directory.
     async fn run_maintenance(&self, dir_index: usize, shutdown: &Shutdown) {
         let interval = |name| Duration::from_millis(self.properties.unsigned(name));
         let high_watermark_interval = interval("replica.high.watermark.checkpoint.interval.ms");
@@ -76,7 +79,7 @@ impl ReplicaManager {
             runtime::select! {
                 () = shutdown.requested() => return,
                 () = time::sleep_until(start_at) => {
-                    // Whoever looks at this clock seldom cannot tell a jump from time that has passed.
+                    // The expiry clock must be read often to distinguish a clock jump from elapsed time.
                     self.context.expiry.now();
                     let is_due = time::now() >= retention_at;
                     self.checkpoint_log_starts(dir_index).await;
@@ -105,7 +108,7 @@ impl ReplicaManager {
     async fn flush_due_logs(&self, dir_index: usize) {
         for partition in self.replicas_in(dir_index) {
             if let Some(flush) = partition.flush_if_due() {
-                // One after another: a flush that is due is in no hurry.
+                // Periodic flushes are not urgent, so they run sequentially.
                 if let Err(error) = flush.await {
                     partition.on_failure(&error);
                 }
@@ -113,8 +116,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Writes down every high watermark (`ReplicaManager.checkpointHighWatermarks`). A hint only: it may be behind, or ahead
-    /// of what a crash leaves.
+    /// Checkpoints all high watermarks (`ReplicaManager.checkpointHighWatermarks`). The values are only hints: they may
+    /// be behind or ahead of the log after a crash.
     pub async fn checkpoint_high_watermarks(&self) {
         join_all((0..self.directories.len()).map(|dir_index| self.write_high_watermarks(dir_index))).await;
     }
@@ -134,7 +137,7 @@ impl ReplicaManager {
         self.fail_on_error(dir_index, written);
     }
 
-    /// Writes down up to where every log is durable, and where it begins.
+    /// Checkpoints the recovery point, log start offset and cleaner offset of every log.
     pub async fn checkpoint_recovery_points(&self) {
         join_all((0..self.directories.len()).map(|dir_index| self.write_recovery_points(dir_index))).await;
     }
@@ -166,8 +169,8 @@ impl ReplicaManager {
         self.checkpoint_cleaner_offsets(dir_index).await;
     }
 
-    /// Writes down where the logs of a directory begin that do not begin at zero, and returns what is written down then. When
-    /// it cannot be, the directory has failed.
+    /// Checkpoints the non-zero log start offsets of a log directory, and returns the file's resulting contents. A
+    /// write error other than a full disk fails the directory.
     pub async fn checkpoint_log_starts(&self, dir_index: usize) -> Checkpoint {
         let directory = &self.directories[dir_index];
         let mut current = directory.checkpoints.lock().await;
@@ -189,7 +192,8 @@ impl ReplicaManager {
         log_starts
     }
 
-    /// Writes down up to where each compacted log of a directory is clean. When that cannot be, the directory has failed.
+    /// Checkpoints the first dirty offset of each compacted log in a log directory. A write error other than a full
+    /// disk fails the directory.
     pub(super) async fn checkpoint_cleaner_offsets(&self, dir_index: usize) {
         let directory = &self.directories[dir_index];
         if directory.has_failed() {
@@ -208,11 +212,11 @@ impl ReplicaManager {
         self.fail_on_error(dir_index, written);
     }
 
-    /// Forgets what was written down of an earlier topic's log of this name, durably: the files know names only, and a crash
-    /// would take its high watermark, its start, and how much of it is durable for the new log's.
+    /// Durably removes the checkpoint entries of an earlier topic with the same name. Entries are keyed by name, so
+    /// after a crash the new log would inherit the old high watermark, log start offset and recovery point.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// If an I/O error occurs.
     pub(super) async fn remove_checkpoints(
         &self,
         dir_index: usize,
@@ -236,7 +240,7 @@ impl ReplicaManager {
             }
             reachable!("an earlier topic's checkpoint was forgotten");
             let mut next = Checkpoint::default();
-            // All entries of the earlier topic go at once: one write for each of its partitions would be quadratic.
+            // Remove all entries of the earlier topic at once: one write per partition would be quadratic.
             let of_topic = self.replicas_in(dir_index).into_iter().filter(|other| **other.topic() == *topic);
             let kept: BTreeSet<_> =
                 of_topic.map(|other| other.id().partition).filter(|index| *index != partition).collect();
@@ -247,8 +251,9 @@ impl ReplicaManager {
         Ok(())
     }
 
-    /// Stops every replica and leaves the log directories so that the next start finds nothing to recover: logs closed, then
-    /// checkpoints, then the mark of a clean stop, last. Without a broker epoch, or where anything failed, there is no mark.
+    /// Stops every replica and shuts down cleanly, so that the next start needs no log recovery: closes the logs,
+    /// writes the checkpoints, and finally writes the clean shutdown file. That file is omitted without a broker epoch
+    /// or after any failure.
     pub async fn shutdown(&self, broker_epoch: Option<BrokerEpoch>) {
         let partitions: Vec<Arc<Partition>> = {
             let mut replicas = self.replicas.lock();
@@ -289,7 +294,7 @@ impl ReplicaManager {
         self.directories.iter().enumerate().filter(|(_, directory)| !directory.has_failed())
     }
 
-    /// Every replica in a directory, those included that no metadata has spoken of yet.
+    /// Returns every replica in a log directory, including those not yet matched to the metadata.
     fn replicas_in(&self, dir_index: usize) -> Vec<Arc<Partition>> {
         let replicas = self.replicas.lock();
         let all = replicas.online().chain(replicas.unclaimed.values().cloned());
@@ -298,11 +303,11 @@ impl ReplicaManager {
 
     pub(super) fn fail_on_error(&self, dir_index: usize, written: Result<(), LogError>) {
         if let Err(error) = written {
-            // What was written down before holds as long as nothing is deleted that it counts on.
+            // The previous checkpoint remains valid as long as no data that it refers to is deleted.
             if error.is_disk_full() {
                 tracing::warn!(%error, "a checkpoint file is not written: its disk is full");
                 self.directories[dir_index].has_stale_checkpoint.store(true, Ordering::Release);
-                // There may be room now for what has to be written before anything is deleted.
+                // Releasing the reserve may make room for the checkpoint that must precede segment deletion.
                 let _ = directory::release_reserve(&self.directories[dir_index].disk);
                 return;
             }
@@ -312,7 +317,7 @@ impl ReplicaManager {
     }
 }
 
-/// Replaces a checkpoint file, if its contents changed. What it says of logs that could not be opened stays.
+/// Rewrites a checkpoint file if its contents changed, retaining the entries of logs that could not be opened.
 async fn replace(
     directory: &LogDirectory,
     (current, unopened): (&mut Checkpoint, &BTreeMap<(String, PartitionIndex), OpenFailure>),

@@ -1,8 +1,9 @@
-//! Compacting logs, one at a time: the dirtiest first, every `log.cleaner.backoff.ms` (`LogCleaner`).
+//! Log compaction: every `log.cleaner.backoff.ms`, the cleaner compacts the logs that are due, one at a time and
+//! dirtiest first (`LogCleaner`).
 //!
-//! It never decides what goes: the log does. How far a log is clean is written down (`cleaner-offset-checkpoint`) only once
-//! the cleaned segments are durable. A log that changes under its cleaning is left for the next time; one whose records
-//! cannot be read is not tried again before the next start, as Kafka's uncleanable partitions, unless it is copied anew.
+//! The log decides which records to remove. The first dirty offset is written to `cleaner-offset-checkpoint` only after
+//! the cleaned segments are durable. A log that changes during compaction is retried in the next round. A log with
+//! unreadable records is marked uncleanable, as in Kafka, until the broker restarts or the log is re-replicated.
 
 use super::ReplicaManager;
 use crate::partition::Partition;
@@ -17,35 +18,35 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use storage::{CleanError, CleanerConfig, LogCompaction, LogError};
 
-/// The rank of how the cleaner fares: no lock is taken under it.
+/// The lock-order rank of the cleaner status. No lock is taken under it.
 pub(super) const RANK: u8 = 24;
 
-/// How the cleaner fares, for whoever asks (`LogCleaner`, `LogCleanerManager`).
+/// The status of the log cleaner, for metrics (`LogCleaner`, `LogCleanerManager`).
 #[derive(Clone, Debug, Default)]
 pub struct CleanerStatus {
-    /// Logs that are not tried again: their records cannot be read.
+    /// The logs that the cleaner skips because their records cannot be read.
     uncleanable: BTreeMap<TopicPartition, Weak<Partition>>,
-    /// How dirty the dirtiest of the logs that were due was when it last looked, from 0 to 1.
+    /// The highest dirty ratio among the logs that were due at the last check, from 0 to 1.
     pub max_dirty_ratio: f64,
-    /// When it last looked.
+    /// The time of the last check.
     pub checked_at: Option<MonotonicMillis>,
-    /// The last cleaning that came to its end.
+    /// The statistics of the last completed compaction.
     pub last: Option<CleanerStats>,
 }
 
-/// A cleaning that came to its end.
+/// The statistics of one completed compaction.
 #[derive(Clone, Copy, Debug)]
 pub struct CleanerStats {
-    /// Bytes of the segments that it wrote anew.
+    /// The size in bytes of the replaced segments.
     pub bytes_read: u64,
-    /// Bytes of what it wrote.
+    /// The size in bytes of the cleaned segments.
     pub bytes_written: u64,
-    /// How long it took.
+    /// The duration of the compaction.
     pub duration: Duration,
 }
 
 impl CleanerStatus {
-    /// Whether this very log is not tried again.
+    /// Returns whether this log instance is marked uncleanable.
     pub fn is_uncleanable(&self, partition: &Arc<Partition>) -> bool {
         let known = self.uncleanable.get(&partition.id());
         known.is_some_and(|known| std::ptr::eq(known.as_ptr(), Arc::as_ptr(partition)))
@@ -53,12 +54,12 @@ impl CleanerStatus {
 }
 
 impl ReplicaManager {
-    /// How the cleaner fares.
+    /// Returns a snapshot of the cleaner status.
     pub fn cleaner(&self) -> CleanerStatus {
         self.cleaner.lock().clone()
     }
 
-    /// Cleans logs until the shutdown is requested, unless `log.cleaner.enable` is off.
+    /// Runs the log cleaner until shutdown is requested. Returns immediately if `log.cleaner.enable` is false.
     pub async fn run_cleaner(self: Arc<Self>, shutdown: Shutdown) {
         if !self.properties.boolean("log.cleaner.enable") {
             return;
@@ -76,7 +77,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Cleans what is due, the dirtiest first, until nothing is, or one could not be cleaned.
+    /// Compacts the logs that are due, dirtiest first, until none is left or a compaction fails.
     pub async fn compact_due_logs(&self) {
         while let Some(partition) = self.dirtiest() {
             let (tp, directory) = (partition.id(), partition.directory());
@@ -86,7 +87,7 @@ impl ReplicaManager {
                     tracing::debug!(partition = %tp, topic = %partition.topic(), "a log changed while it was cleaned");
                     return;
                 }
-                // It has moved meanwhile, or there is no room for a cleaned copy: it is tried again later.
+                // The log has moved, or the disk has no room for the cleaned segment. The next round retries.
                 Err(CleanError::Log(error)) if partition.directory() != directory || error.is_disk_full() => {
                     tracing::warn!(partition = %tp, topic = %partition.topic(), %error, "a log is not cleaned now");
                     return;
@@ -103,7 +104,7 @@ impl ReplicaManager {
         }
     }
 
-    /// The dirtiest log that is due. Logs that are gone are forgotten.
+    /// Returns the dirtiest log that is due, and drops the uncleanable marks of logs that no longer exist.
     fn dirtiest(&self) -> Option<Arc<Partition>> {
         let mut status = self.cleaner();
         status.uncleanable.retain(|_, known| known.strong_count() > 0);
@@ -125,7 +126,7 @@ impl ReplicaManager {
         let (mut compaction, prepared) = on_disk_thread(partition, compaction, LogCompaction::prepare).await?;
         prepared?;
         if compaction.end() <= compaction.cleanable().first_dirty {
-            // What is dirty waits for a transaction to be decided: it would be looked at again and again.
+            // The dirty range is blocked by an open transaction. Stop, or the cleaner would select this log in a loop.
             return Err(CleanError::Changed);
         }
         let (started, mut bytes_read, mut bytes_written) = (time::now(), 0, 0);
@@ -172,7 +173,7 @@ impl ReplicaManager {
     }
 }
 
-/// A step of a cleaning, which reads and writes a lot: not on the threads that serve.
+/// Runs one I/O-heavy compaction step on a disk thread, away from the threads that serve requests.
 async fn on_disk_thread<T: Send + 'static>(
     partition: &Partition,
     mut compaction: LogCompaction,

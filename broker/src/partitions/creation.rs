@@ -1,4 +1,4 @@
-//! Making the log of a new replica.
+//! Log creation for newly assigned replicas, including the choice of a log directory.
 
 use super::removal::observe_quarantine;
 use super::{
@@ -17,16 +17,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::{Log, LogError, directory};
 
-/// How long to wait for a directory that still has the name of an earlier topic of the same name.
+/// The poll interval while an earlier topic of the same name still occupies the directory name.
 const NAME_POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// How soon the creation of a log is tried again that failed.
+/// The backoff before a failed log creation is retried.
 const RETRY_BACKOFF: Duration = Duration::from_secs(10);
-/// The replicas are counted again so seldom that each choice of a directory pays for counting this many.
+/// The amortized number of replicas recounted per directory choice. It determines how often the counts are rebuilt.
 const COUNTED_PER_CHOICE: usize = 64;
 
 impl ReplicaManager {
-    /// Creates a replica's log and gives it the role that the metadata has for it by then. Nothing is left of it if the
-    /// metadata does not assign it to this broker any more.
+    /// Creates a replica's log and applies its role from the latest metadata. Deletes the log if the replica is no
+    /// longer assigned to this broker.
     pub(super) async fn create(self: Arc<Self>, tp: TopicPartition, topic: Arc<str>, creation: u64) {
         let name = Log::directory_name(&topic, tp.partition);
         while !self.replicas.lock().creating.insert(name.clone()) {
@@ -52,7 +52,8 @@ impl ReplicaManager {
                     tracing::error!(partition = %tp, %topic, %error, "a log cannot be created");
                     is_unrepaired = matches!(error, LogError::NoSpaceToRepair { .. });
                     if !matches!(error, LogError::Offline { .. }) {
-                        // Where another replica has all that is committed, it is to lead until this one has a log.
+                        // Report the replica as lost, so that one with all committed records leads until this one has a
+                        // log.
                         let _ = self
                             .context
                             .assignments
@@ -69,7 +70,7 @@ impl ReplicaManager {
                 if mutant!("S44") {
                     self.adopt_late(&partition, creation).await;
                 } else {
-                    // Whoever brings metadata to many replicas keeps it waiting.
+                    // This blocks while a large metadata change is being applied.
                     let partitions = self.clone();
                     let adopted = task::blocking(move || partitions.adopt(&partition, creation)).await;
                     adopted.expect("it neither panics nor is dropped while the broker runs");
@@ -84,7 +85,7 @@ impl ReplicaManager {
         self.replicas.lock().creating.remove(&name);
     }
 
-    /// Whether a replica that the metadata names as first leader is still on its way there.
+    /// Returns whether a new replica is still creating its log or waiting for its first leadership.
     pub fn is_starting(&self, tp: TopicPartition) -> bool {
         let hosted = self.replicas.lock().hosted.get(&tp).cloned();
         match hosted {
@@ -94,7 +95,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Waits until [`Self::is_starting`] ends, at most until the deadline.
+    /// Waits until [`Self::is_starting`] returns false or the deadline passes.
     pub async fn wait_until_started(&self, tp: TopicPartition, deadline: time::Instant) {
         loop {
             let ended = self.election_ended.notified();
@@ -104,7 +105,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Tries again after a while to create a log, if the metadata still assigns it to this broker.
+    /// Schedules a retry of the log creation. It runs only if the replica is still assigned to this broker.
     fn schedule_creation_retry(self: &Arc<Self>, tp: TopicPartition) {
         if !self.replicas.lock().retried.insert(tp) {
             return;
@@ -128,9 +129,9 @@ impl ReplicaManager {
         });
     }
 
-    /// Lists a replica whose log was just created, and gives it the role and the settings that the metadata has for it: what was
-    /// published before has not reached it, and what comes after must not come before this. Or removes it, if nobody wants it any
-    /// more.
+    /// Registers a replica whose log was just created, or deletes it if it is no longer needed. Applies the current
+    /// role and configuration under the ordering lock, because the replica missed earlier images and later ones must
+    /// not overtake this one.
     fn adopt(self: &Arc<Self>, partition: &Arc<Partition>, creation: u64) {
         let _guard = self.apply_lock.lock();
         if !self.register(partition, creation) {
@@ -144,7 +145,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Answers whether it is wanted.
+    /// Adds the replica to the map if this creation is still current, and otherwise deletes it. Returns whether it was
+    /// added.
     fn register(self: &Arc<Self>, partition: &Arc<Partition>, creation: u64) -> bool {
         let tp = partition.id();
         let is_added = {
@@ -163,7 +165,7 @@ impl ReplicaManager {
         is_added
     }
 
-    /// S44 of the bug zoo: another thread brings later metadata between two steps of this one.
+    /// Mutant S44: another thread can apply newer metadata between two steps of this function.
     async fn adopt_late(self: &Arc<Self>, partition: &Arc<Partition>, creation: u64) {
         if !self.register(partition, creation) {
             return;
@@ -180,12 +182,13 @@ impl ReplicaManager {
         self.change_role(partition, updated);
     }
 
-    /// Gives up the creation of a replica that has to wait for a leader. Metadata that comes later finds that it is not there.
+    /// Abandons the creation if the replica must wait for a leader, and returns whether it did. Later metadata restarts
+    /// the creation.
     fn defer_until_leader(&self, tp: TopicPartition, creation: u64) -> bool {
         if !self.waits_for_leader(tp) {
             return false;
         }
-        // What came meanwhile has found it being created.
+        // Check again under the lock: metadata that arrived in the meantime skipped this replica as being created.
         let mut replicas = self.replicas.lock();
         let waits = self.waits_for_leader(tp);
         if waits {
@@ -194,15 +197,16 @@ impl ReplicaManager {
         waits
     }
 
-    /// Whether this replica was in a log directory that is not there any more, and another may still have its records while
-    /// nobody leads: an empty log must not be elected before it. An eligible replica has them, even if its directory has failed.
+    /// Returns whether the replica's log directory is missing, the partition has no leader, and another replica may
+    /// have the records. An empty log must not be elected ahead of that replica. An ELR member counts even if its
+    /// directory has failed.
     fn waits_for_leader(&self, tp: TopicPartition) -> bool {
         let (image, local) = (self.context.image.get(), self.context.local);
         let Some(state) = image.partition(tp).filter(|state| state.leader.is_none()) else { return false };
         let has = |replica| state.elr.contains(&replica) || image.is_online(state, replica);
         let may_have = |replica: &BrokerId| *replica != local && has(*replica);
         let waits = !image.is_online(state, local) && state.replicas.iter().any(may_have);
-        // S37 of the bug zoo, here and in the controller: an empty log counts as the one that was there.
+        // Mutant S37, here and in the controller: an empty log is treated as the original one.
         if waits && runtime::mutant!("S37") {
             runtime::mutant_diverged!("S37");
             return false;
@@ -215,7 +219,7 @@ impl ReplicaManager {
         !replicas.stopped && replicas.is_creating(tp, creation)
     }
 
-    /// A new log and the number of its directory; nothing while another log has its name.
+    /// Creates the log and returns it with its log directory index. Returns `None` while another log occupies the name.
     async fn create_log(
         &self,
         tp: TopicPartition,
@@ -232,16 +236,16 @@ impl ReplicaManager {
         let assigned = image.partition(tp).map(|state| state.directory_of(local));
         let is_assigned_here = self.live_directories().any(|(_, directory)| Some(directory.id) == assigned);
         if has_offline_dir && !is_new && !is_out_of_sync && !is_assigned_here {
-            // Its log may lie in a directory that cannot be used, and nobody else may have one (`LogManager.getOrCreateLog`).
+            // The log may be in an offline directory, and it may be the only copy (`LogManager.getOrCreateLog`).
             return Err(LogError::Offline { directory: name.to_owned() });
         }
-        // One that could not be opened, or is of an earlier topic, must not be overlooked.
+        // Check for an existing log that could not be opened or belongs to an earlier topic.
         let existing = self.find_log(name).await;
         let dir_index = existing.unwrap_or_else(|| self.choose_directory(tp, image.partition(tp)));
         let disk = &self.directories[dir_index].disk;
         let config = log_config(&TopicConfig::resolve(&image, &self.properties, topic));
         let permit = self.directories[dir_index].creations.acquire().await;
-        // What was written down of a log that could not be opened still holds, as long as that is there.
+        // The checkpoint entries of a log that could not be opened remain valid while that log exists.
         let cleared = match has_log(disk, name).await {
             true => Ok(()),
             false => self.remove_checkpoints(dir_index, topic, tp.partition).await,
@@ -257,8 +261,9 @@ impl ReplicaManager {
                 if self.is_in_use(name) {
                     return Ok(None);
                 }
-                // A log is there that could not be opened when the broker started. A follower gets its records again from
-                // its leader; anybody else may have the only ones, unless they are of an earlier topic of this name.
+                // A log exists that could not be opened at startup. An out-of-sync follower can re-replicate it from
+                // the leader. Any other replica may hold the only copy, unless the log belongs to an earlier topic of
+                // the same name.
                 let is_other_topic =
                     directory::read_topic_id(disk, name).map_or(is_new, |topic_id| topic_id != tp.topic_id);
                 if !is_out_of_sync && !is_other_topic {
@@ -282,7 +287,7 @@ impl ReplicaManager {
         }
     }
 
-    /// The working directory that has a log of this name.
+    /// Returns the index of the online log directory that contains a log with this name.
     async fn find_log(&self, name: &str) -> Option<usize> {
         for (dir_index, directory) in self.directories.iter().enumerate() {
             if !directory.has_failed() && has_log(&directory.disk, name).await {
@@ -297,7 +302,7 @@ impl ReplicaManager {
         checkpoints.unopened.get(&(topic.to_owned(), partition)).copied()
     }
 
-    /// Whether a replica that is here still has that directory.
+    /// Returns whether a local replica still uses this directory name.
     pub(super) fn is_in_use(&self, name: &str) -> bool {
         let replicas = self.replicas.lock();
         replicas
@@ -306,8 +311,8 @@ impl ReplicaManager {
             .any(|partition| partition.directory_name() == name)
     }
 
-    /// The directory that an operator chose, or that the metadata assigns, if it is one of ours and works; otherwise the one with the fewest replicas
-    /// (KIP-858).
+    /// Returns the log directory that the operator requested or the metadata assigns, if it is local and online.
+    /// Otherwise returns the one with the fewest replicas (KIP-858).
     fn choose_directory(&self, tp: TopicPartition, state: Option<&PartitionImage>) -> usize {
         if let Some(preferred) =
             self.moves.lock().preferred.remove(&tp).filter(|dir_index| !self.directories[*dir_index].has_failed())
@@ -326,11 +331,11 @@ async fn has_log(disk: &Disk, name: &str) -> bool {
     disk.blocking(DiskWork::Lookup, move || directory::has_log(&owned_disk, &name)).await.unwrap_or(true)
 }
 
-/// How many replicas each log directory has, including those whose logs are being created.
+/// The number of replicas in each log directory, including those whose logs are being created.
 #[derive(Default)]
 pub(super) struct DirectoryLoad {
     replicas: Vec<usize>,
-    /// The directories of logs that are being created.
+    /// The log directories chosen for logs that are being created.
     chosen: BTreeMap<TopicPartition, usize>,
     choices_since_count: usize,
 }

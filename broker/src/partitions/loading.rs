@@ -1,7 +1,7 @@
-//! What a start of the broker does with its log directories, before anything is served.
+//! Log loading and recovery at broker startup, before any request is served.
 //!
-//! The first act is to take the mark of a clean stop, of all directories, before any log is opened: a crash in the middle
-//! of loading must not look like a clean stop the next time (KAFKA-10471).
+//! The broker first removes the clean shutdown file from every log directory, and only then opens logs. Otherwise a
+//! crash during loading would look like a clean shutdown at the next start (KAFKA-10471).
 
 use super::{
     Checkpoints, CleanerStatus, FetcherCommand, LogDirectory, Moves, OpenFailure, ReplicaManager, ReplicaMap,
@@ -27,82 +27,82 @@ use std::time::Duration;
 use storage::directory::{CleanShutdown, MetaProperties, SubdirectoryKind};
 use storage::{Checkpoint, Log, LogConfig, LogError, RecoveryMode, checkpoint, directory};
 
-/// The rank of the place where the channel of failures waits to be taken.
+/// Lock rank of the slot that holds the receiver of log directory failures.
 const FAILURES_RANK: u8 = 6;
-/// The rank of the moves' lock: taken under none, and a partition's may be taken under it.
+/// Lock rank of the move state. It is acquired with no other lock held; a partition lock may be acquired under it.
 const MOVES_RANK: u8 = 7;
 
-/// The metadata log, which belongs to the controller of a combined node and may lie in a log directory
+/// The name of the metadata log, which belongs to the controller of a combined node and may be in a log directory
 /// (`Topic.CLUSTER_METADATA_TOPIC_NAME`).
 const METADATA_LOG: &str = "__cluster_metadata";
 
-/// How long Z20 of the bug zoo leaves the mark of a clean stop.
+/// How long mutant Z20 delays the removal of the clean shutdown file.
 const LAST_LOG_LOADS: Duration = Duration::from_secs(10);
 
-/// What [`Partitions::load`] needs to know.
+/// The broker identity and configuration that [`ReplicaManager::load`] takes.
 #[derive(Clone, Debug)]
 pub struct ReplicaManagerConfig {
-    /// This broker.
+    /// The `node.id` of this broker.
     pub node_id: BrokerId,
-    /// Its cluster.
+    /// The cluster id, which each `meta.properties` must match.
     pub cluster_id: String,
-    /// This start of its process.
+    /// The incarnation id of this broker process.
     pub incarnation_id: IncarnationId,
-    /// The static settings.
+    /// The static broker configuration.
     pub properties: Arc<Properties>,
 }
 
-/// What replicas say to what stands above them: `replication` takes it.
+/// The receiving ends of the channels from the replicas to the tasks in `replication`.
 pub struct ReplicationChannels {
-    /// ISR proposals.
+    /// ISR proposals, for AlterPartition requests.
     pub proposals: mpsc::UnboundedReceiver<QueuedIsrProposal>,
-    /// What is to be copied from whom.
+    /// Commands that start and stop the fetching of a partition.
     pub fetching: mpsc::UnboundedReceiver<FetcherCommand>,
-    /// Where replicas are, for the controller.
+    /// Log directory assignments, for AssignReplicasToDirs requests.
     pub assignments: mpsc::UnboundedReceiver<DirAssignment>,
 }
 
-/// A broker's replicas, loaded.
+/// The result of loading all log directories.
 pub struct LoadedReplicas {
-    /// The replicas. Nobody serves them before the metadata has spoken.
+    /// The replica manager. It serves no replica until the metadata contains this incarnation's registration.
     pub partitions: Arc<ReplicaManager>,
-    /// Under which registration this broker stopped cleanly, if it did, in every directory: proof for the controller that
-    /// nothing was lost (KIP-966).
+    /// The broker epoch of the last shutdown, if it was clean in every log directory. It proves to the controller that
+    /// no records were lost (KIP-966).
     pub previous_broker_epoch: Option<BrokerEpoch>,
-    /// The logs for which that is no proof: they could not be opened, or have lost records since.
+    /// The logs that this proof does not cover: they failed to open, or have lost records since the shutdown.
     pub corrupt_logs: Vec<(String, PartitionIndex)>,
-    /// For `replication`.
+    /// The channels that the tasks in `replication` consume.
     pub channels: ReplicationChannels,
 }
 
-/// Why the log directories cannot be used.
+/// An error that prevents the broker from using its log directories.
 #[derive(Debug, thiserror::Error)]
 pub enum LogDirLoadError {
-    /// There is none.
+    /// No log directory is configured.
     #[error("a broker needs at least one log directory")]
     NoDirectory,
-    /// It belongs to somebody else.
+    /// A log directory belongs to another node or cluster.
     #[error("{directory} belongs to node {node_id} of cluster {cluster_id}")]
     Foreign {
-        /// Which one.
+        /// The path of the log directory.
         directory: String,
-        /// Whose it is.
+        /// The node id in its `meta.properties`.
         node_id: BrokerId,
-        /// Of which cluster.
+        /// The cluster id in its `meta.properties`.
         cluster_id: String,
     },
-    /// It cannot be read or written.
+    /// A log directory cannot be locked, read or written.
     #[error("cannot use {directory}")]
     Log {
-        /// Which one.
+        /// The path of the log directory.
         directory: String,
-        /// Why.
+        /// The underlying storage error.
         #[source]
         cause: LogError,
     },
 }
 
-/// A directory that was opened, and how it had been left.
+/// An open log directory and the state of its last shutdown.
 struct OpenedDirectory {
     directory: LogDirectory,
     clean: bool,
@@ -110,15 +110,15 @@ struct OpenedDirectory {
 }
 
 impl ReplicaManager {
-    /// Opens every log in the directories, and recovers those that were not left cleanly.
+    /// Opens every log in the log directories, and recovers the logs that were not shut down cleanly.
     ///
-    /// A directory whose disk refuses is left out while another works, with all of its replicas.
+    /// A directory with a disk failure goes offline with all its replicas, provided that another directory works.
     ///
-    /// A log that cannot be opened is left out: its partition is copied again from its leader, or stays without a replica
-    /// here.
+    /// A log that fails to open is skipped: the partition is re-replicated from its leader, or has no replica on this
+    /// broker.
     ///
     /// # Errors
-    /// See [`LoadError`].
+    /// See [`LogDirLoadError`].
     pub async fn load(config: ReplicaManagerConfig, disks: Vec<Disk>) -> Result<LoadedReplicas, LogDirLoadError> {
         if disks.is_empty() {
             return Err(LogDirLoadError::NoDirectory);
@@ -183,8 +183,8 @@ impl ReplicaManager {
     }
 }
 
-/// Claims every directory. One whose disk refuses is left out, and takes its replicas with it, as long as another works
-/// (KIP-112); answers also which those are.
+/// Locks and opens every log directory. Returns the open directories and the disks that failed. A disk failure is
+/// tolerated as long as another directory works (KIP-112).
 async fn open_directories(
     config: &ReplicaManagerConfig,
     disks: Vec<Disk>,
@@ -211,14 +211,14 @@ async fn open_directories(
     }
 }
 
-/// The disk of a directory refused while its logs were opened: none of them is here.
+/// Marks a directory offline after a disk failure during log loading, and drops the logs loaded from it.
 fn fail_during_load(number: usize, opened: &OpenedDirectory, cause: LogError, found: &mut Vec<Arc<Partition>>) {
     tracing::error!(directory = %opened.directory.disk.root(), error = %cause, "a log directory failed");
     opened.directory.failed.store(true, Ordering::Release);
     found.retain(|partition| partition.directory() != number);
 }
 
-/// Why one directory cannot be used.
+/// An error in opening a single log directory.
 enum DirectoryError {
     Foreign(MetaProperties),
     Log(LogError),
@@ -241,7 +241,7 @@ impl DirectoryError {
     }
 }
 
-/// Claims a directory, formats it if it is new, and takes the mark of a clean stop.
+/// Locks a directory, formats it if it is new, removes its clean shutdown file and reads its checkpoints.
 async fn open_directory(config: &ReplicaManagerConfig, disk: Disk) -> Result<OpenedDirectory, DirectoryError> {
     let lock = directory::lock(&disk)?;
     let meta = match MetaProperties::read(&disk)? {
@@ -292,10 +292,11 @@ async fn open_directory(config: &ReplicaManagerConfig, disk: Disk) -> Result<Ope
     })
 }
 
-/// Takes the mark of a clean stop.
+/// Reads and removes the clean shutdown file.
 ///
-/// Z20 of the bug zoo is the rule before KAFKA-10471: the mark goes once the last log is loaded, and the first ones are
-/// written to before that. Here all are loaded before any is served, so the mark goes a while after.
+/// Mutant Z20 restores the behavior before KAFKA-10471: the file was removed after the last log had loaded, when the
+/// first logs already took writes. This broker loads all logs before it serves any, so the mutant delays the removal
+/// instead.
 async fn take_shutdown_file(disk: &Disk) -> Result<Option<CleanShutdown>, LogError> {
     if !mutant!("Z20") {
         return directory::take_clean_shutdown(disk).await;
@@ -314,8 +315,8 @@ async fn take_shutdown_file(disk: &Disk) -> Result<Option<CleanShutdown>, LogErr
     Ok(shutdown)
 }
 
-/// Opens every log of a directory, some at a time, and returns which of them do not have all that was in them when the broker shut
-/// down cleanly. An error is of the whole directory.
+/// Opens every log of a directory, several at a time. Returns the logs that failed to open or have lost records since a
+/// clean shutdown. An error applies to the whole directory.
 async fn load_logs(
     config: &ReplicaManagerConfig,
     context: &Arc<ReplicaContext>,
@@ -344,7 +345,7 @@ async fn load_logs(
                 loading.push(async move {
                     let path = name.clone();
                     let location = LogLocation { name, topic, partition, number };
-                    // A task of its own, so that several processors recover at once.
+                    // One task for each log, so that recovery uses several processors.
                     let opened = task::spawn(async move {
                         let log = open_log(&config.properties, &disk, &location, recovery, (start, cleaned)).await;
                         log.map(|log| location.to_partition(log, high_watermark, context))
@@ -374,7 +375,7 @@ async fn load_logs(
     while let Some(opened) = loaded.next().await {
         match opened {
             Ok(partition) => found.push(partition),
-            // Its log may be as good as ever: it is not to be copied anew for that.
+            // The log may be intact: a disk failure must not cause re-replication.
             Err((.., error)) if error.is_disk_failure() => return Err(error),
             Err((name, clean, cause)) => {
                 corrupt_logs.extend(mark_unopened(disk, &mut checkpoints, (&name, clean), &cause).await)
@@ -388,7 +389,7 @@ async fn load_logs(
     Ok(corrupt_logs)
 }
 
-/// Takes note of a log that cannot be opened, and that may have been left cleanly, and answers of which partition it is.
+/// Marks a log that failed to open as corrupt, and as unrecovered unless `is_clean`. Returns its topic and partition.
 async fn mark_unopened(
     disk: &Disk,
     checkpoints: &mut Checkpoints,
@@ -396,7 +397,7 @@ async fn mark_unopened(
     error: &LogError,
 ) -> Option<(String, PartitionIndex)> {
     tracing::error!(directory = name, %error, "a log cannot be opened");
-    // The next start may follow a clean shutdown, which says nothing of this log.
+    // The next start may follow a clean shutdown, and must still recover this log.
     let unrecovered = if is_clean { Ok(()) } else { directory::mark_unrecovered(disk, name) };
     let marked = match unrecovered.and_then(|()| directory::mark_corrupt(disk, name)) {
         Ok(()) => disk.sync_directory(name).await,
@@ -411,8 +412,8 @@ async fn mark_unopened(
     Some(tp)
 }
 
-/// The logs of a directory that lack something that was in them when the broker shut down cleanly: then the recovery points were their
-/// ends.
+/// Returns the logs that have lost records since a clean shutdown, at which each recovery point equaled the log end
+/// offset.
 fn incomplete_logs<'a>(
     logs: impl Iterator<Item = &'a Arc<Partition>>,
     recovery_points: &Checkpoint,
@@ -434,8 +435,8 @@ fn incomplete_logs<'a>(
     incomplete_logs
 }
 
-/// Every log by its partition. A crash while a replica moved between directories may leave two, and so does a directory that was
-/// away for a while: the more complete one is kept, the other set aside.
+/// Indexes the logs by partition. A crash during a move between directories, or a directory that was temporarily
+/// offline, can leave two logs of one partition: this keeps the more complete log and quarantines the other.
 async fn deduplicate_logs(
     logs: Vec<Arc<Partition>>,
     opened: &[OpenedDirectory],
@@ -456,7 +457,7 @@ async fn deduplicate_logs(
     Ok(found)
 }
 
-/// Where a log lies.
+/// The location of a log: its directory name, its partition and the index of its log directory.
 struct LogLocation {
     name: String,
     topic: String,
@@ -478,10 +479,10 @@ async fn open_log(
     recovery: RecoveryMode,
     (start, cleaned): (Option<Offset>, Option<Offset>),
 ) -> Result<Log, LogError> {
-    // The topic's own settings come with the metadata; until then the broker's hold.
+    // The broker defaults apply until the metadata provides the topic configuration.
     let defaults = log_config(&TopicConfig::resolve(&Image::default(), properties, &location.topic));
     let start_state = (recovery, start.unwrap_or(Offset::ZERO));
-    // A log that was cleaned has gaps, also one that Kafka cleaned.
+    // A compacted log has offset gaps, whether this broker or Kafka compacted it.
     let opened = LogConfig { compacts: defaults.compacts || cleaned.is_some(), ..defaults.clone() };
     let mut log = Log::open_from(disk, &location.name, opened, start_state, wall_now()).await?;
     log.set_config(defaults);

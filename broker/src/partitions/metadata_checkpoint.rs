@@ -1,7 +1,8 @@
-//! The file that says which metadata the logs of a directory were written under.
+//! The metadata checkpoint: a file in each log directory with the metadata position under which its logs were written.
 //!
-//! The broker registers with it, so that controllers which were restored while the broker was down notice what they have lost. It is
-//! written in the background and may lag by a second after a crash; a broker that crashed leaves every ISR anyway.
+//! The broker sends the checkpoint when it registers, so that controllers that were restored from a backup while the
+//! broker was down detect their metadata loss. The file is written in the background and may be a second behind after a
+//! crash; a broker that crashed leaves every ISR anyway.
 
 use super::ReplicaManager;
 use crate::failure::METADATA_CHECKPOINT;
@@ -9,17 +10,17 @@ use protocol::internal::MetadataCheckpoint;
 use storage::LogError;
 
 impl ReplicaManager {
-    /// The newest checkpoint in any log directory. One that cannot be read counts as missing.
+    /// Returns the newest checkpoint of all online log directories. An unreadable checkpoint counts as missing.
     pub fn read_metadata_checkpoint(&self) -> Option<MetadataCheckpoint> {
         let files = self.live_directories().filter_map(|(_, directory)| directory.disk.read(METADATA_CHECKPOINT).ok());
-        // Offsets go back with a restore, and producer ids do not.
+        // A restore rewinds metadata offsets, but not producer ids.
         files
             .filter_map(|bytes| MetadataCheckpoint::decode(&bytes))
             .max_by_key(|checkpoint| (checkpoint.next_producer_id, checkpoint.position.offset))
     }
 
-    /// Replaces the checkpoint of a directory if the metadata changed. Until the metadata holds this start of the broker, the
-    /// controller may not have acted on the old one.
+    /// Rewrites the checkpoint of a directory if the metadata has changed. Does nothing until the metadata contains
+    /// this incarnation's registration, because the controller may not have acted on the old checkpoint yet.
     pub(super) async fn write_metadata_checkpoint(&self, number: usize) {
         let directory = &self.directories[number];
         if directory.has_failed() || !self.replicas.lock().is_active {

@@ -1,12 +1,12 @@
-//! Moving replicas between the log directories of this broker (KIP-113), and telling the controller where each one is
-//! (KIP-858).
+//! Replica movement between the log directories of this broker (KIP-113), and reporting of each replica's directory to
+//! the controller (KIP-858).
 //!
 //! ```text
-//!  a copy beside the log -> the controller knows -> the log stands still -> the rest -> the copy is the log
+//!  copy to future log -> controller records the directory -> block appends -> copy the rest -> swap logs
 //! ```
 //!
-//! A move that a restart interrupts begins anew: an unfinished copy says where it was to go. It never decides what may be
-//! appended: [`crate::partition::moving`] does.
+//! A move that a restart interrupts starts over: the unfinished future log identifies the target directory.
+//! [`crate::partition::moving`], not this module, decides whether an append is allowed.
 
 use super::{HostedPartition, ReplicaManager};
 use crate::partition::Partition;
@@ -22,18 +22,18 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 use storage::{AppendError, Log, LogError, ReadError, RecoveryMode, directory};
 
-/// Bytes that are copied at once.
+/// The maximum number of bytes to copy in one read.
 const CHUNK_BYTES: usize = 1 << 20;
-/// How long to wait before looking again: at a throttle that is used up, or at metadata that has not come.
+/// The poll interval while the throttle is exceeded or the metadata does not show the new directory yet.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A replica on its way to another directory.
+/// An ongoing move of a replica to another log directory. Dropping it cancels the move.
 pub(super) struct ReplicaMove {
     to: usize,
     progress: Arc<MoveProgress>,
 }
 
-/// How far a copy is.
+/// The progress of a future log, and the flag that cancels its move.
 #[derive(Debug, Default)]
 pub struct MoveProgress {
     end_offset: AtomicI64,
@@ -41,25 +41,26 @@ pub struct MoveProgress {
     cancelled: AtomicBool,
 }
 
-/// A copy that is under way, for whoever describes the directories.
+/// The status of a future replica, as DescribeLogDirs reports it.
 #[derive(Clone, Debug)]
 pub struct FutureReplica {
-    /// The topic's name.
+    /// The topic name.
     pub topic: Arc<str>,
-    /// Which of its partitions.
+    /// The partition index.
     pub partition: PartitionIndex,
-    /// One past the last record that was copied.
+    /// The log end offset of the future log.
     pub end_offset: Offset,
-    /// Bytes that were copied.
+    /// The size of the future log, in bytes.
     pub size: u64,
-    /// How many offsets the copy is behind.
+    /// The number of offsets by which the future log trails the current log.
     pub lag: i64,
 }
 
-/// Why a copy did not become the log.
+/// The reason why a future log did not replace the current log.
 #[derive(Debug, thiserror::Error)]
 enum MoveError {
-    /// The log was cut, or its replica elected, since the copy began, or it lacks records that it may get again: it begins anew.
+    /// The log was truncated or its replica was elected since the copy started, or the log is missing records that it
+    /// may still recover. The move starts over.
     #[error("the log changed")]
     Changed,
     #[error("the replica is offline")]
@@ -77,14 +78,14 @@ enum MoveError {
 }
 
 impl MoveError {
-    /// Whether the disk to which the log is copied failed.
+    /// Returns whether the error is a failure of the target disk. A full disk does not count.
     fn is_target_disk_failure(&self) -> bool {
         let (Self::Log(error) | Self::Append(AppendError::Log(error))) = self else { return false };
         error.is_disk_failure() && !error.is_disk_full()
     }
 }
 
-/// Reports an error of the log that is copied, as a fetch does.
+/// Reports a read error of the source log to its partition, as a fetch does.
 fn report_unreadable(partition: &Partition, view: &MoveSource, error: ReadError) -> MoveError {
     match &error {
         ReadError::Log(cause) if !partition.on_read_error(cause, view.generation) || cause.is_removed_file() => {
@@ -110,12 +111,13 @@ impl Drop for ReplicaMove {
 }
 
 impl ReplicaManager {
-    /// Brings a replica to the log directory at this path (`ReplicaManager.alterReplicaLogDirs`). A replica that is there
-    /// already stays, and a move elsewhere is over; one that is not here yet will be created there.
+    /// Moves a replica to the log directory at `path` (`ReplicaManager.alterReplicaLogDirs`). If the replica is already
+    /// there, any ongoing move is cancelled. If the replica does not exist on this broker yet, it will be created
+    /// there.
     ///
     /// # Errors
-    /// `LOG_DIR_NOT_FOUND`, `KAFKA_STORAGE_ERROR` where either directory failed, `REPLICA_NOT_AVAILABLE` for a replica that
-    /// is not here yet.
+    /// `LOG_DIR_NOT_FOUND` for an unknown path, `KAFKA_STORAGE_ERROR` if either directory has failed,
+    /// `REPLICA_NOT_AVAILABLE` if the replica does not exist on this broker yet.
     pub fn move_replica(self: &Arc<Self>, tp: TopicPartition, path: &str) -> Result<(), ErrorCode> {
         let to = self.directories.iter().position(|directory| directory.disk.root() == path);
         let to = to.ok_or(ErrorCode::LogDirNotFound)?;
@@ -148,7 +150,7 @@ impl ReplicaManager {
         moves.in_progress.insert(tp, ReplicaMove { to, progress });
     }
 
-    /// The copies that are on their way into a directory.
+    /// Returns the future replicas that are being copied into a log directory.
     pub fn future_replicas(&self, number: usize) -> Vec<FutureReplica> {
         let moving: Vec<(TopicPartition, Arc<MoveProgress>)> = {
             let moves = self.moves.lock();
@@ -169,7 +171,7 @@ impl ReplicaManager {
         moving.into_iter().filter_map(describe).collect()
     }
 
-    /// Tells the controller where a replica is, if the metadata says otherwise.
+    /// Reports the log directory of a replica to the controller if the metadata has a different one.
     pub(super) fn correct_assignment(&self, image: &Image, partition: &Partition) {
         if self.assigned_directory(image, partition.id()) != Some(partition.directory()) {
             self.assign(partition.id(), partition.directory());
@@ -178,7 +180,7 @@ impl ReplicaManager {
 
     fn assign(&self, partition: TopicPartition, number: usize) {
         reachable!("a broker tells the controller in which directory a replica is");
-        // A receiver that is gone has stopped already.
+        // The send fails only if the receiver has already stopped.
         let _ = self.context.assignments.send(DirAssignment { partition, directory: self.directories[number].id });
     }
 
@@ -187,7 +189,8 @@ impl ReplicaManager {
         self.directories.iter().position(|directory| directory.id == assigned_directory)
     }
 
-    /// Copies until the copy has taken the log's place, or the replica or a directory is gone.
+    /// Runs a move until the future log replaces the current log, the move is cancelled, or the replica or a directory
+    /// fails.
     async fn run_move(self: Arc<Self>, partition: Arc<Partition>, to: usize, progress: Arc<MoveProgress>) {
         loop {
             let name = directory::future_name(&partition.directory_name(), rand::uuid());
@@ -198,7 +201,7 @@ impl ReplicaManager {
                     self.discard(to, &name).await;
                     time::sleep(POLL_INTERVAL).await;
                 }
-                // What is there says after the next start where the replica was to go.
+                // Keep the future log: it identifies the target directory after the next start.
                 Err(MoveError::Offline) => break,
                 Err(error) => {
                     tracing::warn!(partition = %partition.id(), %error, "a replica stays in its directory");
@@ -265,7 +268,7 @@ impl ReplicaManager {
         self.swap_in(partition, to, name, &latest, held).await
     }
 
-    /// Gives the copy the log's name, and puts it in its place.
+    /// Renames the future log and swaps it in for the current log.
     async fn swap_in(
         self: &Arc<Self>,
         partition: &Arc<Partition>,
@@ -304,7 +307,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Copies what is there now, no faster than `replica.alter.log.dirs.io.max.bytes.per.second`.
+    /// Copies up to the current log end offset, throttled by `replica.alter.log.dirs.io.max.bytes.per.second`.
     async fn catch_up(
         &self,
         partition: &Arc<Partition>,
@@ -322,7 +325,7 @@ impl ReplicaManager {
             partition.prefetch(DiskWork::Maintenance, from..Offset(i64::MAX), CHUNK_BYTES).await;
             let chunk = partition.read_to_copy(from, view, CHUNK_BYTES);
             let chunk = chunk.map_err(|error| report_unreadable(partition, view, error))?.ok_or(MoveError::Changed)?;
-            // Where offsets are missing the next batch may begin later than what was asked for.
+            // If the log has gaps, the next batch may start after the requested offset.
             let start = chunk.base_offset.min(from);
             if copy.log_end_offset() < start {
                 copy.truncate_fully_with_producers(partition.producers_below(start))?.await?;
@@ -348,7 +351,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Removes an unfinished copy.
+    /// Deletes an unfinished future log.
     async fn discard(&self, number: usize, name: &str) {
         let (disk, name) = (self.directories[number].disk.clone(), name.to_owned());
         let removed = disk.clone().blocking(DiskWork::Maintenance, move || directory::remove(&disk, &name)).await;
@@ -357,7 +360,7 @@ impl ReplicaManager {
         }
     }
 
-    /// The topic is here again after a start: what was moving goes on moving.
+    /// Restarts the moves that the last shutdown or crash interrupted, for the replicas that this broker still hosts.
     pub(super) fn resume_moves(self: &Arc<Self>, image: &Image) {
         let interrupted = std::mem::take(&mut self.moves.lock().interrupted);
         for (topic, partition, to) in interrupted {

@@ -1,4 +1,4 @@
-//! Replicas that leave this broker, and logs that are of no use to it: removed, or kept under another name.
+//! Replica removal: deletes the logs that this broker no longer needs, or quarantines them as `-stray`.
 
 use super::{FetcherCommand, HostedPartition, ReplicaManager};
 use crate::event::ReplicaEvent;
@@ -15,9 +15,9 @@ use storage::event::LogEvent;
 use storage::{Log, directory};
 
 impl ReplicaManager {
-    /// The metadata does not assign the partition to this broker any more: its directory is renamed at once, so that
-    /// another one may have its name, and removed later. It is kept where a leader was elected uncleanly, and this replica may
-    /// have acknowledged records that all others lack.
+    /// Removes a replica that the metadata no longer assigns to this broker. Its directory is renamed immediately, to
+    /// free the name, and deleted later. After an unclean leader election the log is quarantined instead if it may hold
+    /// acknowledged records that no other replica has.
     pub(super) fn remove(self: &Arc<Self>, image: &Image, tp: TopicPartition) {
         let removed = {
             let mut replicas = self.replicas.lock();
@@ -43,7 +43,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Other replicas have all that is committed of this one's partition: it is set aside, to be copied again.
+    /// Quarantines a corrupt replica so that it can be re-replicated. Another replica must have all committed records.
     pub(super) fn quarantine_corrupt(self: &Arc<Self>, corrupt: &Partition) {
         reachable!("a damaged replica is copied anew");
         tracing::warn!(partition = %corrupt.id(), topic = %corrupt.topic(), "a damaged log is set aside");
@@ -51,7 +51,7 @@ impl ReplicaManager {
         self.quarantine_replica(corrupt);
     }
 
-    /// Renames the directory of a replica that is not served any more, and keeps it.
+    /// Stops serving a replica and quarantines its log.
     fn quarantine_replica(self: &Arc<Self>, partition: &Partition) {
         partition.abandon();
         self.reserve_name_while_busy(partition);
@@ -64,7 +64,7 @@ impl ReplicaManager {
         self.send_to_fetchers(FetcherCommand::Stop { partition: tp });
     }
 
-    /// Sets aside the logs of a directory that could not be opened and that the metadata does not assign to this broker any more.
+    /// Quarantines the logs of a directory that failed to open and that the metadata no longer assigns to this broker.
     pub(super) async fn quarantine_unassigned(&self, number: usize) {
         let directory = &self.directories[number];
         let mut checkpoints = directory.checkpoints.lock().await;
@@ -78,7 +78,7 @@ impl ReplicaManager {
         };
         checkpoints.unopened.retain(|(topic, partition), _| {
             let name = Log::directory_name(topic, *partition);
-            // The log of a new topic may be about to get the name.
+            // The log of a new topic may be about to take this directory name.
             if is_assigned(topic, *partition) || !self.replicas.lock().creating.insert(name.clone()) {
                 return true;
             }
@@ -95,12 +95,12 @@ impl ReplicaManager {
         });
     }
 
-    /// Gives a log's directory another name at once, under which it is never used again.
+    /// Renames a log's directory to a `-stray` name, under which the broker never uses it again.
     pub(super) fn quarantine(&self, number: usize, name: &str) {
         let disk = self.directories[number].disk.clone();
         let renamed = disk.rename(name, &directory::stray_name(name));
         if let Err(error) = renamed.or_else(|error| match error.kind() {
-            // An operator has removed it.
+            // An operator has removed the directory.
             ErrorKind::NotFound => Ok(()),
             _ => Err(error),
         }) {
@@ -116,8 +116,8 @@ impl ReplicaManager {
         });
     }
 
-    /// Renames the directory of a replica that is gone, and removes it after `file.delete.delay.ms`, so that fetches that
-    /// are being answered find their files.
+    /// Renames the directory of a removed replica, and deletes it after `file.delete.delay.ms` so that in-flight
+    /// fetches can still read its files.
     pub(super) fn delete(self: &Arc<Self>, partition: &Arc<Partition>) {
         let delay = partition.file_delete_delay();
         partition.abandon();
@@ -131,7 +131,7 @@ impl ReplicaManager {
         }
     }
 
-    /// No other log gets the name of this one's directory while anything of it is being written.
+    /// Reserves the directory name of a log until its pending writes have finished, so that no new log takes it.
     pub(super) fn reserve_name_while_busy(self: &Arc<Self>, partition: &Partition) {
         let (name, partitions) = (partition.directory_name(), self.clone());
         if let Some(ended) = partition.pending_io()
@@ -144,7 +144,7 @@ impl ReplicaManager {
         }
     }
 
-    /// As [`Self::delete`], for a log that is no replica's any more.
+    /// Like [`Self::delete`], for a log that no longer belongs to a replica.
     pub(super) fn delete_log(&self, number: usize, log: &Log) {
         let delay = Duration::from_millis(log.config().file_delete_delay_ms);
         match log.mark_deleted() {
@@ -170,7 +170,7 @@ impl ReplicaManager {
     }
 }
 
-/// The whole log of a partition is kept under another name.
+/// Emits the events for the quarantine of a partition's entire log.
 pub(super) fn observe_quarantine(partition: TopicPartition) {
     observe::emit(|| ReplicaEvent::Quarantined { partition, from: Offset::ZERO });
     observe::emit(|| LogEvent::Deleted { partition });

@@ -1,7 +1,8 @@
-//! Deleting what topics do not retain, every `log.retention.check.interval.ms`, and at once where a disk is nearly full.
+//! Log retention: deletes old segments every `log.retention.check.interval.ms`, and immediately when a disk is nearly
+//! full.
 //!
-//! It never decides what is old: [`crate::partition`] asks its log. A log's new start is on the device before any file of
-//! it goes.
+//! Each [`crate::partition`] has its log decide which segments have expired. The new log start offset is durable before
+//! any file is deleted.
 
 use super::ReplicaManager;
 use crate::partition::Partition;
@@ -14,8 +15,8 @@ use std::time::Duration;
 use storage::{DeletedFiles, directory};
 
 impl ReplicaManager {
-    /// Deletes the segments of a directory's logs that retention lets go, or that lie below the log start for another reason: where
-    /// that is due, and where the disk is nearly full.
+    /// Deletes the segments of a log directory that exceed retention or are otherwise below the log start offset. Does
+    /// so only if `is_due` is set or the disk is nearly full.
     pub async fn delete_old_segments(&self, dir_index: usize, is_due: bool) {
         let directory = &self.directories[dir_index];
         let disk = directory.disk.clone();
@@ -36,7 +37,7 @@ impl ReplicaManager {
             return;
         }
         let stored = self.checkpoint_log_starts(dir_index).await;
-        // One that moved meanwhile has its start written down elsewhere.
+        // A replica that moved in the meantime is checkpointed in another log directory.
         for partition in retired.into_iter().filter(|partition| partition.directory() == dir_index) {
             let Some(stored) = stored.get(partition.topic(), partition.id().partition) else { continue };
             let deleted = partition.delete_segments_below(stored);
@@ -44,7 +45,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Removes the logs and records of a directory that were set aside longer ago than `log.stray.retention.ms`.
+    /// Removes the logs and records in a log directory that have been quarantined for longer than
+    /// `log.stray.retention.ms`.
     pub async fn remove_old_strays(&self, dir_index: usize) {
         let directory = &self.directories[dir_index];
         if directory.has_failed() {
@@ -60,13 +62,13 @@ impl ReplicaManager {
         }
     }
 
-    /// Removes files after `file.delete.delay.ms`, so that fetches that are being answered find them.
+    /// Removes the files of deleted segments after `file.delete.delay.ms`, or immediately if the disk is nearly full.
     pub(super) fn remove_segments_later(&self, partition: &Partition, deleted: DeletedFiles) {
         if deleted.is_empty() {
             return;
         }
         let disk = self.directories[partition.directory()].disk.clone();
-        // Fetches that are being answered hold the files open: the delay is for people who look for them.
+        // In-flight fetches hold the files open, so the delay only benefits operators who look for them.
         let is_nearly_full = directory::is_nearly_full(&disk);
         let delay = if is_nearly_full { Duration::ZERO } else { partition.file_delete_delay() };
         tracing::info!(partition = %partition.id(), topic = %partition.topic(), "old segments are deleted");

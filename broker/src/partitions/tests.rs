@@ -1,4 +1,4 @@
-//! A broker's replicas over starts, stops and changes of the metadata, on simulated disks.
+//! Tests of the replica manager across restarts and metadata changes, on simulated disks.
 
 mod compaction;
 mod corruption;
@@ -40,16 +40,16 @@ fn tp(topic: u128) -> TopicPartition {
     TopicPartition { topic_id: topic_id(topic), partition: PartitionIndex(0) }
 }
 
-/// A broker that starts again and again on the same disk, and the metadata that it hears of.
+/// A broker that can be restarted on the same disks, and the metadata image that it receives.
 struct Fixture {
     disk: simulated::SimDisk,
-    /// Log directories beside the first.
+    /// The log directories other than the first.
     other_disks: Vec<simulated::SimDisk>,
     starts: u128,
     image: Image,
     partitions: Option<Arc<ReplicaManager>>,
     channels: Option<ReplicationChannels>,
-    /// The logs that were found damaged after a clean shutdown.
+    /// The logs that the last start reported as corrupt.
     corrupt_logs: Vec<(String, PartitionIndex)>,
 }
 
@@ -66,9 +66,9 @@ impl Fixture {
         }
     }
 
-    /// Loads, and says with which proof of a clean stop.
+    /// Loads the log directories, and returns the broker epoch of the previous clean shutdown, if any.
     async fn start(&mut self) -> Option<BrokerEpoch> {
-        // A process that is gone holds no lock on its directory.
+        // Release the directory locks, as the exit of a process does.
         (self.partitions, self.channels) = (None, None);
         self.starts += 1;
         let loaded = self.load(CLUSTER).await.expect("the directory is this broker's");
@@ -93,7 +93,7 @@ impl Fixture {
         self.partitions.as_ref().expect("it was started")
     }
 
-    /// The metadata goes on, and the broker hears of it.
+    /// Applies records to the metadata image and delivers the result to the broker.
     fn publish(&mut self, records: &[Record]) {
         let mut delta = Delta::new(&self.image);
         records.iter().for_each(|record| delta.apply(record));
@@ -143,7 +143,7 @@ impl Fixture {
         self.publish(&[Record::RemoveTopic { topic_id: topic_id(topic) }]);
     }
 
-    /// The replica of a topic once it leads.
+    /// Waits until this broker leads the topic's partition, and returns the replica.
     async fn await_leader(&self, topic: u128) -> Arc<Partition> {
         for _ in 0..1_000 {
             let found = self.partitions().get(tp(topic));
@@ -163,7 +163,7 @@ impl Fixture {
 
 use storage::directory;
 
-/// Partition 0 of a topic has this leader and these replicas in sync now; with nobody in sync this broker was the last.
+/// Returns a record that sets the leader and ISR of partition 0. With an empty ISR, this broker is the last known ELR.
 fn leader_change(topic: u128, leader: Option<i32>, isr: &[i32]) -> Record {
     Record::PartitionChange {
         topic_id: topic_id(topic),
@@ -179,7 +179,7 @@ fn leader_change(topic: u128, leader: Option<i32>, isr: &[i32]) -> Record {
     }
 }
 
-/// The same change with other replicas.
+/// Adds a new replica assignment to a partition change.
 fn with_replicas(mut change: Record, to: &[i32]) -> Record {
     if let Record::PartitionChange { replicas, .. } = &mut change {
         *replicas = Some(to.iter().copied().map(BrokerId).collect());
@@ -204,7 +204,7 @@ fn broker_hosts_replicas_only_after_its_incarnation_is_registered() {
     run(|| async {
         let mut fixture = Fixture::new();
         assert_eq!(fixture.start().await, None);
-        // History: before this start of the broker was registered.
+        // The broker ignores metadata that precedes the registration of this incarnation.
         fixture.create_topic(1, 1);
         time::sleep(Duration::from_secs(1)).await;
         assert!(fixture.partitions().get(tp(1)).is_none());
@@ -235,7 +235,7 @@ fn follower_starts_fetching_and_stops_when_elected() {
     });
 }
 
-/// The topic's `min.insync.replicas` is this now.
+/// Returns a record that sets `min.insync.replicas` of the topic `orders`.
 fn min_insync_replicas(value: i32) -> Record {
     let name = "min.insync.replicas".to_owned();
     Record::Config { resource: ConfigResource::Topic("orders".into()), name, value: Some(value.to_string()) }
@@ -252,11 +252,11 @@ fn leader_commits_nothing_when_one_update_lowers_min_isr_and_moves_leadership() 
         let partition = fixture.await_leader(1).await;
         append(&partition);
         assert_eq!(partition.status().high_watermark, Offset(0), "one of two");
-        // It was cut off: another, who may not have its record, leads already.
+        // The broker was isolated: broker 2, which may not have the record, is already the leader.
         fixture.publish(&[leader_change(1, Some(2), &[2]), min_insync_replicas(1)]);
         let status = partition.status();
         assert_eq!((status.is_leader, status.high_watermark), (false, Offset(0)));
-        // Where it still leads they are enough.
+        // If the broker is still the leader, the lower minimum advances the high watermark.
         fixture.publish(&[min_insync_replicas(2)]);
         fixture.publish(&[leader_change(1, Some(1), &[1])]);
         let partition = fixture.await_leader(1).await;
@@ -319,7 +319,7 @@ fn segments_deleted_by_retention_stay_deleted_after_power_loss() {
         fixture.create_topic(1, 1);
         let partition = fixture.await_leader(1).await;
         (0..3).for_each(|_| append(&partition));
-        // The records are from 1970.
+        // The records have timestamp 0, so retention has expired them.
         fixture.partitions().delete_old_segments(0, true).await;
         assert_eq!(partition.status().log_start_offset, Offset(3));
         assert!(pending_deletions(&fixture) > 0);
@@ -409,7 +409,7 @@ fn log_is_quarantined_when_metadata_does_not_assign_it() {
         fixture.create_topic(1, 1);
         append(&fixture.await_leader(1).await);
         fixture.start().await;
-        // The topic was deleted and created again while the broker was away.
+        // The topic was deleted and recreated while the broker was down.
         fixture.delete_topic(1);
         fixture.create_topic(2, 1);
         fixture.register();
@@ -463,7 +463,7 @@ fn load_ignores_malformed_checkpoint_files() {
                 fixture.register();
                 fixture.create_topic(1, 1);
                 append(&fixture.await_leader(1).await);
-                // The record is from 1970: the log begins after it now.
+                // The record has timestamp 0, so retention moves the log start offset past it.
                 fixture.partitions().delete_old_segments(0, true).await;
                 append(&fixture.await_leader(1).await);
                 fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
@@ -526,7 +526,7 @@ fn failure_of_only_disk_leaves_no_directory_online() {
     });
 }
 
-/// A broker with one topic in each of two log directories, stopped.
+/// Returns a cleanly stopped broker with one topic in each of two log directories.
 async fn stopped_with_two_directories() -> Fixture {
     let mut fixture = Fixture::new();
     fixture.other_disks.push(simulated::SimDisk::new(2));

@@ -1,8 +1,9 @@
-//! Tells the controller in which log directory a replica of this broker is, all that wait in one request
+//! Reports the log directory of each local replica to the controller, in batched AssignReplicasToDirs requests
 //! (`AssignmentsManager`, KIP-858).
 //!
-//! It never decides where a replica is. Where the controller does not take an assignment, the metadata does not show it, and
-//! whoever waits for that goes on waiting; what is out of date is dropped.
+//! This module does not choose the directory. A newer assignment of a partition replaces a pending one. An assignment
+//! that the controller rejects is not retried: it never appears in the metadata, and a move that waits for it keeps
+//! waiting.
 
 use crate::controller_link::ControllerLink;
 use crate::partition::context::DirAssignment;
@@ -20,17 +21,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long one request may take before it is sent again.
+/// The request timeout, after which the assignments are sent again.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long to wait before that.
+/// The backoff before a failed request is retried.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
-/// Partitions in one request (`AssignmentsManager.MAX_ASSIGNMENTS_PER_REQUEST`).
+/// The maximum number of partitions in one request (`AssignmentsManager.MAX_ASSIGNMENTS_PER_REQUEST`).
 const PARTITIONS_MAX: usize = 2_250;
 
-/// What is still to be told.
+/// The assignments that the controller has not responded to yet.
 type PendingAssignments = BTreeMap<TopicPartition, DirectoryId>;
 
-/// Brings assignments to the controller until the shutdown is requested.
+/// Sends assignments to the controller until shutdown is requested.
 pub async fn run(
     context: Arc<ReplicaContext>,
     controller: Arc<ControllerLink>,
@@ -60,7 +61,8 @@ pub async fn run(
     }
 }
 
-/// Sends what fits one request. Returns whether it was answered; what was is not waiting any more.
+/// Sends as many pending assignments as fit in one request. Returns whether the request succeeded; if so, they are no
+/// longer pending.
 async fn send_batch(context: &ReplicaContext, controller: &ControllerLink, pending: &mut PendingAssignments) -> bool {
     let limit = if buggify!("the directories of replicas are assigned one by one") { 1 } else { PARTITIONS_MAX };
     let sent: PendingAssignments = pending.iter().take(limit).map(|(tp, directory)| (*tp, *directory)).collect();

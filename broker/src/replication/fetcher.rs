@@ -1,12 +1,12 @@
-//! Copies every partition that one leader leads and this broker follows, in one fetch at a time.
+//! The replica fetcher: replicates all partitions that this broker follows from one leader, one fetch at a time.
 //!
-//! It never decides where a log is cut ([`super::truncation`]) nor what may be appended: the partition checks again, under
-//! its lock, that it still follows in the same leader epoch from the same offset. Driven by [`super::fetchers`].
+//! [`super::truncation`] chooses truncation offsets. Before an append, the partition checks under its lock that the
+//! leader epoch and the fetch offset are unchanged. Driven by [`super::fetchers`].
 //!
 //! ```text
-//!  positions -> Fetch, long poll -> append or cut -> next Fetch at once
-//!                      |
-//!                      a partition is new here and the leader has nothing to say: the poll is dropped, and begun anew
+//!  positions -> Fetch (long poll) -> append or truncate -> next Fetch immediately
+//!                       |
+//!                       a partition is added while the leader has no data: cancel the poll and send a new one
 //! ```
 
 mod batching;
@@ -40,43 +40,43 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The rank of a fetcher's list: a partition's lock may be taken under it.
+/// Lock rank of a fetcher's partition map. A partition lock may be acquired under it.
 const RANK: u8 = 8;
 
-/// The first pause after an error; each further one doubles it, up to `replica.fetch.backoff.ms`.
+/// The initial backoff after an error. It doubles with each further error, up to `replica.fetch.backoff.ms`.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 
-/// How long a throttled partition is left out before the throttle is looked at again.
+/// How long a throttled partition is excluded from fetches before the throttle is checked again.
 const THROTTLE_DELAY: Duration = Duration::from_millis(100);
 
-/// How long a poll that is under way is given before it is dropped for a partition that is not in it.
+/// How long an in-flight fetch may still take before it is cancelled to include a new partition.
 const POLL_GRACE: Duration = Duration::from_millis(5);
 
-/// Polls are dropped no more often than this.
+/// The minimum interval between two fetch cancellations.
 const POLL_CANCEL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How a broker fetches from leaders.
+/// The configuration of a broker's replica fetchers.
 #[derive(Clone, Debug)]
 pub struct FetcherConfig {
-    /// The listener by which brokers reach each other.
+    /// The name of the inter-broker listener.
     pub listener: String,
-    /// `broker.rack`, empty if there is none.
+    /// `broker.rack`, or empty if it is not set.
     pub rack: String,
     /// `replica.fetch.wait.max.ms`
     pub wait_max: Duration,
     /// `replica.fetch.min.bytes`
     pub bytes_min: i32,
-    /// `replica.fetch.max.bytes`, of each partition.
+    /// `replica.fetch.max.bytes`, the limit for each partition.
     pub partition_bytes_max: i32,
     /// `replica.fetch.response.max.bytes`
     pub response_bytes_max: i32,
-    /// `replica.fetch.backoff.ms`, the longest pause after an error.
+    /// `replica.fetch.backoff.ms`, the maximum backoff after an error.
     pub backoff_max: Duration,
     /// `replica.socket.timeout.ms`
     pub socket_timeout: Duration,
 }
 
-/// The partitions of one fetcher.
+/// The partitions assigned to one fetcher, with the fetch state of each.
 pub struct FetcherPartitions {
     partitions: Lock<BTreeMap<TopicPartition, FetchState>>,
     changed: Notify,
@@ -87,12 +87,12 @@ pub struct FetcherPartitions {
 struct FetchState {
     partition: Arc<Partition>,
     leader_epoch: LeaderEpoch,
-    /// Errors in a row.
+    /// The number of consecutive errors.
     failures: u32,
     not_before: Option<Instant>,
-    /// The first value of `not_before`, which only [`batching`] sets.
+    /// The initial value of `not_before`, which only [`batching`] sets.
     batched_until: Option<Instant>,
-    /// Whether the last answer left nothing of what is committed to be copied.
+    /// Whether the log had reached the leader's high watermark after the last response.
     caught_up: bool,
 }
 
@@ -103,7 +103,7 @@ impl Default for FetcherPartitions {
 }
 
 impl FetcherPartitions {
-    /// Copies a partition from now on, in this leader epoch.
+    /// Starts fetching a partition in the given leader epoch.
     pub fn add(&self, partition: Arc<Partition>, leader_epoch: LeaderEpoch) {
         let partitions = self.partitions.lock().len();
         let not_before = self.additions.first_fetch(time::now(), is_new(&partition, leader_epoch), partitions);
@@ -119,19 +119,19 @@ impl FetcherPartitions {
         self.changed.notify_one();
     }
 
-    /// Copies a partition no more.
+    /// Stops fetching a partition.
     pub fn remove(&self, partition: &TopicPartition) {
         self.partitions.lock().remove(partition);
     }
 
-    /// Whether there is nothing to copy.
+    /// Returns whether the fetcher has no partitions.
     pub fn is_empty(&self) -> bool {
         self.partitions.lock().is_empty()
     }
 
-    /// Where every partition goes on that is not pausing, and when the next one that is may go on.
+    /// Returns the fetch position of each partition that is not delayed, and the time at which the first delay ends.
     ///
-    /// While the throttle is used up, a throttled replica that has not caught up is left out
+    /// While the throttle is exceeded, a throttled replica that has not caught up is delayed
     /// (`ReplicaFetcherThread.shouldFollowerThrottle`).
     fn positions(&self, throttle: &Throttle) -> (BTreeMap<TopicPartition, FollowerPosition>, Option<Instant>) {
         let now = time::now();
@@ -143,7 +143,7 @@ impl FetcherPartitions {
                 reachable!("a follower throttles itself");
                 state.not_before = Some(now + THROTTLE_DELAY);
             }
-            // Whoever fetched it last has waited for its flush; another one must too.
+            // A flush or quarantine that a previous fetcher started must finish first.
             if let Some(backoff) = state.partition.fetch_pause() {
                 state.not_before = Some(now + backoff);
             }
@@ -159,7 +159,7 @@ impl FetcherPartitions {
         (positions, next)
     }
 
-    /// When the first partition that the current poll lacks is due, which may be in the past.
+    /// Returns the earliest due time, possibly past, of the partitions that the in-flight fetch is missing.
     fn next_addition_due(&self, session: &FetchSessionHandler) -> Option<Instant> {
         let partitions = self.partitions.lock();
         let added = partitions.iter().filter(|(tp, state)| {
@@ -170,7 +170,7 @@ impl FetcherPartitions {
         added.map(|(_, state)| state.batched_until.unwrap_or(Instant::from_nanos(0))).min()
     }
 
-    /// The partition, while it is followed in this leader epoch.
+    /// Returns the partition if it is still followed in this leader epoch.
     fn current(&self, tp: &TopicPartition, leader_epoch: LeaderEpoch) -> Option<Arc<Partition>> {
         let partitions = self.partitions.lock();
         let state = partitions.get(tp).filter(|state| state.leader_epoch == leader_epoch)?;
@@ -185,7 +185,7 @@ impl FetcherPartitions {
     }
 }
 
-/// Copies from one leader.
+/// The task that replicates partitions from one leader (`ReplicaFetcherThread`).
 pub struct Fetcher {
     leader: BrokerId,
     context: Arc<ReplicaContext>,
@@ -193,21 +193,19 @@ pub struct Fetcher {
     followed: Arc<FetcherPartitions>,
     connection: Option<Connection>,
     session: FetchSessionHandler,
-    /// Errors of the connection in a row.
+    /// The number of consecutive connection errors.
     failures: u32,
     cancelled_at: Option<Instant>,
 }
 
-/// How a fetch ended.
 enum FetchOutcome {
     Response(FetchResponse),
-    /// It was dropped, for there is something to ask that is not in it.
+    /// The fetch was cancelled because it is missing a partition that is due.
     Cancelled,
-    /// It was not sent: empty logs got their producers first.
+    /// No fetch was sent: empty logs had to get the leader's producer state first.
     Postponed,
 }
 
-/// Why a fetch has no answer.
 #[derive(Debug, thiserror::Error)]
 enum FetchFailure {
     #[error("the metadata has no address of broker {0}")]
@@ -216,19 +214,19 @@ enum FetchFailure {
     Call(#[from] ClientError),
 }
 
-/// What one partition's answer came to.
+/// The result of processing one partition of a fetch response.
 enum FetchStep {
     Done(ReplicationResult),
-    /// The leader does not have the offset: it must be asked what it has.
+    /// The fetch offset is outside the leader's log: the follower must look up the leader's offsets.
     OutOfRange,
-    /// The log is empty, and begins inside the batch that begins here.
+    /// The log is empty and starts inside the batch with this base offset.
     InsideBatch(Offset),
-    /// It is asked again after a pause.
+    /// The partition is fetched again after a backoff.
     Retry(ErrorCode),
 }
 
 impl Fetcher {
-    /// A fetcher from this leader.
+    /// Creates a fetcher for `leader`. It connects at the first fetch.
     pub fn new(
         leader: BrokerId,
         context: Arc<ReplicaContext>,
@@ -239,7 +237,7 @@ impl Fetcher {
         Self { leader, context, config, followed, connection: None, session, failures: 0, cancelled_at: None }
     }
 
-    /// Copies until it is aborted.
+    /// Runs the fetch loop until the task is aborted.
     pub async fn run(mut self) {
         loop {
             let (positions, next) = self.followed.positions(&self.context.throttles.followers);
@@ -275,7 +273,7 @@ impl Fetcher {
         }
     }
 
-    /// Waits until the partitions change, or an instant has come.
+    /// Waits until a partition is added or `instant` is reached.
     async fn wait_until(&self, instant: Option<Instant>) {
         match instant {
             None => self.followed.changed.notified().await,
@@ -304,7 +302,7 @@ impl Fetcher {
             () = self.wait_for_addition() => FetchOutcome::Cancelled,
         };
         if matches!(polled, FetchOutcome::Cancelled) {
-            // A connection answers in order: what is asked on it next would wait behind the poll.
+            // Responses are ordered, so the next request on this connection would wait behind the long poll.
             self.connection = None;
             self.session.reset();
             self.cancelled_at = Some(time::now());
@@ -312,7 +310,7 @@ impl Fetcher {
         Ok(polled)
     }
 
-    /// Waits for a partition that should be in the poll and is not.
+    /// Waits until the in-flight fetch should be cancelled for a partition that it is missing.
     async fn wait_for_addition(&self) {
         loop {
             match self.followed.next_addition_due(&self.session) {
@@ -359,7 +357,7 @@ impl Fetcher {
             .with_rack_id(StrBytes::from_string(self.config.rack.clone()))
     }
 
-    /// Carries out an answer, partition by partition, and waits for what must be on the device before the next fetch.
+    /// Processes each partition of a response, and waits for the syncs that must precede the next fetch.
     async fn process_response(&mut self, response: FetchResponse) {
         let error = ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
         if !self.session.on_response(error, response.session_id) {
@@ -405,11 +403,11 @@ impl Fetcher {
             settled.extend(self.reset(&tp, &sent, &partition).await);
         }
         join_all(settled).await;
-        // A flush that fails takes its replica offline.
+        // A failed flush takes its replica offline.
         join_all(flushes.into_iter().map(PendingFlush::finish)).await;
     }
 
-    /// What was copied of a throttled replica uses up the throttle.
+    /// Charges the bytes fetched for a throttled replica to the follower throttle.
     fn charge_throttle(&self, partition: &Partition, data: &PartitionData) {
         let bytes = data.records.as_ref().map_or(0, |records| records.len() as u64);
         if bytes > 0 && partition.is_throttled_follower() {
@@ -417,7 +415,7 @@ impl Fetcher {
         }
     }
 
-    /// The leader does not have the offset that was asked for: asks what it has, and goes there.
+    /// Handles `OFFSET_OUT_OF_RANGE`: looks up the leader's log start and end offsets, and truncates accordingly.
     async fn reset(
         &mut self,
         tp: &TopicPartition,
@@ -457,7 +455,7 @@ impl Fetcher {
         }
     }
 
-    /// Asks the leader for its first (-2) or last (-1) offset.
+    /// Requests the leader's earliest (-2) or latest (-1) offset with ListOffsets.
     async fn list_offset(
         &mut self,
         partition: &Partition,
@@ -480,7 +478,7 @@ impl Fetcher {
         }
     }
 
-    /// Leaves a partition out of the next fetches, the longer the more often in a row.
+    /// Excludes a partition from the next fetches, with exponential backoff.
     fn backoff(&self, tp: &TopicPartition, leader_epoch: LeaderEpoch, error: ErrorCode) {
         tracing::debug!(partition = %tp, leader = self.leader.0, %error, "a partition's fetch is refused");
         sometimes!(error == ErrorCode::FencedLeaderEpoch, "a follower was fenced by its leader");
@@ -494,7 +492,7 @@ impl Fetcher {
     }
 }
 
-/// The batch in which an empty log begins, if it begins inside one: records before its start were deleted on the leader.
+/// Returns the first batch's base offset if the log is empty and starts inside that batch, as after DeleteRecords.
 fn enclosing_batch(partition: &Partition, sent: &FollowerPosition, records: &[u8]) -> Option<Offset> {
     let first = BatchHeader::parse(records).ok()?;
     let last_offset = first.base_offset.plus(i64::from(first.last_offset_delta));
@@ -504,8 +502,8 @@ fn enclosing_batch(partition: &Partition, sent: &FollowerPosition, records: &[u8
         .then_some(first.base_offset)
 }
 
-/// Begins an empty log anew with the batch that its start lies in, and appends that batch at once: the leader would not
-/// give it again (`Partition.appendRecordsToFollowerOrFutureReplica`, KAFKA-5634).
+/// Restarts an empty log at the batch that contains its start offset, and appends that batch immediately because the
+/// leader would not return it again (`Partition.appendRecordsToFollowerOrFutureReplica`, KAFKA-5634).
 async fn restart_at_batch(
     partition: &Arc<Partition>,
     sent: &FollowerPosition,
@@ -516,7 +514,7 @@ async fn restart_at_batch(
     let restarted =
         partition.truncate(sent, |_| Truncation::RestartAt(base_offset)).map_err(|error| error.error_code())?;
     if let Some(settled) = restarted.pending_sync {
-        // One that fails takes the replica offline, and what follows is refused.
+        // A failed sync takes the replica offline, and the append below then fails.
         let _ = settled.await;
     }
     let sent = FollowerPosition { fetch_offset: base_offset, ..*sent };
@@ -531,7 +529,7 @@ fn leader_data(data: &PartitionData) -> LeaderData<'_> {
     }
 }
 
-/// Carries out one partition's answer.
+/// Applies one partition of a fetch response: appends its records, or truncates on a diverging epoch.
 fn process_partition(partition: &Arc<Partition>, sent: &FollowerPosition, data: &PartitionData) -> FetchStep {
     match ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError) {
         ErrorCode::None => {}
@@ -561,12 +559,11 @@ fn process_partition(partition: &Arc<Partition>, sent: &FollowerPosition, data: 
     done.map_or_else(FetchStep::Retry, FetchStep::Done)
 }
 
-/// Whether a partition is empty and in its first leader epoch.
+/// Returns whether a partition is empty and in its first leader epoch.
 fn is_new(partition: &Partition, leader_epoch: LeaderEpoch) -> bool {
     leader_epoch == LeaderEpoch(0) && partition.status().log_end_offset == Offset::ZERO
 }
 
-/// How long to pause after this many errors before.
 fn backoff(failures: u32, max: Duration) -> Duration {
     (BACKOFF_MIN * 2u32.saturating_pow(failures.min(16))).min(max)
 }

@@ -1,7 +1,6 @@
-//! Which partition is copied by which fetcher: one fetcher for each leader that this broker follows.
+//! The replica fetcher manager: assigns each followed partition to the fetcher of its leader, one fetcher per leader.
 //!
-//! It never fetches itself, and decides nothing: `partitions` says who follows whom. A fetcher that has nothing to copy any
-//! more ends.
+//! This module only applies the changes that `partitions` sends. It stops a fetcher that has no partitions left.
 
 use super::fetcher::{Fetcher, FetcherConfig, FetcherPartitions};
 use crate::partition::context::ReplicaContext;
@@ -13,13 +12,13 @@ use runtime::task::{self, JoinHandle};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The fetchers of one broker.
+/// The running replica fetchers of one broker (`ReplicaFetcherManager`).
 pub struct FetcherManager {
     context: Arc<ReplicaContext>,
     config: Arc<FetcherConfig>,
     changes: mpsc::UnboundedReceiver<FetcherCommand>,
     running: BTreeMap<BrokerId, FetcherHandle>,
-    /// Who leads each partition, and in which leader epoch.
+    /// The leader and leader epoch of each followed partition.
     leaders: BTreeMap<TopicPartition, (BrokerId, LeaderEpoch)>,
 }
 
@@ -35,7 +34,7 @@ impl Drop for FetcherHandle {
 }
 
 impl FetcherManager {
-    /// Takes what is to be copied from `changes`.
+    /// Creates a manager without fetchers that receives its partitions from `changes`.
     pub fn new(
         context: Arc<ReplicaContext>,
         config: FetcherConfig,
@@ -45,7 +44,7 @@ impl FetcherManager {
         Self { context, config, changes, running: BTreeMap::new(), leaders: BTreeMap::new() }
     }
 
-    /// Runs until the shutdown is requested; then every fetcher has ended.
+    /// Applies changes until shutdown is requested, and then aborts all fetchers.
     pub async fn run(mut self, shutdown: Shutdown) {
         loop {
             runtime::select! {
@@ -55,7 +54,7 @@ impl FetcherManager {
                     None => return,
                 }
             }
-            // Changes of one metadata batch arrive together: fetchers begin with all of them.
+            // The changes of one metadata batch arrive together. Apply them all, so that the first fetch includes them.
             while let Ok(change) = self.changes.try_recv() {
                 self.apply(change);
             }

@@ -1,7 +1,8 @@
-//! Brings leaders' ISR proposals to the controller, all that wait in one request, and its answers back to the partitions.
+//! ISR shrink and expansion: sends the leaders' proposals to the controller in batched AlterPartition requests, and
+//! passes the responses back to the partitions.
 //!
-//! It never decides who is in sync, nor what an answer means: a partition's state does both. One request is in flight at a
-//! time, as in Kafka's `AlterPartitionManager`. It also is the clock by which laggards are noticed.
+//! The partition state machine decides the ISR and interprets each response. One request is in flight at a time, as in
+//! Kafka's `AlterPartitionManager`. This task also drives the periodic check for lagging followers.
 
 use crate::controller_link::ControllerLink;
 use crate::partition::context::{QueuedIsrProposal, ReplicaContext};
@@ -20,28 +21,28 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long one request may take before its answer is given up and everything in it is sent again.
+/// The request timeout, after which all proposals in the request are sent again.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Partitions in one request: a controller closes the connection of one with more than 10,000 topics.
+/// The maximum number of partitions in one request. A controller closes the connection above 10,000 topics.
 const PARTITIONS_MAX: usize = 5_000;
 
-/// How long to wait before a proposal is sent again.
+/// The backoff before a proposal is sent again.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
-/// Brings proposals to the controller.
+/// The task that sends ISR proposals to the controller.
 pub struct AlterPartitionManager {
     context: Arc<ReplicaContext>,
     partitions: Arc<ReplicaManager>,
     controller: Arc<ControllerLink>,
     proposals: mpsc::UnboundedReceiver<QueuedIsrProposal>,
-    /// The newest proposal of each partition that has not been answered.
+    /// The newest proposal of each partition that is waiting to be sent.
     pending: BTreeMap<TopicPartition, IsrProposal>,
-    /// Nothing is sent before this: something has to be sent again.
+    /// The end of the retry backoff. No request is sent before it.
     not_before: Instant,
 }
 
 impl AlterPartitionManager {
-    /// Takes proposals from `proposals`.
+    /// Creates the task, which receives ISR proposals from `proposals`.
     pub fn new(
         partitions: Arc<ReplicaManager>,
         controller: Arc<ControllerLink>,
@@ -51,7 +52,8 @@ impl AlterPartitionManager {
         Self { context, partitions, controller, proposals, pending: BTreeMap::new(), not_before: time::now() }
     }
 
-    /// Runs until the shutdown is requested.
+    /// Sends proposals until shutdown is requested, and checks for lagging followers every half
+    /// `replica.lag.time.max.ms`.
     pub async fn run(mut self, shutdown: Shutdown) {
         let interval = (self.context.lag_max / 2).max(Duration::from_millis(1));
         let mut tick = time::now() + interval;
@@ -81,7 +83,7 @@ impl AlterPartitionManager {
         self.pending.insert(proposed.partition, proposed.proposal);
     }
 
-    /// Sends what waits, and passes the answers on.
+    /// Sends the pending proposals in one request, and passes each result to its partition.
     async fn send(&mut self) {
         if buggify!("a proposal of in-sync replicas takes its time") {
             time::sleep(Duration::from_millis(rand::range(1..500))).await;
@@ -104,7 +106,7 @@ impl AlterPartitionManager {
             tracing::debug!(partition = %tp, ?result, "a proposal of in-sync replicas was answered");
             let retry = self.partitions.get(tp).and_then(|partition| partition.on_isr_response(&proposal, &result));
             if let Some(retry) = retry {
-                // Unless a newer one came meanwhile.
+                // A newer pending proposal takes precedence.
                 self.pending.entry(tp).or_insert(retry);
                 self.not_before = time::now() + RETRY_BACKOFF;
             }
@@ -112,7 +114,7 @@ impl AlterPartitionManager {
     }
 }
 
-/// The request for proposals, each topic once (KIP-497; broker epochs KIP-903).
+/// Builds an AlterPartition request, with the proposals grouped by topic (KIP-497; broker epochs: KIP-903).
 fn request(
     local: BrokerId,
     broker_epoch: BrokerEpoch,
@@ -137,16 +139,16 @@ fn request(
     AlterPartitionRequest::default().with_broker_id(local.into()).with_broker_epoch(broker_epoch.0).with_topics(topics)
 }
 
-/// What the controller answered.
+/// The results of an AlterPartition request.
 #[derive(Debug)]
 struct ProposalResults {
-    /// An error of the whole request.
+    /// The top-level error, which applies to all partitions.
     top_level_error: Option<ErrorCode>,
     by_partition: BTreeMap<TopicPartition, IsrResponse>,
 }
 
 impl ProposalResults {
-    /// The answer to a partition's proposal. One that is missing is an error that says nothing.
+    /// Returns the result for a partition. A missing partition gets the top-level error, or `UNKNOWN_SERVER_ERROR`.
     fn get(&self, tp: &TopicPartition) -> IsrResponse {
         let missing = IsrResponse::Rejected(self.top_level_error.unwrap_or(ErrorCode::UnknownServerError));
         self.by_partition.get(tp).cloned().unwrap_or(missing)

@@ -1,8 +1,8 @@
-//! Reports to the active controller where the logs of this broker end whose partitions have no leader, until they have one: the most
-//! complete replica is to lead (KIP-966, "Unclean recovery").
+//! Unclean recovery, broker side: reports the log ends of leaderless partitions to the active controller until they
+//! have a leader, so that it can elect the most complete replica (KIP-966, "Unclean recovery").
 //!
-//! It never decides who leads. A replica whose log failed or cannot be created is reported as one without a log, so that nobody waits
-//! for it.
+//! A replica whose log is offline or cannot be created is reported as having no log, so that the controller does not
+//! wait for it.
 
 use crate::controller_link::ControllerLink;
 use crate::partition::isr::BrokerLookup;
@@ -17,14 +17,14 @@ use runtime::time;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How soon it reports again.
+/// The interval between reports while a partition has no leader.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// How long one request may take.
+/// The timeout of one ReplicaLogInfo request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Replicas in one request: with their leader epochs, as many elements as a controller accepts.
+/// The maximum number of replicas in one request. With their leader epochs they fit the controller's element limit.
 const REPLICAS_MAX: usize = MessageLimits::REQUEST.total_elements_max / (EPOCHS_MAX + 1);
 
-/// Runs until the shutdown is requested. `principal` is who this broker is, as `User:name`.
+/// Sends reports until shutdown is requested. `principal` identifies this broker, as `User:name`.
 pub async fn run(
     partitions: Arc<ReplicaManager>,
     controller: Arc<ControllerLink>,
@@ -58,8 +58,8 @@ pub async fn run(
     }
 }
 
-/// Where the log ends of every replica whose partition has no leader, or that cannot lead because its log has a later leader
-/// epoch than the metadata.
+/// Returns the log info of each replica whose partition has no leader, or that cannot lead because its log has a later
+/// leader epoch than the metadata.
 fn leaderless(partitions: &ReplicaManager) -> Vec<ReplicaLogInfo> {
     let image = partitions.context().image.get();
     let local = partitions.context().local;

@@ -1,37 +1,39 @@
-//! Pure. A follower's half of an incremental fetch session: after the first fetch, only what changed is sent (KIP-227).
+//! Pure. The follower side of an incremental fetch session: after the first fetch, a request lists only the partitions
+//! that changed (KIP-227).
 //!
-//! It never opens a connection and never judges an answer's records. Driven by [`super::fetcher`], one session a connection.
+//! This module does not look at the records of a response. Driven by [`super::fetcher`], with one session per
+//! connection.
 
 use crate::partition::state::FollowerPosition;
 use protocol::error_code::ErrorCode;
 use protocol::ids::TopicPartition;
 use std::collections::BTreeMap;
 
-/// Which request of which session.
+/// The session id and epoch of a fetch request (`FetchMetadata`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchMetadata {
-    /// The session, zero while the leader has given none.
+    /// The session id, or zero until the leader assigns one.
     pub session_id: i32,
-    /// Zero asks for a new session; the leader counts on from there.
+    /// The request's sequence number in the session. Zero requests a new session.
     pub session_epoch: i32,
 }
 
-/// What to send.
+/// The session-dependent contents of the next fetch request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchRequestData {
-    /// Which request this is.
+    /// The session id and epoch to send.
     pub metadata: FetchMetadata,
-    /// The partitions to name: all of them at the start of a session, later those that changed.
+    /// The partitions to list: all in a full fetch, only the changed ones in an incremental fetch.
     pub to_send: Vec<(TopicPartition, FollowerPosition)>,
-    /// The partitions that the leader is to forget.
+    /// The partitions to remove from the session.
     pub forgotten: Vec<TopicPartition>,
 }
 
-/// A session, as the follower knows it (`FetchSessionHandler`).
+/// The follower's state of a fetch session (`FetchSessionHandler`).
 #[derive(Clone, Debug)]
 pub struct FetchSessionHandler {
     metadata: FetchMetadata,
-    /// What the leader was last told of each partition.
+    /// The position last sent to the leader for each partition in the session.
     last_sent: BTreeMap<TopicPartition, FollowerPosition>,
 }
 
@@ -44,7 +46,7 @@ impl Default for FetchSessionHandler {
 }
 
 impl FetchSessionHandler {
-    /// The next request, so that the session then holds exactly `wanted`.
+    /// Builds the next request, after which the session contains exactly `wanted`.
     pub fn request(&mut self, wanted: BTreeMap<TopicPartition, FollowerPosition>) -> FetchRequestData {
         let metadata = self.metadata;
         let is_new = metadata.session_epoch == INITIAL.session_epoch;
@@ -56,19 +58,19 @@ impl FetchSessionHandler {
         FetchRequestData { metadata, to_send, forgotten }
     }
 
-    /// What the leader was told of a partition in the last request, named in it or earlier.
+    /// Returns the position of a partition as of the last request, whether that request or an earlier one listed it.
     pub fn last_sent(&self, tp: &TopicPartition) -> Option<&FollowerPosition> {
         self.last_sent.get(tp)
     }
 
-    /// Takes the answer's error and session. Returns whether its partitions may be looked at: not when the leader lost the
-    /// session, which begins anew with the next request.
+    /// Handles the top-level error and session id of a response. Returns whether its partitions may be processed. After
+    /// an error, such as an evicted session, the next request starts a new session.
     pub fn on_response(&mut self, error: ErrorCode, session_id: i32) -> bool {
         match error {
             ErrorCode::None => {
                 let FetchMetadata { session_id: current_id, session_epoch } = self.metadata;
                 self.metadata = match session_id {
-                    // The leader has no room for a session, or closed ours.
+                    // The leader's session cache is full, or the leader closed this session.
                     0 => INITIAL,
                     new_id if session_epoch == 0 || new_id == current_id => {
                         FetchMetadata { session_id: new_id, session_epoch: session_epoch.checked_add(1).unwrap_or(1) }
@@ -84,7 +86,7 @@ impl FetchSessionHandler {
         }
     }
 
-    /// The answer is lost, and with it whether the request was counted: the session begins anew.
+    /// Resets the session after a lost response, when it is unknown whether the leader advanced the session epoch.
     pub fn reset(&mut self) {
         *self = Self::default();
     }

@@ -1,21 +1,22 @@
-//! Pure. Where a follower cuts its log when it does not agree with its leader's.
+//! Pure. Log truncation: chooses the offset to which a follower truncates when its log diverges from the leader's.
 //!
-//! It compares epochs, never high watermarks: what is below one may still differ (KIP-101), and what is above one may be
-//! committed (KIP-279). Driven by [`crate::partition`], under the replica's lock, with what a fetch of the leader answered.
+//! The choice uses leader epochs, never the high watermark: records below a high watermark may still differ (KIP-101),
+//! and records above it may be committed (KIP-279). Driven by [`crate::partition`], under the replica's lock, with the
+//! leader's fetch response.
 
 use crate::partition::state::{EpochEnd, Truncation};
 use protocol::ids::Offset;
 
-/// Where to cut the log when the leader answered that it parts from ours no later than at the end of `leader`'s epoch
+/// Returns the truncation offset for the diverging epoch `leader` of a fetch response
 /// (`AbstractFetcherThread.getOffsetTruncationState`).
 ///
-/// `local` is where our log ends that epoch, or the largest one below it that we have; nothing when we have none so low.
-/// If that is a lower one, the next fetch asks about it, and a second cut may follow: each round the leader's answer names
-/// an older epoch, so there are no more rounds than epochs.
+/// `local` is the local end of that epoch, or of the largest local epoch below it; `None` if the log has no such epoch.
+/// If it is a lower epoch, the next fetch sends that epoch and a second truncation may follow. In each round the leader
+/// returns an older epoch, so there are no more rounds than epochs.
 pub fn truncate_to(leader: EpochEnd, local: Option<EpochEnd>, log_end_offset: Offset) -> Offset {
     let shared = local.map_or(leader.end_offset, |local| local.end_offset.min(leader.end_offset));
     let to = shared.min(log_end_offset);
-    // S07 of the bug zoo: one step back, and another question, as long as it takes.
+    // Mutant S07: truncate by only one offset per fetch.
     let step_back = log_end_offset.plus(-1).max(Offset::ZERO);
     if runtime::mutant!("S07") && to < step_back {
         runtime::mutant_diverged!("S07");
@@ -24,8 +25,9 @@ pub fn truncate_to(leader: EpochEnd, local: Option<EpochEnd>, log_end_offset: Of
     to
 }
 
-/// How to cut the log there. Where the leader's log begins no earlier, nothing says that what lies below is the same: the log begins
-/// again with the leader's. Kafka keeps it, and serves it if a crash takes back the log start.
+/// Returns the truncation for offset `to`. If `to` is at or below a nonzero leader log start offset, the records below
+/// it cannot be compared with the leader's, so the log restarts at `leader_start`. Kafka keeps those records, and
+/// serves them if a crash reverts the log start offset.
 pub fn truncation_for(to: Offset, leader_start: Offset) -> Truncation {
     if Offset::ZERO < leader_start && to <= leader_start {
         Truncation::RestartAt(leader_start)
@@ -34,8 +36,8 @@ pub fn truncation_for(to: Offset, leader_start: Offset) -> Truncation {
     }
 }
 
-/// What to do when the leader, whose log holds `leader_start` to `leader_end`, answered `OFFSET_OUT_OF_RANGE` to a fetch
-/// from our log end (`AbstractFetcherThread.fetchOffsetAndTruncate`).
+/// Returns the truncation after a fetch from the local log end failed with `OFFSET_OUT_OF_RANGE`. The leader's log
+/// spans `leader_start` to `leader_end` (`AbstractFetcherThread.fetchOffsetAndTruncate`).
 pub fn on_out_of_range(log_end_offset: Offset, leader_start: Offset, leader_end: Offset) -> Truncation {
     if leader_end < log_end_offset {
         Truncation::To(leader_end)
@@ -56,13 +58,13 @@ mod tests {
         EpochEnd { leader_epoch: LeaderEpoch(leader_epoch), end_offset: Offset(end_offset) }
     }
 
-    /// A log as the epoch of each of its records.
+    /// A model of a log: the leader epoch of each record.
     #[derive(Clone, Debug, PartialEq)]
     struct Log(Vec<i32>);
 
     impl Log {
-        /// As `LeaderEpochFileCache.endOffsetFor`: the largest epoch that is not above the one asked for, or that one
-        /// itself where there is none, and the offset at which a higher one begins.
+        /// Like `LeaderEpochFileCache.endOffsetFor`: returns the largest epoch not above `epoch`, or `epoch` itself if
+        /// there is none, and the start offset of the next higher epoch.
         fn end_of(&self, epoch: i32) -> EpochEnd {
             let higher = self.0.partition_point(|record_epoch| *record_epoch <= epoch);
             end(self.0[..higher].last().copied().unwrap_or(epoch), higher as i64)
@@ -105,14 +107,14 @@ mod tests {
         assert_eq!(on_out_of_range(Offset(20), Offset(10), Offset(40)), Truncation::None);
     }
 
-    /// A log whose epochs rise: how many records each has.
+    /// Generates the record count of each epoch of a log, in ascending epoch order.
     fn epochs() -> impl Strategy<Value = Vec<usize>> {
         prop::collection::vec(0usize..4, 0..8)
     }
 
     proptest! {
-        /// Two logs that share a prefix and then part, in epochs that only one of them has: rounds of fetch and cut end
-        /// with a prefix of the leader's log, and never cut what is shared.
+        /// Two logs share a prefix and then diverge in disjoint epochs. Repeated fetch and truncation leaves exactly
+        /// the common prefix on the follower, and never removes a shared record.
         #[test]
         fn repeated_truncation_converges_to_common_prefix(shared in epochs(), leader in epochs(), follower in epochs()) {
             let records = |counts: &[usize], epoch_of: &dyn Fn(usize) -> i32| -> Vec<i32> {
@@ -127,7 +129,7 @@ mod tests {
             for round in 0.. {
                 prop_assert!(round <= 20, "it does not end");
                 let Some(last) = follower.0.last().copied() else { break };
-                // The leader has written its own epoch down, which is higher than all: it always has an answer.
+                // The leader's epoch cache includes its current epoch, the highest, so the lookup always succeeds.
                 let diverging = leader.end_of(last);
                 let log_end = Offset(follower.0.len() as i64);
                 if diverging.leader_epoch.0 == last && diverging.end_offset >= log_end {

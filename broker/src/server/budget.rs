@@ -1,8 +1,9 @@
-//! The bytes of requests that the connections of one listener hold before they have handled them.
+//! Backpressure on request memory: limits the bytes of unhandled requests that the connections of one listener buffer
+//! (`queued.max.request.bytes`, KIP-72).
 //!
-//! It never allocates them: connections report what they hold. When the sum reaches the limit, one connection at a time goes on
-//! reading a large request (it has the turn), so that one request always completes (`queued.max.request.bytes`, KIP-72). Small
-//! requests need no turn. Memory stays within the limit, one large request, and one read buffer a connection.
+//! The budget allocates nothing: connections report their usage. At the limit, only the connection that holds the
+//! overdraft permit continues to read a large request, so that one request can always complete. Small requests need no
+//! permit. Memory use is bounded by the limit, plus one large request, plus one read buffer per connection.
 
 use runtime::sync::{OwnedSemaphorePermit, Semaphore};
 use std::sync::{
@@ -10,54 +11,54 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-/// With this many bytes held, many large requests are arriving at once. Copying a piece of each would delay small requests.
+/// At this usage many large requests are arriving concurrently, and copying a chunk of each would delay small requests.
 const BUSY_BYTES: usize = 4 << 20;
 
-/// One budget for all connections of a listener.
+/// The request memory limit that all connections of a listener share.
 pub(super) struct RequestBudget {
     limit: usize,
     held: AtomicUsize,
     overdraft: Arc<Semaphore>,
 }
 
-/// What one connection holds of the budget; given back when it is dropped.
+/// The bytes that one connection has charged to the budget. Dropping it releases them.
 pub(super) struct BudgetShare {
     budget: Arc<RequestBudget>,
     held: usize,
 }
 
-/// The right to read although the budget is spent.
+/// The exclusive right to keep reading while the budget is exhausted.
 pub(super) type OverdraftPermit = OwnedSemaphorePermit;
 
 impl RequestBudget {
-    /// A budget of this many bytes.
+    /// Creates a budget of `limit` bytes.
     pub(super) fn new(limit: usize) -> Arc<Self> {
         Arc::new(Self { limit, held: AtomicUsize::new(0), overdraft: Arc::new(Semaphore::new(1)) })
     }
 
-    /// The share of a new connection: nothing yet.
+    /// Returns an empty share for a new connection.
     pub(super) fn share(self: &Arc<Self>) -> BudgetShare {
         BudgetShare { budget: self.clone(), held: 0 }
     }
 
-    /// Whether connections hold as much as they may.
+    /// Returns whether usage has reached the limit.
     pub(super) fn is_exhausted(&self) -> bool {
         self.held.load(Ordering::Relaxed) >= self.limit
     }
 
-    /// Whether reads of large requests should let small requests pass.
+    /// Returns whether reads of large requests should yield to small requests.
     pub(super) fn is_busy(&self) -> bool {
         self.held.load(Ordering::Relaxed) >= BUSY_BYTES
     }
 
-    /// Waits until no other connection has the turn. First come, first served.
+    /// Acquires the overdraft permit. Waiters are served in FIFO order.
     pub(super) async fn overdraft(&self) -> OverdraftPermit {
         self.overdraft.clone().acquire_owned().await.expect("the semaphore of turns is never closed")
     }
 }
 
 impl BudgetShare {
-    /// Says how many bytes of unhandled requests the connection holds now.
+    /// Sets the number of bytes of unhandled requests that the connection currently buffers.
     pub(super) fn set(&mut self, held: usize) {
         if held > self.held {
             self.budget.held.fetch_add(held - self.held, Ordering::Relaxed);

@@ -1,8 +1,8 @@
-//! One connection: reads requests, has them handled, and sends the answers in the order of the requests.
+//! The connection loop: reads requests, dispatches them to the handlers, and sends the responses in request order.
 //!
-//! It knows nothing of what a request means. All of it is one task: a request is handled to its end where it was read,
-//! without a channel or another task between, unless it has to wait; then its answer is in [`Answers`]. Every whole
-//! frame that has arrived is handled before anything is written, and all answers that are ready leave in one write.
+//! This module does not interpret request bodies. Each connection is one task that handles a request inline, without a
+//! channel or another task, unless the request is delayed; its response then waits in [`ResponseQueue`]. All complete
+//! frames are handled before anything is written, and all ready responses are sent in one write.
 
 use super::{
     budget::{BudgetShare, OverdraftPermit, RequestBudget},
@@ -33,26 +33,26 @@ use std::{
     time::Duration,
 };
 
-/// By when every request has its answer, whatever its client allows; see [`longest`].
+/// The deadline of a request, regardless of the client's timeout. [`request_timeout`] has the exceptions.
 const REQUEST_MAX: Duration = Duration::from_secs(300);
-/// The longest timeout that a member of a group can name.
+/// The longest timeout that a group member can specify.
 const GROUP_MAX: Duration = Duration::from_millis(i32::MAX as u64);
-/// How much later than its deadline a request may be answered before the connection is given up.
+/// How long a response may be overdue before the connection is closed.
 const GRACE: Duration = Duration::from_secs(5);
-/// How long a connection that reads although the budget is spent may take to complete its request.
+/// How long the holder of the overdraft permit may take to complete its request.
 const OVERDRAFT_MAX: Duration = Duration::from_secs(10);
-/// How long such a connection may send nothing.
+/// How long the holder of the overdraft permit may go without receiving a byte.
 const OVERDRAFT_STALL_MAX: Duration = Duration::from_secs(1);
-/// Requests up to this size are read although the budget is spent: one read from a socket can return as much.
+/// Requests up to this size are read even if the budget is exhausted, because one socket read can return as much.
 const SMALL_REQUEST_BYTES: usize = 64 << 10;
-/// How often a connection that is never idle for too long looks at the clock.
+/// The timer interval of a connection without an idle timeout.
 const TIMER_INTERVAL: Duration = Duration::from_secs(3_600);
-/// The buffers of a connection that were larger are given back when they are empty.
+/// A buffer with a larger capacity is freed when it becomes empty.
 const RETAINED_BYTES_MAX: usize = 64 << 10;
-/// From this size on a request does not share its memory with what the connection reads next.
+/// A request of at least this size does not share its buffer with the data that follows it.
 const UNSHARED_BYTES_MIN: usize = 32 << 10;
 
-/// Why a connection ended.
+/// The reason why a connection was closed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CloseReason {
     #[error("the peer closed it")]
@@ -75,42 +75,43 @@ pub(super) enum CloseReason {
     Stopping,
 }
 
-/// What all connections of a broker share.
+/// The limits that apply to each connection of a broker.
 pub(super) struct ConnectionLimits {
     pub(super) request_bytes_max: usize,
     pub(super) queued_requests_max: usize,
     pub(super) idle_max: Option<Duration>,
 }
 
-/// One open connection.
+/// The buffers, response queue and timers of one accepted connection.
 pub(super) struct ServerConnection {
     info: Arc<ConnectionInfo>,
     services: Arc<Services>,
-    /// How the client called itself last; most clients never change it.
+    /// The client id of the last request, cached because most clients never change it.
     client_id: Option<Arc<str>>,
     idle_max: Option<Duration>,
     reader: ReadHalf,
     writer: WriteHalf,
     frames: FrameReader,
-    /// What has arrived and was not handled.
+    /// Received bytes that have not been handled yet.
     received: BytesMut,
-    /// The size of the last request with its length, if it had at least [`ALONE_BYTES_MIN`]. The next one is likely as large.
+    /// The size of the last request, including its length prefix, if it was at least [`UNSHARED_BYTES_MIN`]. The next
+    /// request is likely to be as large.
     last_large: Option<NonZero<usize>>,
     responses: ResponseQueue<ResponseAction>,
-    /// False once a request closes the connection: the answers before it are still sent.
+    /// False once a request closes the connection. Earlier responses are still sent.
     reading: bool,
-    /// Answers on their way out, gathered for one write.
+    /// Outgoing responses, buffered for a single write.
     sending: BytesMut,
     budget: Arc<RequestBudget>,
     share: BudgetShare,
     overdraft: Option<HeldOverdraft>,
     running: Option<RunningRequest>,
-    /// When the last whole request arrived, or the last answer left.
+    /// When the last complete request arrived or the last response was sent.
     active: Instant,
     timer: Sleep,
 }
 
-/// The right to complete one request although the budget is spent.
+/// The overdraft permit, with the timestamps that limit how long this connection may hold it.
 struct HeldOverdraft {
     _permit: OverdraftPermit,
     since: Instant,
@@ -123,11 +124,13 @@ impl HeldOverdraft {
     }
 }
 
-/// The task of a request with [`Outcome::Running`]. It ends with the connection: a late append could follow the client's retry.
+/// The task of a request with [`Outcome::Running`]. It is aborted when the connection closes, because a late append
+/// could otherwise follow the client's retry.
 struct RunningRequest {
     task: task::JoinHandle<HandlerResult>,
     deadline: Instant,
-    /// When the connection is closed if it still runs: sooner if it has the turn, for which others wait.
+    /// When to close the connection if the task still runs. Earlier if it holds the overdraft permit, which others wait
+    /// for.
     overdue_at: Instant,
 }
 
@@ -137,7 +140,7 @@ impl Drop for RunningRequest {
     }
 }
 
-/// What woke a connection.
+/// The event that woke the connection task.
 enum Wakeup {
     Overdraft(OverdraftPermit),
     Outcome(HandlerResult, Instant),
@@ -147,7 +150,7 @@ enum Wakeup {
 }
 
 impl ServerConnection {
-    /// A connection that was just accepted.
+    /// Wraps a newly accepted stream.
     pub(super) fn new(
         stream: Stream,
         info: ConnectionInfo,
@@ -179,7 +182,7 @@ impl ServerConnection {
         }
     }
 
-    /// Serves it until it ends, and says why it did.
+    /// Serves requests until the connection closes, and returns the reason.
     pub(super) async fn serve(mut self, stop: Arc<Notify>) -> CloseReason {
         let mut stopped = pin!(stop.notified());
         stopped.as_mut().enable();
@@ -188,7 +191,7 @@ impl ServerConnection {
             if let Err(closed) = self.send_responses(stopped.as_mut()).await {
                 return closed;
             }
-            // Sending may have made room for requests that have arrived already.
+            // Sending may have freed capacity for requests that are already buffered.
             if self.accepts_requests() && matches!(self.frames.bytes_needed(&self.received), Ok(0) | Err(_)) {
                 task::yield_now().await;
                 task::yield_to_cheap_work().await;
@@ -224,7 +227,7 @@ impl ServerConnection {
         self.reading && self.running.is_none() && self.responses.has_capacity()
     }
 
-    /// Handles what has arrived, as far as requests may begin.
+    /// Handles buffered requests for as long as new requests may start.
     fn handle_requests(&mut self) {
         while self.accepts_requests() {
             match self.handle_next() {
@@ -245,14 +248,15 @@ impl ServerConnection {
         }
     }
 
-    /// Handles one request, if a whole one has arrived.
+    /// Handles the next request. Returns false if no complete frame is buffered.
     fn handle_next(&mut self) -> Result<bool, FrameError> {
         let Some(frame) = self.frames.next(&mut self.received)? else { return Ok(false) };
         self.active = time::now();
         let (frame_bytes, overdraft) = (frame.len(), self.overdraft.take());
         self.last_large = NonZero::new(size_of::<i32>() + frame.len()).filter(|_| frame.len() >= UNSHARED_BYTES_MIN);
         if self.last_large.is_some() && self.received.len() < frame.len() {
-            // A large request has its memory for itself, so that its records can be stamped in place: the smaller part is copied.
+            // A large request needs an unshared buffer so that its batches can be patched in place. Copy the rest,
+            // which is smaller.
             self.received = BytesMut::from(&self.received[..]);
         }
         let head = parse_request_head(frame, self.info.plane)?;
@@ -266,7 +270,8 @@ impl ServerConnection {
             self.client_id = head.client_id.as_deref().map(Arc::from);
         }
         let context = RequestContext::new(self.info.clone(), &head, self.client_id.clone(), deadline);
-        // A large Produce is mostly records, which are cheap. Any other large request names thousands of groups or partitions.
+        // A large Produce is mostly records, which are cheap. Any other large request lists thousands of groups or
+        // partitions.
         if frame_bytes > SMALL_REQUEST_BYTES && head.api_key != PRODUCE {
             task::before_long_step();
         }
@@ -275,7 +280,8 @@ impl ServerConnection {
         Ok(true)
     }
 
-    /// A request that is still running keeps its part of the budget, and the turn that let it exceed the budget.
+    /// Queues the outcome of a request. A request that is still running keeps its budget share and its overdraft
+    /// permit.
     fn push_outcome(
         &mut self,
         outcome: HandlerResult,
@@ -309,13 +315,13 @@ impl ServerConnection {
         self.responses.push_ready(response, bytes);
     }
 
-    /// Reads no more, and ends the connection once the answers before this have left.
+    /// Stops reading, and closes the connection after the earlier responses are sent.
     fn close(&mut self, reason: &'static str) {
         self.reading = false;
         self.push_ready(ResponseAction::Close(reason));
     }
 
-    /// Sends every answer whose turn it is.
+    /// Sends all completed responses at the head of the queue.
     async fn send_responses(&mut self, mut stopped: Pin<&mut impl Future<Output = ()>>) -> Result<(), CloseReason> {
         let mut close = None;
         while let Some(response) = self.responses.pop_ready() {
@@ -339,7 +345,7 @@ impl ServerConnection {
         close.map_or(Ok(()), Err)
     }
 
-    /// Sends what is gathered and these slices after it.
+    /// Writes the send buffer, followed by the slices of `body`.
     async fn send(
         &mut self,
         body: &[BodySlice],
@@ -375,7 +381,7 @@ impl ServerConnection {
         Ok(())
     }
 
-    /// Waits until there is something to do.
+    /// Waits for the next event: a response, received bytes, the overdraft permit, a handler's outcome or the timer.
     async fn wait(&mut self, stopped: Pin<&mut impl Future<Output = ()>>) -> Result<Wakeup, CloseReason> {
         let alarm = self.next_alarm();
         if alarm < self.timer.deadline() {
@@ -409,7 +415,8 @@ impl ServerConnection {
         }
     }
 
-    /// How much to read, so that a large request ends where its buffer does. With the budget spent, no length reserves memory.
+    /// Returns how many bytes to read so that a large request ends at the end of its buffer. While the budget is
+    /// exhausted, returns `None`, so that a length prefix reserves no memory.
     fn wanted_bytes(&self) -> Option<NonZero<usize>> {
         if self.budget.is_exhausted() {
             return None;
@@ -421,20 +428,20 @@ impl ServerConnection {
         NonZero::new(missing).filter(|_| self.received.len() + missing >= UNSHARED_BYTES_MIN)
     }
 
-    /// By the bytes that have arrived: announcing a length costs a client nothing.
+    /// Counts the bytes received, not the length prefix, which a client can inflate at no cost.
     fn has_large_request(&self) -> bool {
         self.received.len() > SMALL_REQUEST_BYTES
     }
 
-    /// A connection that waits for a response is not idle.
+    /// Returns when the idle timeout expires. A connection that waits for a response is not idle.
     fn idle_deadline(&self) -> Option<Instant> {
         self.idle_max.filter(|_| self.responses.is_empty() && self.running.is_none()).map(|limit| self.active + limit)
     }
 
-    /// When the clock must be looked at next, if nothing else happens.
+    /// Returns the time of the next timeout check.
     fn next_alarm(&self) -> Instant {
         let idle = self.idle_deadline();
-        // A stalled request must notice when the budget is spent: it then gets the turn, and is closed.
+        // A stalled request must detect that the budget is exhausted: it then acquires the permit and times out.
         let stalled =
             (self.has_large_request() && !self.budget.is_exhausted()).then(|| time::now() + OVERDRAFT_STALL_MAX);
         let overdue = self.responses.oldest_deadline().map(|deadline| instant(deadline) + GRACE);
@@ -447,7 +454,7 @@ impl ServerConnection {
             .unwrap_or_else(|| time::now() + TIMER_INTERVAL)
     }
 
-    /// The clock is looked at: is anything overdue?
+    /// Checks all timeouts. Returns the close reason if one has expired, and otherwise resets the timer.
     fn on_alarm(&mut self) -> Option<CloseReason> {
         let now = time::now();
         let overdue = |since: Instant, limit| now >= since + limit;
@@ -467,8 +474,8 @@ impl ServerConnection {
     }
 }
 
-/// By when a request has its answer. Who joins a group waits for the others, and they may take as long as their rebalance timeout
-/// says (`max.poll.interval.ms`): the group's own clocks end that.
+/// Returns the time limit for a response. JoinGroup and SyncGroup wait for the other members for up to the rebalance
+/// timeout (`max.poll.interval.ms`), which the group's timers enforce.
 fn request_timeout(api_key: ApiKey) -> Duration {
     if [JOIN_GROUP, SYNC_GROUP].contains(&api_key) { GROUP_MAX } else { REQUEST_MAX }
 }

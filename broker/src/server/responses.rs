@@ -1,9 +1,9 @@
-//! Pure. The answers that one connection owes, in the order of its requests.
+//! Pure. Request pipelining: the queue of one connection's responses, in request order.
 //!
-//! It never reads or writes: `connection` puts in what each request came to, and takes out what may be sent. A request
-//! that waits does not keep its connection from being read, unless it is a barrier: then what follows it is not begun
-//! until it has its answer. Kafka holds the whole connection for each request (`SocketServer`, muted channels); only
-//! waiting produces differ here, and the order of answers does not.
+//! `connection` pushes the outcome of each request and pops the responses that can be sent. A delayed request does not
+//! stop the connection from reading, unless it is a barrier: later requests then start only after it has its response.
+//! Kafka mutes the channel for every request (`SocketServer`). Only delayed produce requests behave differently here,
+//! and the response order is the same.
 
 use protocol::ids::MonotonicMillis;
 use std::{
@@ -13,23 +13,23 @@ use std::{
     task::{Context, Poll},
 };
 
-/// A connection handles no further request while its unsent responses take this much memory.
+/// Backpressure limit: a connection handles no further request while its unsent responses use this much memory.
 const UNSENT_BYTES_MAX: usize = 256 << 10;
 
-/// Whether requests behind a waiting one may begin.
+/// Whether later requests may start while a request is delayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pipelining {
-    /// They may: their effects do not depend on this one's answer.
+    /// Later requests may start: their effects do not depend on this response.
     Allowed,
-    /// They may not, as in Kafka.
+    /// Later requests wait for this response, as in Kafka.
     Blocked,
 }
 
-/// An answer to come.
+/// The future that yields a delayed response.
 pub(crate) type QueuedFuture<A> = Pin<Box<dyn Future<Output = A> + Send>>;
 
 enum Entry<A> {
-    /// With the bytes that count towards [`UNSENT_BYTES_MAX`].
+    /// A completed response, and the bytes that it counts towards [`UNSENT_BYTES_MAX`].
     Ready(A, usize),
     Waiting {
         response: QueuedFuture<A>,
@@ -38,7 +38,7 @@ enum Entry<A> {
     },
 }
 
-/// A queue of answers, oldest request first.
+/// The completed and delayed responses of one connection, oldest request first.
 pub(crate) struct ResponseQueue<A> {
     entries: VecDeque<Entry<A>>,
     capacity: usize,
@@ -46,29 +46,29 @@ pub(crate) struct ResponseQueue<A> {
 }
 
 impl<A> ResponseQueue<A> {
-    /// An empty queue that takes requests while fewer than `most` are unanswered; at least one.
+    /// Creates an empty queue that holds up to `capacity` requests, and at least one.
     pub(crate) fn new(capacity: usize) -> Self {
         Self { entries: VecDeque::new(), capacity: capacity.max(1), unsent_bytes: 0 }
     }
 
-    /// Whether one more request may begin.
+    /// Returns whether another request may start.
     pub(crate) fn has_capacity(&self) -> bool {
         let blocked = matches!(self.entries.back(), Some(Entry::Waiting { pipelining: Pipelining::Blocked, .. }));
         !blocked && self.entries.len() < self.capacity && self.unsent_bytes < UNSENT_BYTES_MAX
     }
 
-    /// Whether every request has left with its answer.
+    /// Returns whether all responses have been popped.
     pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Adds the answer of the newest request, which takes `bytes` of memory.
+    /// Appends the completed response of the newest request. The response uses `bytes` of memory.
     pub(crate) fn push_ready(&mut self, response: A, bytes: usize) {
         self.unsent_bytes += bytes;
         self.entries.push_back(Entry::Ready(response, bytes));
     }
 
-    /// Adds the newest request, which waits for its answer and should have it by the deadline.
+    /// Appends the delayed response of the newest request, which is due by `deadline`.
     pub(crate) fn push_waiting(
         &mut self,
         response: QueuedFuture<A>,
@@ -78,7 +78,7 @@ impl<A> ResponseQueue<A> {
         self.entries.push_back(Entry::Waiting { response, pipelining, deadline });
     }
 
-    /// By when the oldest request should have its answer, while it has none.
+    /// Returns the deadline of the oldest request if its response is still delayed.
     pub(crate) fn oldest_deadline(&self) -> Option<MonotonicMillis> {
         match self.entries.front()? {
             Entry::Ready(..) => None,
@@ -86,18 +86,19 @@ impl<A> ResponseQueue<A> {
         }
     }
 
-    /// Ready when the oldest request has its answer. Pending for ever when there is none.
+    /// Polls the oldest request's response. Returns `ResponseFuture`, without registering a waker, if the queue is
+    /// empty.
     pub(crate) fn poll_oldest(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let Some(oldest) = self.entries.front_mut() else { return Poll::Pending };
         if let Entry::Waiting { response, .. } = oldest {
             let Poll::Ready(response) = response.as_mut().poll(context) else { return Poll::Pending };
-            // It is sent before the next request begins.
+            // Counts as zero bytes, because it is sent before the next request starts.
             *oldest = Entry::Ready(response, 0);
         }
         Poll::Ready(())
     }
 
-    /// Takes the oldest request's answer, if it has one.
+    /// Removes and returns the oldest request's response if it is complete.
     pub(crate) fn pop_ready(&mut self) -> Option<A> {
         match self.entries.front()? {
             Entry::Ready(..) => {}
@@ -126,7 +127,7 @@ mod tests {
 
     const LATER: MonotonicMillis = MonotonicMillis(30_000);
 
-    /// An answer that is there once the switch is on.
+    /// Returns a response that completes once the returned flag is set.
     fn delayed(response: u32) -> (QueuedFuture<u32>, Arc<AtomicBool>) {
         let switch = Arc::new(AtomicBool::new(false));
         let seen = switch.clone();

@@ -1,24 +1,24 @@
-//! Pure. How many bytes a second went by lately, in a few windows (`SimpleRate`, `SampledStat`).
+//! Pure. Byte rate measurement over a sliding series of sample windows (`SimpleRate`, `SampledStat`).
 
 use protocol::ids::MonotonicMillis;
 use std::collections::VecDeque;
 
-/// A rate over the last windows.
+/// A byte rate, measured over the most recent windows.
 #[derive(Clone, Debug)]
 pub struct RateMeter {
     window_ms: u64,
     windows: usize,
-    /// When each window began, and what fell into it; the oldest first.
+    /// The start time and byte count of each window, oldest first.
     samples: VecDeque<(MonotonicMillis, u64)>,
 }
 
 impl RateMeter {
-    /// Nothing yet, in so many windows of this length.
+    /// Creates an empty meter with `windows` windows of `window_ms` each.
     pub fn new(windows: usize, window_ms: u64) -> Self {
         Self { window_ms: window_ms.max(1), windows: windows.max(1), samples: VecDeque::new() }
     }
 
-    /// So many bytes went by.
+    /// Adds bytes to the current window, and starts a new window if that one has ended.
     pub fn record(&mut self, bytes: u64, now: MonotonicMillis) {
         match self.samples.back_mut().filter(|(began, _)| now.since(*began) < self.window_ms) {
             Some((_, total)) => *total = total.saturating_add(bytes),
@@ -29,8 +29,8 @@ impl RateMeter {
         }
     }
 
-    /// Whether more than `bytes_per_second` went by. What is younger than a window counts as spread over a whole one, so that
-    /// the first bytes after a pause are no burst.
+    /// Returns whether the measured rate exceeds `bytes_per_second`. The elapsed time counts as at least one window, so
+    /// that the first bytes after a pause do not look like a burst.
     pub fn exceeds(&self, bytes_per_second: u64, now: MonotonicMillis) -> bool {
         let kept = self.window_ms.saturating_mul(self.windows as u64);
         let recent = || self.samples.iter().filter(|(began, _)| now.since(*began) < kept);

@@ -1,4 +1,4 @@
-//! What `kafka-topics` and its like ask.
+//! Tests of the admin requests that `kafka-topics` and similar tools send.
 
 use crate::support::{CLUSTER, Cluster, connect, create_topic, eventually, leader, metadata, run};
 use protocol::{

@@ -1,4 +1,5 @@
-//! What operators ask about partitions: more of them, other leaders, other replicas.
+//! Tests of partition and cluster administration: CreatePartitions, ElectLeaders, reassignment, DescribeQuorum and
+//! UnregisterBroker.
 
 use crate::support::{Cluster, batch, connect_to_leader, create_topic, eventually, leader, metadata, produce, run};
 use client::Connection;
@@ -92,7 +93,7 @@ fn elect_leaders_restores_preferred_leader() {
     });
 }
 
-/// Moves partition 0 to these nodes, or cancels its move.
+/// Reassigns partition 0 to `replicas`, or cancels its reassignment if `None`.
 async fn reassign(connection: &Connection, topic: &str, replicas: Option<&[i32]>) -> ErrorCode {
     let replicas = replicas.map(|replicas| replicas.iter().map(|id| (*id).into()).collect());
     let partition = ReassignablePartition::default().with_partition_index(0).with_replicas(replicas);
@@ -103,7 +104,7 @@ async fn reassign(connection: &Connection, topic: &str, replicas: Option<&[i32]>
     ErrorCode::from_wire(response.responses[0].partitions[0].error_code)
 }
 
-/// Who comes and who leaves, while partition 0 is moved.
+/// Returns the adding and removing replicas of partition 0 while it is being reassigned.
 async fn ongoing_reassignment(connection: &Connection) -> Option<(Vec<i32>, Vec<i32>)> {
     let request = ListPartitionReassignmentsRequest::default().with_topics(None).with_timeout_ms(20_000);
     let response = connection.call(&request).await.unwrap();
@@ -117,7 +118,7 @@ async fn replicas(connection: &Connection, topic: &str) -> Vec<i32> {
     partition.replica_nodes.iter().map(|id| id.0).collect()
 }
 
-/// Writes values one after another, wherever the leader is, until it is told to end; returns them with their offsets.
+/// Produces values one at a time to the current leader until `stop` fires. Returns the acknowledged values by offset.
 async fn write(mut stop: sync::oneshot::Receiver<()>) -> BTreeMap<i64, String> {
     let bootstrap = Cluster::connect(1).await;
     let mut acknowledged = BTreeMap::new();
@@ -144,7 +145,7 @@ async fn write(mut stop: sync::oneshot::Receiver<()>) -> BTreeMap<i64, String> {
     acknowledged
 }
 
-/// Every record of partition 0 by its offset.
+/// Returns the records of partition 0 by offset, up to at least `end`.
 async fn read(connection: &Connection, topic_id: TopicId, end: i64) -> BTreeMap<i64, String> {
     let mut found = BTreeMap::new();
     let mut next = 0;

@@ -1,4 +1,4 @@
-//! Settings that are changed while the brokers run.
+//! Tests of dynamic configuration changes on running brokers.
 
 use crate::support::{Cluster, batch, connect_to_leader, create_topic, eventually, leader, produce_request, run};
 use client::Connection;
@@ -21,7 +21,7 @@ fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// Sets one key of one resource; without a value takes it back.
+/// Sets one config of a resource with IncrementalAlterConfigs, or deletes it if `value` is `None`.
 async fn set(connection: &Connection, kind: i8, name: &str, key: &str, value: Option<&str>) -> ErrorCode {
     let change = AlterableConfig::default()
         .with_name(text(key))
@@ -36,7 +36,7 @@ async fn set(connection: &Connection, kind: i8, name: &str, key: &str, value: Op
     ErrorCode::from_wire(response.responses[0].error_code)
 }
 
-/// The value of a key, and the number of its source.
+/// Returns the value of a config and the id of its config source.
 async fn described_value(connection: &Connection, kind: i8, name: &str, key: &str) -> Option<(String, i8)> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(kind)
@@ -138,7 +138,7 @@ fn broker_rejects_invalid_config_changes_and_serves_legacy_alter_configs() {
     });
 }
 
-/// The heartbeat interval that a member of group `g` gets when it joins.
+/// Joins group `g` and returns the heartbeat interval of the response.
 async fn heartbeat_interval_ms(coordinator: &Connection) -> i32 {
     let request = ConsumerGroupHeartbeatRequest::default()
         .with_group_id(GroupId(text("g")))
@@ -156,7 +156,7 @@ fn coordinator_applies_group_heartbeat_interval_on_load_and_on_change() {
         let cluster = Cluster::start_with(1, &configs);
         cluster.await_brokers().await;
         let (connection, key) = (Cluster::connect(1).await, "consumer.heartbeat.interval.ms");
-        // Before `__consumer_offsets` exists, so the coordinator finds the setting when it loads.
+        // `__consumer_offsets` does not exist yet, so the coordinator reads the config when it loads.
         assert_eq!(set(&connection, GROUP, "g", key, Some("7000")).await, ErrorCode::None);
         let (_, coordinator) = crate::groups::coordinator(1, "g", None).await;
         assert_eq!(heartbeat_interval_ms(&coordinator).await, 7_000);

@@ -1,4 +1,4 @@
-//! Frames, order, and what closes a connection.
+//! Tests of framing, response order, connection limits and the conditions that close a connection.
 
 use crate::support::{
     Cluster, RawConnection, batch, connect_to_leader, create_topic, leader, metadata, produce_request, run,
@@ -16,7 +16,7 @@ use protocol::{
 use runtime::time;
 use std::time::Duration;
 
-/// A request header of any key and version, and a body.
+/// Builds a request frame with an arbitrary API key, version and body.
 fn frame(key: i16, version: i16, body: &[u8]) -> BytesMut {
     let mut frame = BytesMut::new();
     frame.put_i32(10 + 2 + body.len() as i32 - 2);
@@ -95,13 +95,14 @@ fn pipelined_requests_get_responses_in_request_order() {
         let encode = |id, version, request: &ProduceRequest| {
             protocol::frame::encode_request(id, Some("raw"), version, request).unwrap()
         };
-        // Three that wait for followers, and between them others that do not.
+        // Three acks=all produce requests, which wait for the followers, interleaved with Metadata requests, which do
+        // not.
         for id in 0..3 {
             bytes.extend_from_slice(&encode(10 * id, 9, &produce_request("orders", 0, batch(&["a"]), -1)));
             let metadata = MetadataRequest::default().with_topics(None);
             bytes.extend_from_slice(&protocol::frame::encode_request(10 * id + 1, None, 9, &metadata).unwrap());
         }
-        // In two pieces, the second of which begins inside a frame.
+        // Send in two chunks, split inside a frame.
         let (one, two) = bytes.split_at(bytes.len() - 7);
         raw.send(one).await;
         time::sleep(Duration::from_millis(30)).await;
@@ -150,7 +151,7 @@ fn delayed_fetch_blocks_later_requests_on_its_connection() {
 fn broker_closes_connections_above_per_ip_limit() {
     run(6, || async {
         let _cluster = Cluster::start_with(1, &[("max.connections.per.ip", "3")]);
-        // The harness's address; the broker's own connections come from its own.
+        // These connections come from the test's address. The broker's internal connections use a different one.
         let mut raw = Vec::new();
         for _ in 0..3 {
             let mut one = RawConnection::connect(&Cluster::address(1)).await;

@@ -1,4 +1,4 @@
-//! Records in and out.
+//! Tests of the data path: Produce, Fetch, ListOffsets and idempotent producers.
 
 use crate::support::{
     Cluster, RawConnection, batch, batch_of, connect, connect_to_leader, create_topic, eventually, leader, list_offset,
@@ -20,7 +20,7 @@ use protocol::{
 use runtime::{task, time};
 use std::time::Duration;
 
-/// A fetch of one partition, by name and by id, so that it fits every version.
+/// Builds a fetch of partition 0 with both the topic name and id, so that it is valid in every version.
 pub(crate) fn fetch_request(
     topic: &str,
     topic_id: TopicId,
@@ -40,7 +40,7 @@ pub(crate) fn fetch_request(
         .with_topics(vec![topic])
 }
 
-/// The values of the records in an answer of one partition.
+/// Returns the record values of a single-partition fetch response.
 fn values(response: &FetchResponse) -> Vec<String> {
     let data = &response.responses[0].partitions[0];
     assert_eq!(ErrorCode::from_wire(data.error_code), ErrorCode::None);
@@ -265,7 +265,7 @@ fn incremental_fetch_returns_only_changed_partitions() {
         let full = |session_id, epoch| {
             fetch_request("orders", id, 0, 0, 0).with_session_id(session_id).with_session_epoch(epoch)
         };
-        // Names nothing: what the session knows is asked for.
+        // An incremental fetch that lists no partitions reads all partitions in the session.
         let incremental = |session_id, epoch| full(session_id, epoch).with_topics(Vec::new());
         let fetched = async |request: FetchRequest| {
             let response = connection.call_at(12, &request).await.unwrap();

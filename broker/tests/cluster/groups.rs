@@ -1,4 +1,4 @@
-//! Consumer groups, on the wire: members join, commit and are told of each other, and the next coordinator knows it all.
+//! Protocol-level tests of consumer groups: rebalances, offset commits and coordinator failover.
 
 use crate::support::{Cluster, create_topic, eventually, metadata, run};
 use bytes::Bytes;
@@ -30,7 +30,7 @@ fn group(name: &str) -> GroupId {
     GroupId(text(name))
 }
 
-/// Who coordinates a group, by what node `id` says.
+/// Returns the coordinator of a group according to node `id`.
 pub(crate) async fn coordinator_id(id: i32, name: &str) -> Result<i32, ErrorCode> {
     let connection = Cluster::connect(id).await;
     let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(name)]);
@@ -41,7 +41,7 @@ pub(crate) async fn coordinator_id(id: i32, name: &str) -> Result<i32, ErrorCode
     }
 }
 
-/// A connection to a group's coordinator, once it has read its groups; not to node `gone`.
+/// Waits for a coordinator other than node `excluded` that has loaded the group. Returns its id and a connection to it.
 pub(crate) async fn coordinator(bootstrap: i32, name: &str, excluded: Option<i32>) -> (i32, Connection) {
     let mut found = None;
     eventually("a coordinator", async || {
@@ -70,7 +70,7 @@ fn join(name: &str, member: &str) -> JoinGroupRequest {
         .with_protocols(vec![protocol])
 }
 
-/// Joins as somebody new: first an id, then the group.
+/// Joins as a new member: the first JoinGroup obtains a member id, and the second joins with it.
 async fn join_as_new_member(connection: &Connection, name: &str) -> JoinGroupResponse {
     let first = connection.call(&join(name, "")).await.unwrap();
     assert_eq!(ErrorCode::from_wire(first.error_code), ErrorCode::MemberIdRequired);
@@ -102,7 +102,7 @@ async fn heartbeat(connection: &Connection, name: &str, member: &str, generation
     ErrorCode::from_wire(connection.call(&request).await.unwrap().error_code)
 }
 
-/// Commits for partition 0 and 99 of `orders`, and says what became of each.
+/// Commits an offset for partitions 0 and 99 of `orders`, and returns their error codes in that order.
 pub(crate) async fn commit(
     connection: &Connection,
     name: &str,
@@ -129,7 +129,7 @@ pub(crate) async fn commit(
     (code(1), code(0))
 }
 
-/// What is committed for a partition of `orders`, with what was noted beside it.
+/// Returns the committed offset and metadata of a partition of `orders`.
 pub(crate) async fn fetch(connection: &Connection, name: &str, partition: i32) -> Result<(i64, String), ErrorCode> {
     let topic =
         OffsetFetchRequestTopics::default().with_name(topic_name("orders")).with_partition_indexes(vec![partition]);
@@ -276,7 +276,7 @@ fn groups_are_listed_described_and_deleted() {
         assert_eq!((described[0].group_state.as_str(), described[0].protocol_data.as_str()), ("Stable", "range"));
         assert_eq!(described[0].members[0].member_assignment, Bytes::from(format!("for {me}")));
         assert_eq!(described[0].members[0].client_host.as_str().chars().next(), Some('/'));
-        // As Apache Kafka 4.3.1 says: READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS.
+        // The same value as Apache Kafka 4.3.1: READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS.
         assert_eq!(described[0].authorized_operations, 0x0d48);
         assert_eq!(ErrorCode::from_wire(described[1].error_code), ErrorCode::GroupIdNotFound);
 
@@ -324,7 +324,7 @@ fn coordinator_is_unavailable_and_keeps_member_while_below_min_isr() {
         let replicas: Vec<i32> = response.topics[0].partitions[0].replica_nodes.iter().map(|node| node.0).collect();
         let others: Vec<i32> = replicas.into_iter().filter(|node| *node != id).collect();
         others.iter().for_each(|node| cluster.power_off(*node));
-        // It is appended while the two are still in sync by what is known, and nobody but the leader has it.
+        // The commit is appended while both followers are still in the ISR, but only the leader has it.
         assert_eq!(commit(&connection, "g", (&me, 1), 8, "").await.0, ErrorCode::CoordinatorNotAvailable);
         eventually("too few in sync", async || {
             let response = metadata(&connection, &["__consumer_offsets"]).await;
@@ -332,9 +332,9 @@ fn coordinator_is_unavailable_and_keeps_member_while_below_min_isr() {
         })
         .await;
         assert_eq!(commit(&connection, "g", (&me, 1), 9, "").await.0, ErrorCode::CoordinatorNotAvailable);
-        // What is not committed is not told either, and there is something since the first of the two commits.
+        // Reads fail too: the first of the two commits is still above the high watermark.
         assert_eq!(fetch(&connection, "g", 0).await, Err(ErrorCode::CoordinatorNotAvailable));
-        // The last one leaves, which would have to be written down: the group is what its log says, and has it still.
+        // The last member's leave cannot be written, so the group reverts to its state in the log and keeps the member.
         let leave = LeaveGroupRequest::default()
             .with_group_id(group("g"))
             .with_members(vec![MemberIdentity::default().with_member_id(text(&me))]);
@@ -382,7 +382,8 @@ fn coordinator_with_corrupt_log_fails_over_to_intact_replica() {
     });
 }
 
-/// A heartbeat of a consumer group: the answer's error, member epoch, and the partitions of `orders` that it names, if any.
+/// Sends a ConsumerGroupHeartbeat. Returns the error code, the member epoch and the assigned partitions of `orders`, if
+/// any.
 async fn consumer_heartbeat(
     connection: &Connection,
     member: &str,
@@ -423,7 +424,7 @@ fn consumer_group_reconciles_assignment_and_survives_coordinator_failover() {
         create_topic(&connection, "orders", 2, 3, &[]).await;
         let (first, connection) = coordinator(1, "g", None).await;
         assert_eq!(consumer_heartbeat(&connection, "one", 0, None).await, (ErrorCode::None, 1, Some(vec![0, 1])));
-        // The second one waits for what the first one has to give back.
+        // The second member gets no partition until the first has revoked one.
         assert_eq!(consumer_heartbeat(&connection, "two", 0, None).await, (ErrorCode::None, 2, Some(vec![])));
         let (error, epoch, kept) = consumer_heartbeat(&connection, "one", 1, Some(&[0, 1])).await;
         assert_eq!((error, epoch, kept.as_ref().map(Vec::len)), (ErrorCode::None, 1, Some(1)));
@@ -441,7 +442,7 @@ fn consumer_group_reconciles_assignment_and_survives_coordinator_failover() {
         assert_eq!(consumer_heartbeat(&connection, "one", 2, None).await.0, ErrorCode::None);
         assert_eq!(consumer_heartbeat(&connection, "one", 5, None).await.0, ErrorCode::FencedMemberEpoch);
         assert_eq!(fetch(&connection, "g", 0).await.unwrap().0, 7);
-        // "two" is not heard of any more, and "one" gets everything in the end.
+        // Member "two" stops sending heartbeats, so "one" eventually gets all partitions.
         let mut all = None;
         eventually("all partitions", async || {
             time::sleep(Duration::from_secs(1)).await;

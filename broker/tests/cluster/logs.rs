@@ -1,4 +1,4 @@
-//! What becomes of old and deleted records, and what brokers say of their logs.
+//! Tests of DeleteRecords, DescribeLogDirs, DescribeProducers, log corruption and log directory failure.
 
 use crate::support::{
     Cluster, batch, batch_of, connect_to_leader, create_topic, eventually, leader, list_offset, metadata, produce, run,
@@ -23,7 +23,7 @@ fn admin(nodes: i32) -> Admin {
     Admin::new(client::Cluster::new(options), Duration::from_secs(25))
 }
 
-/// Asks a broker for a deletion in every version, and says what it said.
+/// Sends DeleteRecords in every version, and returns the error code, which must be the same in all.
 async fn delete(connection: &Connection, topic: &str, offset: i64) -> ErrorCode {
     let partition = DeleteRecordsPartition::default().with_partition_index(0).with_offset(offset);
     let topic = DeleteRecordsTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition]);
@@ -60,12 +60,13 @@ fn deleted_records_stay_deleted_after_leader_failover() {
         eventually("another leader", async || ![-1, first].contains(&leader(&survivor, "orders", 0).await)).await;
         let to_leader = connect_to_leader(&survivor, "orders").await;
         assert_eq!(list_offset(&to_leader, "orders", -2, 5).await, (0, 7));
-        // Without an offset everything goes that is committed; the broker that is down is not waited for.
+        // Without an offset, the request deletes up to the high watermark. It does not wait for the broker that is
+        // down.
         let deleted = admin(3).delete_records(&before(None)).await.unwrap();
         assert_eq!(deleted[&partition].as_ref().unwrap(), &Offset(20));
         assert_eq!(list_offset(&to_leader, "orders", -1, 5).await, (0, 20));
 
-        // The one that was away begins where the others do.
+        // The restarted broker adopts the log start offset of the others.
         cluster.boot(first);
         let second = leader(&survivor, "orders", 0).await;
         cluster.await_brokers().await;
@@ -211,7 +212,8 @@ fn replica_is_quarantined_and_rebuilt_when_durable_records_are_corrupt() {
                 assert_eq!(produce(&to_leader, "orders", 0, batch(&[&value]), -1).await.error_code, 0);
             }
         };
-        // Three batches a segment: the recovery point is written down in the second one, which is closed afterwards.
+        // A segment holds three batches. The recovery point is checkpointed inside the second segment, which then
+        // rolls.
         fill(5).await;
         time::sleep(Duration::from_secs(62)).await;
         fill(2).await;
@@ -265,7 +267,7 @@ fn log_directory_failure_takes_its_replicas_offline_but_not_broker() {
         };
         write_everywhere().await;
         let before = leaders().await;
-        // Every other replica of a broker is in its second directory.
+        // Each broker has the odd partitions in its second log directory.
         let leads = |node: i32, odd: usize| (0..12).any(|at| before[at] == node && at % 2 == odd);
         let node = (1..=3).find(|node| leads(*node, 0) && leads(*node, 1)).unwrap();
         cluster.fail_second_disk(node);

@@ -1,4 +1,4 @@
-//! Brokers and controllers together, in the simulated world: what clients ask, on the wire, and what they are told.
+//! Integration tests of brokers and controllers in a simulated cluster, through the Kafka protocol.
 
 #![allow(clippy::unwrap_used, reason = "a test ends where something is not as it must be")]
 

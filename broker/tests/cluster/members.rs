@@ -1,5 +1,5 @@
-//! Members of consumer groups, as clients of this project are: they share a topic, whatever becomes of them and of their
-//! coordinator.
+//! Tests of consumer groups with gregor's own client: partition assignment across member crashes, coordinator failover
+//! and online protocol migration.
 
 use crate::support::{Cluster, create_topic, eventually, run};
 use client::{
@@ -22,7 +22,7 @@ const PARTITIONS: i32 = 6;
 const SHORT: Duration = Duration::from_millis(100);
 const LONG: Duration = Duration::from_secs(20);
 
-/// What was read, by whom: partition and offset.
+/// The partitions and offsets that each member has consumed, by member name.
 type Reads = Arc<Lock<BTreeMap<&'static str, BTreeSet<(i32, i64)>>>>;
 
 fn client() -> client::Cluster {
@@ -47,7 +47,7 @@ fn consumer(group: GroupOptions) -> Consumer {
     consumer
 }
 
-/// A member that notes what it reads until it is stopped; it dies with its task, and says goodbye to nobody.
+/// Starts a member that records what it consumes. Aborting its task simulates a crash: it does not leave the group.
 fn reading(name: &'static str, reads: &Reads, group: GroupOptions) -> (JoinHandle<()>, Arc<Consumer>) {
     let (consumer, reads) = (Arc::new(consumer(group)), reads.clone());
     let member = consumer.clone();
@@ -61,14 +61,14 @@ fn reading(name: &'static str, reads: &Reads, group: GroupOptions) -> (JoinHandl
     (reading, consumer)
 }
 
-/// One record into each partition.
+/// Produces one record to each partition.
 async fn produce_round(producer: &Producer) {
     for partition in 0..PARTITIONS {
         producer.send("orders", Some(PartitionIndex(partition)), ProducerRecord::value("o")).await.unwrap();
     }
 }
 
-/// Waits until all of these rounds have been read, by anybody.
+/// Waits until every record of the first `rounds` rounds has been consumed by some member.
 async fn await_consumed(reads: &Reads, rounds: i64) {
     let expected: BTreeSet<(i32, i64)> =
         (0..PARTITIONS).flat_map(|partition| (0..rounds).map(move |offset| (partition, offset))).collect();
@@ -79,7 +79,7 @@ async fn await_consumed(reads: &Reads, rounds: i64) {
     .await;
 }
 
-/// Waits until the members have all partitions between them, as many each.
+/// Waits until all partitions are assigned evenly to the members.
 async fn await_balanced(members: &[&Consumer]) {
     eventually("fair shares", async || {
         let shares: Vec<usize> = members.iter().map(|member| member.assignment().len()).collect();
@@ -89,12 +89,12 @@ async fn await_balanced(members: &[&Consumer]) {
     .await;
 }
 
-/// A cluster of three with the topic.
+/// Starts a three-node cluster with the topic `orders`.
 async fn cluster() -> (Cluster, Producer) {
     cluster_with("bidirectional").await
 }
 
-/// The same, in which groups with members may go over to another protocol, or not.
+/// Like [`cluster`], with the given `group.consumer.migration.policy`.
 async fn cluster_with(migration_policy: &str) -> (Cluster, Producer) {
     let configs = [
         ("group.consumer.migration.policy", migration_policy),
@@ -145,7 +145,7 @@ fn group_skips_no_record_after_member_crash_and_coordinator_failover() {
     }
 }
 
-/// Stops what a member reads, and lets it leave.
+/// Stops a member's poll loop and leaves the group.
 async fn stop(reading: JoinHandle<()>, member: &Consumer) {
     reading.abort();
     member.close(LONG).await;
@@ -169,7 +169,7 @@ fn group_changes_protocol_only_when_empty_if_migration_is_disabled() {
         assert!(is_rejected, "{error}");
         stop(reading, &member).await;
         eventually("all partitions", async || {
-            // It is refused until the group has noticed that nobody is left.
+            // The join is rejected until the coordinator sees that the group is empty.
             let _ = next.poll(SHORT).await;
             next.assignment().len() as i32 == PARTITIONS
         })
@@ -212,7 +212,7 @@ fn group_upgrades_and_downgrades_online_while_consuming() {
             produce_round(&producer).await;
             await_consumed(&reads, 5).await;
 
-            // It is a classic group again: whoever makes it another finds one that it can make it of.
+            // The group is classic again, and can be upgraded a second time.
             let (_six, sixth) = reading("six", &reads, consumer_protocol());
             await_balanced(&[&fourth, &fifth, &sixth]).await;
             produce_round(&producer).await;

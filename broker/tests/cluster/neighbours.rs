@@ -1,4 +1,4 @@
-//! What one client does must not harm the others. Durations are virtual time.
+//! Tests of client isolation (noisy neighbours): one client must not harm the others. Durations are in virtual time.
 
 use crate::data::fetch_request;
 use crate::groups::{cluster, commit, coordinator, fetch};
@@ -29,7 +29,7 @@ use runtime::{
 };
 use std::{cell::Cell, rc::Rc, time::Duration};
 
-/// One node with the topic `orders`.
+/// Starts a single node with the topic `orders`.
 async fn single_node(configs: &[(&str, &str)]) -> (Cluster, Connection) {
     let cluster = Cluster::start_with(1, configs);
     cluster.await_brokers().await;
@@ -38,7 +38,7 @@ async fn single_node(configs: &[(&str, &str)]) -> (Cluster, Connection) {
     (cluster, connect_to_leader(&connection, "orders").await)
 }
 
-/// A batch with a valid CRC whose header announces two records.
+/// Builds a batch with a valid CRC whose header declares two records and whose payload is `stored`.
 fn batch_with(codec: Compression, stored: &[u8]) -> Bytes {
     let mut bytes = [&batch(&["a", "b"])[..HEADER_BYTES], stored].concat();
     let mut header = BatchHeader::parse(&bytes).unwrap();
@@ -163,7 +163,7 @@ fn broker_responds_when_request_lists_over_ten_thousand_topics_or_partitions() {
     });
 }
 
-/// A request in which each `~` is a Latin-1 letter, also in its client id.
+/// Encodes a request and replaces each `~`, also in the client id, with a Latin-1 byte that is invalid UTF-8.
 fn latin1<R: Request>(version: i16, request: &R) -> Vec<u8> {
     let frame = encode_request(1, Some("caf~"), version, request).unwrap();
     frame.iter().map(|byte| if *byte == b'~' { 0xe9 } else { *byte }).collect()
@@ -350,7 +350,7 @@ fn member_stays_while_offsets_partition_is_below_min_isr() {
 
 #[test]
 fn cold_fetches_and_delayed_fetches_do_not_stall_broker() {
-    // A delayed fetch that verified its backlog at each append would miss the cache again and again.
+    // A delayed fetch that verified its backlog on every append would miss the page cache repeatedly.
     for (seed, bytes_min) in [(13, 1), (14, 900_000)] {
         run(seed, move || async move {
             let (cluster, connection) = single_node(&[]).await;
@@ -458,12 +458,12 @@ fn inter_broker_listener_reads_large_request_when_client_budget_is_exhausted() {
         for _ in 0..10 {
             clients.push(RawConnection::connect(&Cluster::address(1)).await);
         }
-        // Each of them holds the turn for a second.
+        // Each client holds the overdraft permit for one second.
         for client in &mut clients {
             client.send(&[&10_000_000i32.to_be_bytes()[..], &vec![0; 70_000]].concat()).await;
         }
         time::sleep(Duration::from_millis(100)).await;
-        // About 300 KB, more than one read returns.
+        // About 300 KB, which is more than one read returns.
         let mut request = fetch_request("orders", TopicId::ZERO, 0, 1, 0);
         let first = request.topics[0].partitions[0].clone();
         request.topics[0].partitions = (0..9_000).map(|index| first.clone().with_partition(index)).collect();
@@ -480,7 +480,7 @@ fn healthy_directory_serves_new_topics_while_fsync_hangs_on_another() {
         cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         cluster.set_second_disk_faults(1, DiskFaults { stalled_sync: true, ..DiskFaults::default() });
-        // Half of them go to the second directory: more than the 64 logs that a directory creates at once.
+        // Half of the logs go to the second directory: more than the 64 that a directory creates concurrently.
         create_topic(&connection, "audit", 140, 1, &[]).await;
         time::sleep(Duration::from_millis(500)).await;
         create_topic(&connection, "orders", 10, 1, &[]).await;

@@ -1,4 +1,5 @@
-//! Controllers on machines of their own: lost disks, other voters, slow links, large changes, other versions.
+//! Tests of the controller quorum on dedicated nodes: disk loss, voter changes, slow links, large metadata changes and
+//! mixed versions.
 
 use crate::groups;
 use crate::support::{CLUSTER, Cluster, batch, connect_to_leader, create_topic, eventually, produce, run};
@@ -30,11 +31,11 @@ use std::{
 
 const THREE: &[i32] = &[101, 102, 103];
 
-/// Machine `n` is at 10.0.0.n: brokers from 1, controllers from 101.
+/// A cluster in which node `n` has the address 10.0.0.n. Broker ids start at 1, controller ids at 101.
 #[derive(Default)]
 struct QuorumCluster {
     nodes: BTreeMap<i32, (NodeId, disk::SimDisk)>,
-    /// The configuration of the processes that start next.
+    /// The voters configured for the processes that start next.
     voters: Vec<i32>,
     configs: Vec<(&'static str, &'static str)>,
     controllers: Arc<Mutex<BTreeMap<i32, Arc<Controller>>>>,
@@ -42,13 +43,13 @@ struct QuorumCluster {
 }
 
 impl QuorumCluster {
-    /// These controllers, and broker 1 with the topic `orders`.
+    /// Starts the given controllers and broker 1, and creates the topic `orders`.
     async fn start(voters: &[i32], configs: &[(&'static str, &'static str)]) -> Self {
         let mut cluster = Self { voters: voters.to_vec(), configs: configs.to_vec(), ..Self::default() };
         cluster.restart(voters);
         cluster.restart(&[1]);
         create_topic(&Cluster::connect(1).await, "orders", 1, 1, &[]).await;
-        // The broker writes its checkpoint, and a late voter catches up.
+        // Let the broker write its metadata checkpoint and a lagging voter catch up.
         time::sleep(Duration::from_secs(3)).await;
         cluster
     }
@@ -134,7 +135,7 @@ impl QuorumCluster {
         assert!(failure.contains(message), "{failure}");
     }
 
-    /// Waits until these controllers vote, know a leader and have the same image.
+    /// Waits until the given controllers are voting, have a leader and have the same image. Returns that image.
     async fn await_convergence(&self, ids: &[i32]) -> Image {
         let image = |id: &i32| {
             let controller = self.controllers.lock().unwrap().get(id)?.clone();
@@ -155,7 +156,7 @@ impl QuorumCluster {
     }
 }
 
-/// Creates so many topics, and gives each 30 KB of settings in one request.
+/// Creates `topics` topics, and sets 30 KB of configuration on each in a single request.
 async fn write_large_metadata(connection: &Connection, topics: usize) {
     let names = || (0..topics).map(|number| format!("large-{number}"));
     let topic = |name: String| {
@@ -190,7 +191,7 @@ fn surviving_nodes_reject_quorum_that_restarted_empty_and_can_restore_it() {
         cluster.fails_with(1, "started with empty metadata").await;
         assert!(cluster.await_convergence(&[101, 102]).await.topic_by_name("orders").is_none());
 
-        // As the message says.
+        // Follow the procedure in the error message.
         cluster.replace_disks(&[101, 102]);
         cluster.restart(&[103]);
         time::sleep(Duration::from_secs(1)).await;
@@ -203,7 +204,7 @@ fn surviving_nodes_reject_quorum_that_restarted_empty_and_can_restore_it() {
 #[test]
 fn quorum_grows_and_shrinks_by_restarts_and_rejects_removal_of_majority() {
     run(2, || async {
-        // With a snapshot after each change, so that the old voters are in one.
+        // Take a snapshot after every change, so that a snapshot contains the old voters.
         let mut cluster =
             QuorumCluster::start(&[101], &[("metadata.log.max.record.bytes.between.snapshots", "1")]).await;
         cluster.voters = THREE.to_vec();
@@ -348,7 +349,7 @@ fn leader_serves_again_when_its_log_has_later_epoch_than_restored_metadata() {
         }
         cluster.kill(&[1, 101]);
         cluster.node(101).1 = backup;
-        // Without the checkpoint only the log shows the restore.
+        // With the metadata checkpoint corrupt, only the partition's log reveals the restore.
         assert!(
             cluster.node(1).1.corrupt("metadata-checkpoint", disk::FileCorruption::FlipBit { position: 0, bit: 0 })
         );

@@ -1,4 +1,4 @@
-//! Brokers that stop, in good order or not, and come back.
+//! Tests of broker restarts after a clean shutdown or a power loss.
 
 use crate::support::{Cluster, batch, connect_to_leader, create_topic, eventually, leader, metadata, produce, run};
 use protocol::{

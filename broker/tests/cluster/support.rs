@@ -1,4 +1,4 @@
-//! A cluster of combined nodes in the simulated world, and a client that speaks to it on the wire.
+//! Test support: a simulated cluster of combined nodes, and helpers that send Kafka requests to it.
 
 use broker::{Broker, BrokerConfig, ListenerConfig};
 use bytes::{Bytes, BytesMut};
@@ -35,24 +35,24 @@ const CLIENT_PORT: u16 = 9092;
 const INTER_BROKER_PORT: u16 = 9091;
 const CONTROLLER_PORT: u16 = 9093;
 
-/// A machine with a controller and a broker on it.
+/// A simulated host that runs a controller and a broker.
 struct Host {
     node: NodeId,
     disk: disk::SimDisk,
-    /// Log directories beside the first.
+    /// The log directories other than the first.
     other_disks: Vec<disk::SimDisk>,
     stop: Option<ShutdownTrigger>,
 }
 
-/// A cluster of combined nodes, 1 to n, at 10.0.0.1 and so on.
+/// A cluster of combined nodes with ids 1 to n. Node n has the address 10.0.0.n.
 pub struct Cluster {
     hosts: BTreeMap<i32, Host>,
     properties: Arc<Properties>,
-    /// Whether brokers have no listener of their own configured.
+    /// Whether the configuration has a single listener for both clients and brokers.
     one_listener: bool,
 }
 
-/// Runs a story with one seed.
+/// Runs a test in the simulator with the given seed, and panics if the run fails.
 pub fn run<T, F>(seed: u64, test: impl FnOnce() -> F + Send + 'static) -> T
 where
     T: Send + 'static,
@@ -64,12 +64,12 @@ where
     }
 }
 
-/// Far enough ahead that only something broken takes longer.
+/// Returns a deadline that only a failing test reaches.
 pub fn default_deadline() -> Instant {
     time::now() + Duration::from_secs(30)
 }
 
-/// Waits until something holds.
+/// Polls `condition` until it is true. Panics after 30 seconds with a message that names `what`.
 pub async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     let deadline = default_deadline();
     while !condition().await {
@@ -79,23 +79,23 @@ pub async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
 }
 
 impl Cluster {
-    /// Starts a cluster of this many nodes.
+    /// Starts a cluster of `nodes` nodes, each with one log directory.
     pub fn start(nodes: i32) -> Self {
         Self::start_with(nodes, &[])
     }
 
-    /// As [`Cluster::start`], with these settings.
+    /// Like [`Cluster::start`], with additional broker configs.
     pub fn start_with(nodes: i32, configs: &[(&str, &str)]) -> Self {
         Self::start_on(nodes, 1, configs)
     }
 
-    /// As [`Cluster::start_with`], each node with this many log directories.
+    /// Like [`Cluster::start_with`], with `directories` log directories on each node.
     pub fn start_on(nodes: i32, directories: u64, configs: &[(&str, &str)]) -> Self {
         let mut properties = Properties::new();
         for (name, value) in [("replica.lag.time.max.ms", "2000")].iter().chain(configs) {
             properties = properties.with(name, value).unwrap();
         }
-        // A node's metadata log and its partitions lie in one directory, as they do by default.
+        // The metadata log shares the first log directory with partitions, as it does by default.
         let host = |id: i32| Host {
             node: simulation::add_node(&format!("node-{id}"), [10, 0, 0, id as u8].into()),
             disk: disk::SimDisk::new(id as u64),
@@ -125,7 +125,7 @@ impl Cluster {
         });
     }
 
-    /// Asks a node to stop in good order, and waits until it has.
+    /// Shuts a node down gracefully, and waits until it has stopped.
     pub async fn stop(&mut self, id: i32) {
         let host = self.hosts.get_mut(&id).unwrap();
         host.stop.take().unwrap().request();
@@ -133,7 +133,7 @@ impl Cluster {
         eventually("the end of a node", async || !simulation::is_running(node)).await;
     }
 
-    /// Takes a node's power.
+    /// Simulates a power loss on a node and all its disks.
     pub fn power_off(&mut self, id: i32) {
         let host = self.hosts.get_mut(&id).unwrap();
         host.stop = None;
@@ -142,7 +142,7 @@ impl Cluster {
         host.other_disks.iter().for_each(disk::SimDisk::power_loss);
     }
 
-    /// A node's second log directory fails for good.
+    /// Takes a node's second log directory offline permanently.
     pub fn fail_second_disk(&self, id: i32) {
         self.hosts[&id].other_disks[0].set_faults(disk::DiskFaults { offline: true, ..disk::DiskFaults::default() });
     }
@@ -157,28 +157,28 @@ impl Cluster {
         self.hosts[&id].other_disks[0].set_faults(faults);
     }
 
-    /// Whether there are files in a directory of a node's disk.
+    /// Returns whether `directory` on a node's first disk contains any file.
     pub fn has_directory(&self, id: i32, directory: &str) -> bool {
         let files = self.hosts[&id].disk.files();
         files.iter().any(|file| file.strip_prefix(directory).is_some_and(|rest| rest.starts_with('/')))
     }
 
-    /// Breaks a file of a node that is down. Answers whether it is there.
+    /// Corrupts a file of a stopped node. Returns whether the file exists.
     pub fn corrupt(&self, id: i32, path: &str, corrupt: disk::FileCorruption) -> bool {
         self.hosts[&id].disk.corrupt(path, corrupt)
     }
 
-    /// The files on a node's disk.
+    /// Returns the paths of all files on a node's first disk.
     pub fn files(&self, id: i32) -> Vec<String> {
         self.hosts[&id].disk.files()
     }
 
-    /// Where clients find a node.
+    /// Returns the address of a node's client listener.
     pub fn address(id: i32) -> String {
         format!("10.0.0.{id}:{CLIENT_PORT}")
     }
 
-    /// Where other brokers find it.
+    /// Returns the address of a node's inter-broker listener.
     pub fn inter_broker_address(id: i32) -> String {
         format!("10.0.0.{id}:{INTER_BROKER_PORT}")
     }
@@ -215,12 +215,12 @@ impl Cluster {
         }
     }
 
-    /// A connection to a node, once clients are served there.
+    /// Connects to a node's client listener, and retries until it serves requests.
     pub async fn connect(id: i32) -> Connection {
         connect(&Self::address(id)).await
     }
 
-    /// Waits until clients of node 1 see every node.
+    /// Waits until the metadata of node 1 lists every broker.
     pub async fn await_brokers(&self) {
         let connection = Self::connect(1).await;
         eventually("every broker", async || {
@@ -231,7 +231,7 @@ impl Cluster {
     }
 }
 
-/// A connection to an address, as soon as somebody listens there.
+/// Connects to an address, and retries until the connection succeeds.
 pub async fn connect(address: &str) -> Connection {
     let deadline = default_deadline();
     loop {
@@ -244,7 +244,7 @@ pub async fn connect(address: &str) -> Connection {
     }
 }
 
-/// What a node says of these topics.
+/// Requests the metadata of the given topics, without auto-creation.
 pub async fn metadata(connection: &Connection, topics: &[&str]) -> MetadataResponse {
     let topic = |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
     let request = MetadataRequest::default()
@@ -253,7 +253,7 @@ pub async fn metadata(connection: &Connection, topics: &[&str]) -> MetadataRespo
     connection.call(&request).await.unwrap()
 }
 
-/// Asks for a topic to be created, and returns its id.
+/// Creates a topic and returns its id.
 pub async fn create_topic(
     connection: &Connection,
     name: &str,
@@ -277,14 +277,14 @@ pub async fn create_topic(
     TopicId(created.topic_id)
 }
 
-/// A connection to the broker that leads partition 0, once it serves.
+/// Connects to the leader of partition 0, and waits until it serves requests.
 pub async fn connect_to_leader(connection: &Connection, topic: &str) -> Connection {
     let to_leader = Cluster::connect(leader(connection, topic, 0).await).await;
     eventually("a leader that serves", async || list_offset(&to_leader, topic, -1, 5).await.0 == 0).await;
     to_leader
 }
 
-/// Looks up an offset of partition 0: the error, and the offset.
+/// Sends ListOffsets for partition 0, and returns the error code and the offset.
 pub async fn list_offset(connection: &Connection, topic: &str, timestamp: i64, version: i16) -> (i16, i64) {
     let partition =
         ListOffsetsPartition::default().with_partition_index(0).with_timestamp(timestamp).with_current_leader_epoch(-1);
@@ -295,19 +295,19 @@ pub async fn list_offset(connection: &Connection, topic: &str, timestamp: i64, v
     (partition.error_code, partition.offset)
 }
 
-/// Who leads a partition.
+/// Returns the leader id of a partition, or -1 if it has no leader or is unknown.
 pub async fn leader(connection: &Connection, topic: &str, partition: usize) -> i32 {
     let response = metadata(connection, &[topic]).await;
     let topic = &response.topics[0];
     topic.partitions.get(partition).map_or(-1, |partition| partition.leader_id.0)
 }
 
-/// Values as one batch of nobody's.
+/// Builds a batch without a producer id.
 pub fn batch(values: &[&str]) -> Bytes {
     batch_of(values, ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE)
 }
 
-/// Values as one batch of an idempotent producer.
+/// Builds a batch of an idempotent producer.
 pub fn batch_of(values: &[&str], producer_id: ProducerId, epoch: ProducerEpoch, sequence: Sequence) -> Bytes {
     let mut batch = BatchBuilder::new(Compression::None);
     for value in values {
@@ -316,14 +316,14 @@ pub fn batch_of(values: &[&str], producer_id: ProducerId, epoch: ProducerEpoch, 
     batch.finish(producer_id, epoch, sequence)
 }
 
-/// A produce request for one partition, in a version that names topics by name.
+/// Builds a produce request for one partition, for the versions that identify topics by name.
 pub fn produce_request(topic: &str, partition: i32, records: Bytes, acks: i16) -> ProduceRequest {
     let data = PartitionProduceData::default().with_index(partition).with_records(Some(records));
     let topic = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![data]);
     ProduceRequest::default().with_acks(acks).with_timeout_ms(10_000).with_topic_data(vec![topic])
 }
 
-/// Produces to one partition by name.
+/// Produces to one partition with version 9, and returns that partition's response.
 pub async fn produce(
     connection: &Connection,
     topic: &str,
@@ -336,32 +336,32 @@ pub async fn produce(
     response.responses[0].partition_responses[0].clone()
 }
 
-/// Bytes on a connection of their own, without a client in between.
+/// A plain connection that sends and receives frames without the client library.
 pub struct RawConnection {
     stream: Stream,
     buffer: BytesMut,
 }
 
 impl RawConnection {
-    /// Connects, once somebody listens there.
+    /// Connects once the listener serves requests.
     pub async fn connect(address: &str) -> Self {
-        // Waits until clients are served; this connection's first request may be anything.
+        // Wait for the listener with a separate connection, so that the test chooses the first request on this one.
         drop(connect(address).await);
         Self { stream: Stream::connect(address).await.unwrap(), buffer: BytesMut::new() }
     }
 
-    /// Sends bytes as they are.
+    /// Sends raw bytes.
     pub async fn send(&mut self, bytes: &[u8]) {
         self.stream.send(bytes, &[]).await.unwrap();
     }
 
-    /// Sends a request.
+    /// Sends a request without waiting for its response.
     pub async fn send_request<R: Request>(&mut self, correlation_id: i32, version: i16, request: &R) {
         let frame = protocol::frame::encode_request(correlation_id, Some("raw"), version, request).unwrap();
         self.send(&frame).await;
     }
 
-    /// The next answer, without its length; `None` when the connection ends.
+    /// Returns the next response without its length prefix, or `None` if the connection is closed.
     pub async fn next(&mut self) -> Option<Bytes> {
         let frames = protocol::frame::FrameReader::new(1 << 24);
         loop {

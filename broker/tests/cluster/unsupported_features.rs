@@ -1,4 +1,5 @@
-//! The APIs of features that brokers lack: ACLs, client quotas, SCRAM credentials and transactions.
+//! Tests of the APIs for features that the broker does not implement: ACLs, client quotas, SCRAM credentials and
+//! transactions.
 
 use crate::support::{Cluster, run};
 use client::Connection;

@@ -24,7 +24,7 @@ fn with_cursor(
     request
 }
 
-/// A page as text: topics with their partitions, then the cursor.
+/// Formats a page as text: the topics with their partitions, then the cursor.
 fn page(cluster: &MetadataFixture, request: &DescribeTopicPartitionsRequest, page_max: i32) -> String {
     let view = ClusterView { image: cluster.image(), listener: LISTENER, node_id: BrokerId(1) };
     let response = describe(view, request, page_max);

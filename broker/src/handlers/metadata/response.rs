@@ -1,7 +1,7 @@
-//! Pure. What a Metadata request is answered with, in each version.
+//! Pure. Builds the Metadata response for each API version.
 //!
-//! The rules are `KafkaApis.handleTopicMetadataRequest` and `KRaftMetadataCache.getTopicMetadata`. Driven by `metadata`,
-//! which creates the topics that are missing and may be created.
+//! The rules follow `KafkaApis.handleTopicMetadataRequest` and `KRaftMetadataCache.getTopicMetadata`. Called by the
+//! `metadata` handler, which auto-creates the missing topics if that is allowed.
 
 use crate::handlers::view::{
     CLUSTER_OPERATIONS, ClusterView, OPERATIONS_UNKNOWN, TOPIC_OPERATIONS, is_internal, text, wire_ids,
@@ -19,18 +19,18 @@ use protocol::{
     topic_name,
 };
 
-/// The first version that may ask for topics by their ids (KIP-516; 10 and 11 have the field and no meaning for it).
+/// The first version that can request topics by id (KIP-516; versions 10 and 11 have the field but do not support it).
 const TOPIC_IDS_SINCE: i16 = 12;
 
-/// The answer, as far as the metadata goes.
+/// A Metadata response, with the topics that are candidates for auto-creation.
 pub(super) struct MetadataResult {
-    /// The response.
+    /// The response, built from the current metadata.
     pub response: MetadataResponse,
-    /// Topics that were asked for by valid names, and do not exist.
+    /// The requested topics that have valid names but do not exist.
     pub missing: Vec<String>,
 }
 
-/// Shapes the answer to `request` in `version`.
+/// Builds the response to `request` in `version`.
 pub(super) fn build(
     view: ClusterView<'_>,
     cluster_id: &str,
@@ -59,7 +59,7 @@ pub(super) fn build(
     let describe = |topic: &TopicImage| topic_metadata(view, topic, operations, version);
     response.topics = match &request.topics {
         None => view.image.topics_by_name().map(describe).collect(),
-        // Version 0 has no null list: there, the empty one means all.
+        // Version 0 has no null list, so an empty list means all topics.
         Some(topics) if topics.is_empty() && version == 0 => view.image.topics_by_name().map(describe).collect(),
         Some(topics) => topics
             .iter()
@@ -126,7 +126,7 @@ fn partition(
     state: &PartitionImage,
     version: i16,
 ) -> MetadataResponsePartition {
-    // Version 0 leaves out replicas that cannot be reached, and says so with an error.
+    // Version 0 omits unreachable replicas, and reports that with `REPLICA_NOT_AVAILABLE`.
     let reachable = |ids: &[BrokerId]| -> Vec<WireBrokerId> {
         match version {
             0 => ids.iter().filter(|id| view.is_alive(**id)).map(|id| (*id).into()).collect(),
@@ -136,7 +136,7 @@ fn partition(
     let (replicas, isr) = (reachable(&state.replicas), reachable(&state.isr));
     let leader = view.leader(state);
     let error = match leader {
-        // Older clients do not know LISTENER_NOT_FOUND.
+        // Older clients do not support LISTENER_NOT_FOUND.
         None if version >= 6 && is_leader_listener_missing(view, state) => ErrorCode::ListenerNotFound,
         None => ErrorCode::LeaderNotAvailable,
         Some(_) if replicas.len() < state.replicas.len() || isr.len() < state.isr.len() => {
@@ -154,7 +154,7 @@ fn partition(
         .with_offline_replicas(view.offline(state))
 }
 
-/// Whether the leader is registered, and only its listener is missing.
+/// Returns whether the leader is registered but has no endpoint for this listener.
 fn is_leader_listener_missing(view: ClusterView<'_>, state: &PartitionImage) -> bool {
     let leader = state.leader.and_then(|leader| view.image.broker(leader));
     leader.is_some_and(|leader| leader.listener(view.listener).is_none())

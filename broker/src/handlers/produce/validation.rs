@@ -1,7 +1,8 @@
-//! Validates and recompresses produced batches: on the connection's task while that is cheap, otherwise on a blocking thread.
+//! Validates and recompresses produced batches: on the connection's task while that is cheap, otherwise on a blocking
+//! thread.
 //!
-//! A batch of a few KiB can decompress to 64 MiB. Inline work is bounded by the bytes that the client sent, so that such a batch
-//! delays only its own connection.
+//! A batch of a few KiB can decompress to 64 MiB. Inline work is bounded by the bytes that the client sent, so that
+//! such a batch delays only its own connection.
 
 use super::Rejection;
 use bytes::{Bytes, BytesMut};
@@ -18,9 +19,10 @@ use protocol::{
 use runtime::{sync::Semaphore, task, time};
 use std::sync::Arc;
 
-/// How many batches a broker validates on blocking threads at once; this bounds the memory for decompression.
+/// The maximum number of batches that a broker validates on blocking threads at once. This bounds the memory for
+/// decompression.
 pub(crate) const VALIDATION_THREADS: usize = 4;
-/// How many bytes go through a codec on an async thread before other tasks run.
+/// The bytes that a task may compress or decompress on an async thread before it yields.
 const INLINE_BYTES_MAX: usize = 128 << 10;
 /// The highest compression ratio of a batch that is validated inline.
 const INLINE_RATIO_MAX: usize = 32;
@@ -29,7 +31,7 @@ const INLINE_RATIO_MAX: usize = 32;
 pub(super) struct BatchValidator<'a> {
     slots: &'a Arc<Semaphore>,
     api_version: i16,
-    /// Since the task last yielded.
+    /// The bytes processed inline since the task last yielded.
     inline_bytes: usize,
 }
 
@@ -38,7 +40,7 @@ impl<'a> BatchValidator<'a> {
         Self { slots, api_version, inline_bytes: 0 }
     }
 
-    /// Returns the batch in the topic's codec, with its header.
+    /// Validates a batch, and returns it in the topic's codec with its header.
     pub async fn validate(
         &mut self,
         mut records: Bytes,
@@ -86,7 +88,7 @@ fn validate(records: &mut Bytes, config: &TopicConfig, version: i16, budget: usi
     }
 }
 
-/// The codec in which the topic keeps its batches, and at which level, unless it keeps them as they come.
+/// Returns the topic's codec and compression level, or `None` if the topic keeps the producer's codec.
 fn codec(config: &TopicConfig) -> Option<(Compression, Option<i32>)> {
     match config.compression_type {
         CompressionType::Producer => None,

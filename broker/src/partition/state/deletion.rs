@@ -1,6 +1,6 @@
-//! Pure. What may be deleted from the beginning of a log by request, and what counts as deleted.
+//! Pure. DeleteRecords validation and the low watermark.
 //!
-//! It never deletes: [`super::super::deletion`] does.
+//! [`super::super::deletion`] performs the deletion.
 
 use super::super::isr::BrokerLookup;
 use super::super::rejection::DeleteRecordsError;
@@ -8,11 +8,11 @@ use super::{PartitionState, ReplicaRole};
 use protocol::ids::Offset;
 
 impl PartitionState {
-    /// Up to where records may be deleted by request (`Partition.deleteRecordsOnLeader`): `before`, or the high watermark
-    /// where none is given. Never past the high watermark: what is not committed is not deleted.
+    /// Returns the offset up to which DeleteRecords may delete: `before`, or the high watermark for `None`
+    /// (`Partition.deleteRecordsOnLeader`). Uncommitted records are never deleted.
     ///
     /// # Errors
-    /// Not the leader, offline, or an offset out of range.
+    /// `NotLeader`, `Offline`, or `OffsetOutOfRange` if the offset is negative or above the high watermark.
     pub fn check_deletion(&self, before: Option<Offset>) -> Result<Offset, DeleteRecordsError> {
         match &self.role {
             ReplicaRole::Leader(_) => {}
@@ -26,10 +26,10 @@ impl PartitionState {
         Ok(offset)
     }
 
-    /// Below this no live replica has records (`Partition.lowWatermarkIfLeader`).
+    /// Returns the offset below which no live replica has records (`Partition.lowWatermarkIfLeader`).
     ///
     /// # Errors
-    /// Not the leader, or offline.
+    /// `NotLeader` or `Offline`.
     pub fn low_watermark(&self, brokers: &impl BrokerLookup) -> Result<Offset, DeleteRecordsError> {
         match &self.role {
             ReplicaRole::Leader(progress) => Ok(progress.low_watermark(self.log_start_offset, brokers)),

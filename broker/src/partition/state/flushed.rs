@@ -1,13 +1,12 @@
-//! Pure. What is committed only once it is on this replica's own device.
+//! Pure. Holds back the high watermark until a forced flush (`flush.messages`) completes on this replica.
 
 use super::PartitionState;
 use protocol::ids::Offset;
 
 impl PartitionState {
-    /// What was appended from an offset on asks for a flush (`flush.messages`): the high watermark does not pass it before
-    /// [`Self::on_flushed`] says so.
+    /// Prevents the high watermark from passing `from` until [`Self::on_flushed`] reports the flush (`flush.messages`).
     pub fn await_flush(&mut self, from: Offset) {
-        // S41 of the bug zoo: consumers read what a power loss takes away.
+        // Mutant S41: consumers can read records that a power loss removes.
         if runtime::mutant!("S41") {
             runtime::mutant_diverged!("S41");
             return;
@@ -15,8 +14,8 @@ impl PartitionState {
         self.unflushed_from = Some(self.unflushed_from.map_or(from, |before| before.min(from)));
     }
 
-    /// A flush has ended. `unflushed_from` is where what begins that asks for the next one. The high watermark must be looked at
-    /// again ([`Self::reconsider`]).
+    /// Records a completed flush. `unflushed_from` is the first offset that needs another flush, if any. The caller
+    /// must then call [`Self::reevaluate`].
     pub fn on_flushed(&mut self, unflushed_from: Option<Offset>) {
         self.unflushed_from = self.unflushed_from.and(unflushed_from);
     }

@@ -8,7 +8,7 @@ use std::fmt::Write;
 
 const LAG_MAX: Duration = Duration::from_secs(30);
 
-/// What the metadata says of brokers, in a test.
+/// The broker metadata of a test: each broker's epoch and whether it is active.
 #[derive(Clone, Debug)]
 struct Cluster(BTreeMap<BrokerId, (BrokerEpoch, bool)>);
 
@@ -28,7 +28,7 @@ impl BrokerLookup for Cluster {
     }
 }
 
-/// A replica with a story: each step changes it, and adds what it led to.
+/// A replica under test. Each step changes its state and appends the effects to a trace.
 #[derive(Clone)]
 struct Fixture {
     state: PartitionState,
@@ -47,7 +47,7 @@ fn list(brokers: impl IntoIterator<Item = BrokerId>) -> String {
     brokers.into_iter().map(|id| id.to_string()).collect::<Vec<_>>().join(",")
 }
 
-/// Broker 1, with a log of `log_end` records, knowing that `high_watermark` of them are committed.
+/// Returns a replica on broker 1 with the given log end offset and high watermark.
 fn replica(replicas: &[i32], log_end: i64, high_watermark: i64) -> Fixture {
     let state = PartitionState::new(
         BrokerId(1),
@@ -61,7 +61,7 @@ fn replica(replicas: &[i32], log_end: i64, high_watermark: i64) -> Fixture {
     Fixture { state, cluster, replicas: ids(replicas), now, proposal: None, trace: String::new() }
 }
 
-/// Broker 1 leading in leader epoch 0, everybody in sync, the log empty.
+/// Returns broker 1 as the leader in epoch 0, with an empty log and all replicas in the ISR.
 fn leader_of(replicas: &[i32]) -> Fixture {
     let mut fixture = replica(replicas, 0, 0).metadata(1, 0, 0, replicas).durable(0);
     fixture.trace.clear();
@@ -225,7 +225,8 @@ fn leader_commits_on_append_when_alone_in_isr() {
 
 #[test]
 fn high_watermark_does_not_advance_when_under_min_isr() {
-    // One replica of two that are needed: acks=1 still appends, and the high watermark stands (KAFKA-15583).
+    // The ISR has one of two required replicas: acks=1 still appends, but the high watermark does not advance
+    // (KAFKA-15583).
     let fixture = replica(&[1, 2, 3], 0, 0).min_isr(2).metadata(1, 0, 0, &[1]).durable(0).appended(5);
     check!(fixture, @"
     leads  leader_epoch 0  partition_epoch 0  high_watermark 0  log_end_offset 5
@@ -271,7 +272,7 @@ fn isr_shrink_takes_effect_only_when_metadata_arrives() {
     -> propose 1
     -> AwaitsMetadata
     ");
-    // The controller keeps 2 eligible, for two must be in sync since before the proposal was decided.
+    // The controller keeps broker 2 in the ELR, because `min.insync.replicas` was raised to 2 before the shrink.
     let fixture = fixture().min_isr(2).metadata(1, 0, 1, &[1]);
     assert_eq!(fixture.state.high_watermark(), Offset(0));
 }
@@ -287,7 +288,7 @@ fn idle_follower_stays_in_isr_when_at_log_end() {
 
 #[test]
 fn follower_stays_in_isr_when_keeping_up_with_continuous_appends() {
-    // Never at the log end, but each fetch is where the log ended at the fetch before.
+    // The follower never reaches the log end, but each fetch reaches the log end offset of the previous fetch.
     let mut fixture = leader_of(&[1, 2]).appended(10).fetched(2, 0);
     for round in 1..40 {
         fixture = fixture.at(round).appended(10 + round as i64 * 10).fetched(2, round as i64 * 10);
@@ -301,7 +302,7 @@ fn follower_stays_in_isr_when_keeping_up_with_continuous_appends() {
 
 #[test]
 fn follower_rejoins_isr_only_after_reaching_epoch_start_offset() {
-    // The new leader has 10 records and knows of 4 committed ones; all may be (KAFKA-7128).
+    // The new leader has 10 records and a high watermark of 4, but all 10 may be committed (KAFKA-7128).
     let fixture = replica(&[1, 2], 10, 4).metadata(1, 1, 1, &[1]).min_isr(2).durable(1);
     check!(fixture.clone().fetched(2, 4).fetched(2, 9), @"
     leads  leader_epoch 1  partition_epoch 1  high_watermark 4  log_end_offset 10
@@ -318,7 +319,7 @@ fn follower_rejoins_isr_only_after_reaching_epoch_start_offset() {
 
 #[test]
 fn removed_follower_rejoins_isr_only_after_fetching_again() {
-    // Fewer are in sync than are needed: the high watermark stays where the follower was.
+    // The ISR is below the minimum size, so the high watermark stays at the follower's last offset.
     let stalled = leader_of(&[1, 2]).min_isr(2).fetched(2, 0).appended(5).at(31).tick();
     let stalled = stalled.metadata(1, 0, 1, &[1]);
     check!(stalled.clone(), @"
@@ -398,7 +399,7 @@ fn proposal_stays_in_flight_after_ambiguous_error() {
 fn next_proposal_survives_when_metadata_arrives_after_response() {
     let fixture = leader_of(&[1, 2, 3]).metadata(1, 0, 1, &[1, 2]).appended(5).fetched(2, 5).fetched(3, 5).committed(2);
     let fixture = fixture.appended(8).at(31).fetched(2, 8).tick();
-    // Partition epoch 2 arrives by metadata while 3 is being dropped on top of it.
+    // The metadata for partition epoch 2 arrives while a proposal based on it is removing broker 3.
     check!(fixture.metadata(1, 0, 2, &[1, 2, 3]), @"
     leads  leader_epoch 0  partition_epoch 2  high_watermark 5  log_end_offset 8
     isr 1,2,3  maximal 1,2,3
@@ -487,7 +488,7 @@ fn produce_checks_run_in_kafka_order() {
 
 #[test]
 fn fetch_checks_run_in_kafka_order() {
-    // Leader epoch 3 of a log with records 2 to 10, of which 8 are committed.
+    // Leader epoch 3; the log spans offsets 2 to 10, and the high watermark is 8.
     let mut fixture = replica(&[1, 2, 3], 10, 8).metadata(1, 3, 7, &[1, 2, 3]).durable(3);
     fixture.state.on_log_start(Offset(2));
     let plan = |epoch: Option<i32>, follower: i32, broker_epoch: i64, offset: i64, last: Option<i32>| {
@@ -497,7 +498,7 @@ fn fetch_checks_run_in_kafka_order() {
             last_fetched_epoch: last.map(LeaderEpoch),
         };
         let reader = FetchOrigin::Follower(fetch_of(follower, offset, BrokerEpoch(broker_epoch)));
-        // Epoch 2 ended at 6, and 1 was the one before; nothing is known of 0.
+        // Epoch 1 ends at offset 4 and epoch 2 at offset 10. Epoch 0 is unknown.
         let epoch_end = |requested: LeaderEpoch| match requested.0 {
             0 => None,
             1 => Some(EpochEnd { leader_epoch: LeaderEpoch(1), end_offset: Offset(4) }),
@@ -565,19 +566,19 @@ fn initial_high_watermark_clamps_checkpoint_to_log_range() {
     assert_eq!(initial_high_watermark(Offset(20), Offset(10), Offset(40)), Offset(20));
 }
 
-/// Something that happens to a leader of replicas 1, 2, 3.
+/// An event for the leader of replicas 1, 2 and 3.
 #[derive(Clone, Debug)]
 enum Step {
     Append(i64),
-    /// A follower copied that many of the records that it lacks, and fetched from there.
+    /// A follower replicates up to the given number of records, then fetches from its new log end offset.
     Fetch(usize, i64),
     Tick,
     Wait(u64),
-    /// The controller decides on the oldest proposal that it has not decided on.
+    /// The controller processes the oldest pending proposal, or the request is lost.
     Decide(bool),
-    /// The leader learns of the answer to that proposal, or that it is lost.
+    /// The leader receives the oldest pending response, or a timeout if it is lost.
     Respond(bool),
-    /// The leader learns of the controller's newest state by metadata.
+    /// The leader receives the controller's latest metadata.
     Metadata,
     Fence(usize),
     Register(usize),
@@ -597,12 +598,12 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The controller, as far as this partition goes, and the followers' logs as they really are.
+/// A model of the controller's state for this partition, and of the followers' actual logs.
 struct Model {
     fixture: Fixture,
     isr: BTreeSet<BrokerId>,
     partition_epoch: PartitionEpoch,
-    /// Proposals that the controller has not seen yet, and the answers that the leader has not seen yet.
+    /// Proposals in flight to the controller, and responses in flight to the leader.
     sent: Vec<IsrProposal>,
     responses: Vec<(IsrProposal, IsrResponse)>,
     log_ends: [i64; 2],
@@ -683,7 +684,7 @@ impl Model {
                 let registration = self.registrations.get_mut(&id).expect("all are registered");
                 registration.1 = matches!(step, Step::Register(_));
                 if matches!(step, Step::Register(_)) {
-                    // An unclean restart: a new life that has lost half of its log.
+                    // An unclean restart: the new incarnation has lost half of its log.
                     registration.0.0 += 1;
                     self.log_ends[*follower] /= 2;
                 }
@@ -695,7 +696,7 @@ impl Model {
         }
     }
 
-    /// What the controller does with a proposal (`ReplicationControlManager.validateAlterPartitionData`).
+    /// Processes a proposal as the controller does (`ReplicationControlManager.validateAlterPartitionData`).
     fn decide(&mut self, proposal: &IsrProposal) -> IsrResponse {
         if proposal.partition_epoch < self.partition_epoch {
             return IsrResponse::Rejected(ErrorCode::InvalidUpdateVersion);
@@ -732,7 +733,7 @@ impl Model {
         }
         self.highest = high_watermark;
         for (id, log_end) in FOLLOWERS.iter().zip(self.log_ends) {
-            // Whoever the controller would elect has all that is committed.
+            // Every replica that the controller could elect has all committed records.
             prop_assert!(
                 !self.isr.contains(id) || Offset(log_end) >= high_watermark,
                 "{id} has {log_end} of {high_watermark}"
@@ -745,8 +746,9 @@ impl Model {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, ..ProptestConfig::default() })]
 
-    /// Whatever order things happen in: the high watermark never goes back, never rises below the minimum in sync, never
-    /// passes the log of anybody in the controller's ISR, and the maximal ISR holds the controller's.
+    /// In any order of events, the high watermark never decreases, never advances while the ISR is below the minimum
+    /// size, and never passes the log of a member of the controller's ISR. The maximal ISR contains the controller's
+    /// ISR.
     #[test]
     fn isr_members_have_all_committed_records_in_any_event_order(
         min_isr in 1usize..3,

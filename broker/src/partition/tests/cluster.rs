@@ -1,6 +1,6 @@
-//! Three replicas of one partition and their controller in a bottle: real logs on simulated disks, no network. Everything
-//! that a network or a scheduler could do to the order of things is drawn from the seed: metadata that comes late, answers
-//! that are lost, elections, restarts, power losses. What a producer was told must be true whenever a leader is elected.
+//! A randomized replication test: three replicas and a model controller, with real logs on simulated disks and no
+//! network. The seed determines the order of events, including delayed metadata, lost responses, elections, restarts
+//! and power losses. Every elected leader must have all acknowledged records.
 
 use super::*;
 use crate::partition::replicating::LeaderData;
@@ -15,10 +15,10 @@ const REPLICAS: [BrokerId; 3] = [BrokerId(1), BrokerId(2), BrokerId(3)];
 const MIN_ISR: usize = 2;
 const STEPS: u64 = 400;
 
-/// Something that must never be.
+/// The description of an invariant violation.
 type Violation = String;
 
-/// What a follower asked of a leader, and what came back but has not been looked at.
+/// A follower's fetch request and its response, which has not been delivered yet.
 struct InFlightFetch {
     follower: BrokerId,
     incarnation: u64,
@@ -32,21 +32,21 @@ struct Node {
     context: Arc<ReplicaContext>,
     proposals: mpsc::UnboundedReceiver<QueuedIsrProposal>,
     partition: Arc<Partition>,
-    /// Rises with each restart.
+    /// The broker's incarnation, incremented on each restart.
     incarnation: u64,
 }
 
 struct TestCluster {
-    /// What the controller has committed.
+    /// The controller's committed metadata.
     image: Image,
     nodes: BTreeMap<BrokerId, Node>,
     elections: Vec<PendingElection>,
     in_flight: Vec<InFlightFetch>,
-    /// Proposals on their way to the controller, and its answers on their way back, with the life of the leader.
+    /// In-flight proposals and responses, each with the leader's id and incarnation.
     proposed: Vec<(BrokerId, u64, IsrProposal)>,
     responses: Vec<(BrokerId, u64, IsrProposal, IsrResponse)>,
     waiting: Vec<(Offset, u64, appending::DelayedProduce)>,
-    /// What producers were told, by offset.
+    /// The acknowledged values, by offset.
     acknowledged: BTreeMap<Offset, u64>,
     produced: u64,
 }
@@ -61,7 +61,7 @@ impl Node {
         } else {
             Log::create(&disk, "orders-0", tp().topic_id, tp().partition, config.clone(), WallMillis(0)).await
         };
-        // A checkpoint of the high watermark may say anything: it is a hint.
+        // The high watermark checkpoint is only a hint, so any value must be safe.
         let checkpoint = (rand::range(0..2) == 0).then(|| Offset(rand::range(0..200) as i64));
         let (context, proposals) = context(id.0);
         let partition = Partition::new(tp(), "orders".into(), 0, log.unwrap(), checkpoint, context.clone());
@@ -73,7 +73,7 @@ impl Node {
         Self { sim_disk, context, proposals, partition, incarnation }
     }
 
-    /// Each batch of the log as its offset, its leader epoch and what it says.
+    /// Returns the leader epoch and the value of each record in the log, by offset.
     fn contents(&self) -> BTreeMap<Offset, (LeaderEpoch, u64)> {
         let replica = self.partition.replica.lock();
         let mut contents = BTreeMap::new();
@@ -152,7 +152,7 @@ impl TestCluster {
         });
     }
 
-    /// The newest metadata reaches a broker.
+    /// Delivers the latest metadata to a broker.
     fn publish(&mut self, id: BrokerId) {
         let state = self.state();
         let node = &self.nodes[&id];
@@ -173,7 +173,7 @@ impl TestCluster {
         }
     }
 
-    /// The controller gives the leadership to another member of the ISR: this is where a lie is found out.
+    /// Elects an ISR member as leader, after checking that it has all acknowledged records.
     fn elect(&mut self, leader: BrokerId) -> Result<(), Violation> {
         let state = self.state();
         assert!(state.isr.contains(&leader));
@@ -195,8 +195,8 @@ impl TestCluster {
         Ok(())
     }
 
-    /// A broker restarts, perhaps after a power loss. To the controller it is a new life that may have lost anything; it
-    /// must not be the last that has everything.
+    /// Restarts a broker, optionally after a power loss. The new incarnation may have lost records, so the controller
+    /// removes it from the ISR. The last ISR member is not restarted.
     async fn restart(&mut self, id: BrokerId, power_loss: bool) -> Result<(), Violation> {
         let state = self.state();
         let isr: Vec<BrokerId> = state.isr.iter().copied().filter(|member| *member != id).collect();
@@ -223,7 +223,7 @@ impl TestCluster {
         Ok(())
     }
 
-    /// The controller loses sight of a broker, or finds it again.
+    /// Fences a broker, or unfences it if it is fenced.
     fn fence(&mut self, broker_id: BrokerId) -> Result<(), Violation> {
         let state = self.state();
         let broker = self.image.broker(broker_id).expect("it is registered");
@@ -274,7 +274,7 @@ impl TestCluster {
         Ok(())
     }
 
-    /// A follower asks whom it takes for its leader. What comes back is looked at later.
+    /// Sends a follower's fetch to the leader in its metadata, and queues the response for later delivery.
     fn fetch(&mut self, id: BrokerId) {
         let node = &self.nodes[&id];
         let known = node.context.image.get();
@@ -302,7 +302,7 @@ impl TestCluster {
         self.in_flight.push(InFlightFetch { follower: id, incarnation, requested, fetched, records });
     }
 
-    /// An answer to a follower's fetch arrives, unless the follower has restarted meanwhile.
+    /// Delivers a fetch response, unless the follower has restarted in the meantime.
     async fn deliver(&mut self, in_flight: InFlightFetch) {
         let InFlightFetch { follower, incarnation, requested, fetched, records } = in_flight;
         let node = &self.nodes[&follower];
@@ -324,7 +324,7 @@ impl TestCluster {
                     log_start_offset: fetched.log_start_offset,
                 };
                 let appended = node.partition.append_as_follower(&requested, &data);
-                // A cut that is not durable yet refuses appends: the next fetch brings the same again.
+                // The log rejects appends until a truncation is durable. The next fetch returns the same records.
                 appended.unwrap_or_default()
             }
         };
@@ -333,7 +333,7 @@ impl TestCluster {
         }
     }
 
-    /// What the controller makes of a proposal (`ReplicationControlManager.validateAlterPartitionData`).
+    /// Processes a proposal as the controller does (`ReplicationControlManager.validateAlterPartitionData`).
     fn decide(&mut self, leader: BrokerId, proposal: &IsrProposal) -> IsrResponse {
         let state = self.state();
         let reject = |code| IsrResponse::Rejected(code);
@@ -420,7 +420,8 @@ impl TestCluster {
         self.collect_acknowledgements()
     }
 
-    /// Everything heals: each message arrives, and the replicas must come to agree, with everything acknowledged in them.
+    /// Ends all faults and delivers all messages, then checks that the replicas converge and have every acknowledged
+    /// record.
     async fn converge(&mut self) -> Result<(), Violation> {
         for id in REPLICAS {
             if self.image.broker(id).is_some_and(|broker| broker.fenced) {
@@ -533,7 +534,8 @@ fn elected_leader_has_all_acknowledged_records_under_random_faults() {
     }
 }
 
-/// What the story could not notice is not tested by it. (Z04 takes more luck than this, and Z11 loses nothing: see `tests`.)
+/// Checks that the scenario detects real bugs. Z04 needs a rarer schedule and Z11 loses no data, so `tests` covers
+/// those two.
 #[test]
 fn scenario_detects_mutants_that_lose_acknowledged_records() {
     for mutant in ["Z01", "Z10", "S01", "S02"] {

@@ -1,4 +1,4 @@
-//! Records that a follower truncates although they may have been acknowledged.
+//! Tests of the quarantine of possibly acknowledged records before a follower truncates them.
 
 use super::*;
 use crate::partition::replicating::LeaderData;
@@ -7,7 +7,7 @@ use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::DirectoryId;
 use runtime::simulation::disk::DiskFaults;
 
-/// A follower in leader epoch 1 that has four records, of which two are committed as far as it knows.
+/// Returns a follower in leader epoch 1 with four records and a high watermark of 2.
 async fn follower() -> Fixture {
     let (leader, follower) = (Fixture::leading(&[1, 2]).await, Fixture::new(2).await);
     (0..4).for_each(|_| drop(leader.append(Acks::None).unwrap()));
@@ -20,7 +20,7 @@ async fn follower() -> Fixture {
     follower
 }
 
-/// Truncates as a fetch's answer says, and answers where the log ends then.
+/// Requests a truncation as a fetch response would, and returns the resulting log end offset.
 fn truncate(fixture: &Fixture, to: i64) -> i64 {
     let position = fixture.partition.follower_position(LeaderEpoch(1)).unwrap();
     fixture.partition.truncate(&position, |_| Truncation::To(Offset(to))).unwrap();
@@ -84,7 +84,7 @@ fn follower_quarantines_records_above_high_watermark_after_unclean_election() {
 fn follower_quarantines_after_unclean_election_when_last_epoch_is_corrupt() {
     run(|| async {
         let fixture = follower().await;
-        // As after a recovery that read a flipped bit: the log ends in an epoch that the partition has not reached.
+        // Simulates recovery after a bit flip: the log ends in an epoch that the partition has not reached.
         drop(fixture.partition.replica.lock().log.assign_epoch(LeaderEpoch(64), Offset(4)));
         assert_eq!(fixture.partition.latest_epoch(), Some(LeaderEpoch(64)));
         elect_uncleanly(&fixture);
@@ -108,7 +108,7 @@ fn replica_keeps_records_predating_unclean_election_after_following_new_leader()
     });
 }
 
-/// Broker 3 is elected uncleanly, in leader epoch 1.
+/// Applies metadata in which broker 3 wins an unclean election in leader epoch 1.
 fn elect_uncleanly(fixture: &Fixture) {
     let mut delta = Delta::new(&fixture.context.image.get());
     let (topic_id, partition) = (tp().topic_id, tp().partition);

@@ -1,4 +1,4 @@
-//! Compacted topics: what is cleaned, what is written down of it, and what survives.
+//! Tests of log compaction: the cleaner, its checkpoint and metrics, and recovery after a crash.
 
 use super::*;
 use crate::report::{self, Sample};
@@ -10,7 +10,7 @@ fn set(name: &str, value: &str) -> Record {
     Record::Config { resource, name: name.to_owned(), value: Some(value.to_owned()) }
 }
 
-/// A broker that leads a compacted topic of many small segments, alone in the ISR.
+/// Returns a broker that leads a compacted topic with many small segments and is the only ISR member.
 async fn compacted(directories: u64) -> (Fixture, Arc<Partition>) {
     let mut fixture = Fixture::new();
     fixture.other_disks = (2..=directories).map(simulated::SimDisk::new).collect();
@@ -37,7 +37,7 @@ fn append_keyed(partition: &Arc<Partition>, key: u8) {
     partition.append_as_leader(&mut batch, &[header], Acks::Leader).unwrap();
 }
 
-/// The file of the first directory that says up to where logs are clean.
+/// Returns the durable contents of the cleaner checkpoint in the first log directory.
 fn cleaner_checkpoint(fixture: &Fixture) -> String {
     String::from_utf8(fixture.disk.durable("cleaner-offset-checkpoint").unwrap_or_default()).unwrap()
 }
@@ -59,7 +59,7 @@ fn cleaner_compacts_log_and_checkpoints_first_dirty_offset() {
         time::sleep(Duration::from_secs(61)).await;
         assert_eq!(pending_deletions(&fixture), 0);
 
-        // After a crash it is opened before its topic's settings are known.
+        // After a crash the log is opened before its topic configuration is known.
         fixture.partitions().checkpoint_recovery_points().await;
         drop(partition);
         fixture.disk.power_loss();
@@ -98,7 +98,7 @@ fn cleaner_task_compacts_log_in_background() {
 fn retention_deletes_nothing_when_policy_is_compact_only() {
     run(|| async {
         let (mut fixture, partition) = compacted(1).await;
-        // The records are from 1970.
+        // The records have timestamp 0, so they are older than the retention time.
         fixture.partitions().delete_old_segments(0, true).await;
         assert_eq!(partition.status().log_start_offset, Offset(0));
         fixture.publish(&[set("cleanup.policy", "compact,delete")]);
@@ -112,7 +112,7 @@ fn compacted_log_with_gaps_moves_to_another_directory() {
     run(|| async {
         let (mut fixture, partition) = compacted(2).await;
         fixture.partitions().compact_due_logs().await;
-        // What was cleaned has gaps whatever its topic says now.
+        // A compacted log keeps its gaps after the cleanup policy changes.
         fixture.publish(&[set("cleanup.policy", "delete"), set("retention.ms", "-1")]);
         let before = partition.status();
         fixture.partitions().start_move(partition.clone(), 1);
@@ -148,14 +148,14 @@ fn cleaner_skips_records_above_high_watermark() {
     });
 }
 
-/// What the cleaner says of itself, by the end of the metric's name.
+/// Returns the value of the cleaner metric whose name ends with `name`.
 fn metric(fixture: &Fixture, name: &str) -> Option<f64> {
     let samples = report::cleaner(fixture.partitions());
     let mut found = samples.iter().filter(|sample: &&Sample| sample.name.ends_with(name)).map(|sample| sample.value);
     found.next().inspect(|_| assert!(found.next().is_none(), "there is one directory"))
 }
 
-/// A batch that is what was sent, and whose records nobody can read.
+/// Appends a batch with a valid CRC whose records cannot be decompressed.
 fn append_unreadable(partition: &Arc<Partition>) {
     let mut builder = BatchBuilder::new(Compression::Gzip);
     builder.push(WallMillis(0), Some(b"key"), Some(&[7; 100]), &[]);

@@ -1,4 +1,4 @@
-//! Replicas of which a bit flipped on the disk.
+//! Tests of log corruption: replicas with a flipped bit on disk.
 
 use super::*;
 use crate::partition::fetching::{FetchAttempt, FetchError, FetchLimits, LogReadResult};
@@ -22,7 +22,7 @@ fn read(partition: &Arc<Partition>, from: i64) -> Result<LogReadResult, FetchErr
         .map(|()| fetched)
 }
 
-/// A broker that leads topic 1, alone in sync, with a bit flipped in the first of several segments.
+/// Returns a broker that leads topic 1 as the only ISR member, with a flipped bit in the first of several segments.
 async fn corrupt_leader() -> (Fixture, Arc<Partition>) {
     let mut fixture = Fixture::new();
     fixture.start().await;
@@ -47,7 +47,7 @@ fn lost_assignment() -> Record {
     Record::ReplicaDirectory { topic_id, partition, broker_id: LOCAL, directory: DirectoryId::LOST }
 }
 
-/// What the broker told the controller since it was asked last.
+/// Returns the directory assignments that the broker has queued for the controller since the last call.
 fn sent_assignments(fixture: &mut Fixture) -> Vec<DirectoryId> {
     let assignments = &mut fixture.channels.as_mut().expect("it was started").assignments;
     std::iter::from_fn(|| assignments.try_recv().ok()).map(|assigned| assigned.directory).collect()
@@ -64,7 +64,7 @@ fn fetch_returns_valid_batches_before_corrupt_one() {
         let records = read(&partition, 0).expect("two batches are sound").records.expect("records");
         assert_eq!((records.next_offset, records.slice.length), (Offset(2), 2 * 73));
         assert_eq!(sent_assignments(&mut broker), [DirectoryId::LOST]);
-        // The second batch claims offset 3, and its CRC is still right.
+        // The base offset of the second batch becomes 3. The CRC does not cover that field.
         broker.disk.corrupt(FIRST_SEGMENT, FileCorruption::FlipBit { position: 73 + 7, bit: 1 });
         assert_eq!(read(&partition, 0).expect("one is sound").records.expect("records").next_offset, Offset(1));
     });
@@ -94,7 +94,7 @@ fn corrupt_replica_is_rebuilt_after_leader_failover() {
     run(|| async {
         let (mut fixture, partition) = corrupt_leader().await;
         read(&partition, 2).expect_err("it is damaged");
-        // In two steps, as a broker may hear of it.
+        // The broker may receive the two changes in separate metadata updates.
         fixture.publish(&[lost_assignment()]);
         assert!(partition.status().is_leader);
         sent_assignments(&mut fixture);
@@ -105,7 +105,7 @@ fn corrupt_replica_is_rebuilt_after_leader_failover() {
         assert_eq!(sent_assignments(&mut fixture), fixture.partitions().online_directories());
         let directories = fixture.directories();
         assert!(directories.len() == 2 && directories[1].ends_with("-stray"), "{directories:?}");
-        // As long as the metadata does not say where it is, it says so again; it stays what it is.
+        // The broker repeats the assignment until the metadata shows it, and keeps the new log.
         follow_broker_2(&mut fixture);
         settle().await;
         assert_eq!(sent_assignments(&mut fixture), fixture.partitions().online_directories());
@@ -200,7 +200,7 @@ fn removed_replica_is_quarantined_after_unclean_election() {
             fixture.register();
             fixture.create_topic(1, 1);
             append(&fixture.await_leader(1).await);
-            // Broker 1 was the only one in sync. It hears of the rest at once.
+            // Broker 1 was the only ISR member. It receives all later changes in one metadata update.
             fixture.publish(&[
                 leader_change(1, Some(isr[0]), isr),
                 with_replicas(leader_change(1, Some(2), &[2]), &[2]),
@@ -227,11 +227,11 @@ fn corrupt_log_on_full_disk_is_kept_and_repaired_at_next_start() {
         assert!(fixture.partitions().get(tp(1)).is_none() && fixture.partitions().online_directories().len() == 1);
         let without_log = fixture.partitions().without_log();
         assert_eq!(without_log.into_iter().collect::<Vec<_>>(), [(tp(1), true)], "it has records");
-        // Its disk has room again for the clean shutdown file, which would say too much of this log.
+        // The disk has space again, but a clean shutdown file would wrongly cover this log.
         fixture.disk.set_faults(simulated::DiskFaults::default());
         fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
         assert!(!has_file(&fixture, ".kafka_cleanshutdown"));
-        // What tries again in vain ends by then.
+        // Wait until the pending retries have ended.
         time::sleep(Duration::from_secs(15)).await;
         fixture.disk.set_faults(simulated::DiskFaults::default());
         fixture.start().await;
@@ -270,7 +270,7 @@ fn unrecovered_marker_survives_clean_shutdowns_until_log_is_recovered() {
     });
 }
 
-/// A broker whose only log of topic 1 has one record and cannot be opened.
+/// Returns a broker whose only log of topic 1 has one record and cannot be opened.
 async fn unopenable(others: Vec<simulated::SimDisk>) -> Fixture {
     let mut fixture = Fixture::new();
     fixture.start().await;

@@ -1,4 +1,4 @@
-//! Many logs that are created at once.
+//! Tests of concurrent log creation.
 
 use super::*;
 

@@ -1,10 +1,10 @@
-//! Replicas that move from one log directory to another, while they are written.
+//! Tests of replica movement between log directories under concurrent writes.
 
 use super::*;
 use crate::partition::context::DirAssignment;
 use storage::LogConfig;
 
-/// A broker with two directories, and a replica that it leads in the first.
+/// Returns a broker with two log directories and a leader replica in the first.
 async fn two_directories() -> (Fixture, Arc<Partition>) {
     let mut fixture = Fixture::new();
     fixture.other_disks = vec![simulated::SimDisk::new(2)];
@@ -16,7 +16,7 @@ async fn two_directories() -> (Fixture, Arc<Partition>) {
     (fixture, partition)
 }
 
-/// What the broker asks the controller to note is noted.
+/// Acts as the controller: publishes each queued directory assignment in the metadata.
 pub(super) fn publish_assignments(fixture: &mut Fixture) {
     while let Ok(assigned) = fixture.channels.as_mut().expect("it was started").assignments.try_recv() {
         let DirAssignment { partition: TopicPartition { topic_id, partition }, directory } = assigned;
@@ -24,7 +24,7 @@ pub(super) fn publish_assignments(fixture: &mut Fixture) {
     }
 }
 
-/// Writes, and notes, until the move is over.
+/// Appends records and publishes assignments until the move completes. Returns the number of appended records.
 async fn write_until_moved(fixture: &mut Fixture, partition: &Arc<Partition>) -> i64 {
     let mut written = 0;
     for _ in 0..400 {
@@ -67,7 +67,7 @@ fn move_keeps_all_records_under_concurrent_writes() {
         publish_assignments(&mut fixture);
         let assigned = fixture.partitions().directories[1].id;
         assert_eq!(fixture.image.partition(tp(1)).expect("it exists").directories[0], assigned);
-        // Nothing of it is left where it was, and the next start finds it where it is.
+        // After a restart the log is loaded from the new directory.
         fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
         assert_eq!(fixture.start().await, Some(BrokerEpoch(7)));
         let replicas = fixture.partitions().replicas.lock();
@@ -100,7 +100,7 @@ fn move_leaves_one_complete_log_after_power_loss_at_any_point() {
                 assert_eq!(record_count(&replicas.unclaimed[&tp(1)]), 20, "after {millis} ms");
                 replicas.unclaimed[&tp(1)].clone()
             };
-            // What was interrupted goes on.
+            // After it registers, the broker serves the loaded log and resumes any interrupted move.
             fixture.register();
             let resumed = fixture.await_leader(1).await;
             assert!(Arc::ptr_eq(&found, &resumed));
@@ -164,7 +164,8 @@ fn move_fails_for_unknown_directory_unknown_replica_or_offline_directory() {
 fn move_stops_and_reports_corruption_when_batch_fails_check() {
     run(|| async {
         let (mut fixture, partition) = two_directories().await;
-        // More batches than a segment takes for fresh. Only the check covers a leader epoch, bytes 12 to 16 of a batch.
+        // Append enough batches that the first no longer counts as recently written. The CRC does not cover the leader
+        // epoch, bytes 12 to 16 of a batch, so only the read check detects the flip.
         for _ in 0..200 {
             append(&partition);
         }

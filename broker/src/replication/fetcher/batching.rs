@@ -1,29 +1,31 @@
-//! Lets new partitions share fetches when a fetcher has many partitions.
+//! Batches the first fetches of new partitions when a fetcher has many partitions.
 //!
-//! A fetch costs both brokers time for every partition in it. One fetch for each of thousands of new partitions would take the
-//! processors from the creation of their logs. A partition with records, or past its first leader epoch, is never delayed.
+//! The cost of a fetch on both brokers grows with its number of partitions. One fetch for each of thousands of new
+//! partitions would take CPU time away from the creation of their logs. A partition that has records, or is past its
+//! first leader epoch, is never delayed.
 
 use runtime::time::Instant;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A fetch of this many partitions is cheap enough to repeat for each new one.
+/// Up to this many partitions, a fetch is cheap enough to repeat for each new partition.
 const UNBATCHED_PARTITIONS_MAX: usize = 200;
 
-/// The interval between batches for each followed partition, in nanoseconds: many times the cost of fetching it.
+/// The batching interval per followed partition, in nanoseconds: many times the cost of fetching a partition.
 const NANOS_PER_PARTITION: u64 = 250_000;
 
-/// The longest interval between batches, in nanoseconds: 268 ms.
+/// The maximum batching interval, in nanoseconds: 268 ms.
 const INTERVAL_NANOS_MAX: u64 = 1 << 28;
 
-/// Detects a series of new partitions.
+/// Detects a burst of new partitions.
 #[derive(Default)]
 pub(super) struct AdditionBatcher {
-    /// Until this instant, in nanoseconds, another new partition continues the series.
+    /// The instant, in nanoseconds, until which another new partition continues the burst.
     burst_end: AtomicU64,
 }
 
 impl AdditionBatcher {
-    /// When to fetch a partition that joins `partitions` others. `None` is at once, as for the first of a series.
+    /// Returns when to first fetch a partition that joins `partitions` others. `None` means immediately, as for the
+    /// first partition of a burst.
     pub(super) fn first_fetch(&self, now: Instant, is_new: bool, partitions: usize) -> Option<Instant> {
         let interval = interval_nanos(is_new, partitions)?;
         let burst_end = self.burst_end.swap(now.as_nanos() + interval, Ordering::Relaxed);
@@ -31,13 +33,14 @@ impl AdditionBatcher {
     }
 }
 
-/// When to repeat a rejected fetch that is `due`. The leader rejects a new partition until it has created the log.
+/// Rounds the `due` time of a retry up to the next batch. The leader rejects fetches of a new partition until it has
+/// created the log.
 pub(super) fn retry(due: Instant, is_new: bool, partitions: usize) -> Instant {
     let interval = interval_nanos(is_new, partitions).unwrap_or(1);
     Instant::from_nanos(due.as_nanos().next_multiple_of(interval))
 }
 
-/// A power of two, so that batches stay aligned while the interval grows.
+/// Returns the batching interval, if batching applies. It is a power of two, so that batches stay aligned as it grows.
 fn interval_nanos(is_new: bool, partitions: usize) -> Option<u64> {
     let nanos = NANOS_PER_PARTITION.saturating_mul(partitions as u64).min(INTERVAL_NANOS_MAX);
     (is_new && partitions > UNBATCHED_PARTITIONS_MAX).then(|| 1 << nanos.ilog2())
@@ -48,7 +51,7 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    /// At how many instants 1,000 partitions are first fetched that arrive 1 ms apart.
+    /// Returns the number of distinct first-fetch times of 1,000 partitions that are added 1 ms apart.
     fn fetches(is_new: bool, partitions: usize) -> usize {
         let additions = AdditionBatcher::default();
         let arrivals = (0..1_000).map(|index| Instant::from_nanos(1 + index * 1_000_000));

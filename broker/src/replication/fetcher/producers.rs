@@ -1,4 +1,5 @@
-//! Gets the leader's producer state for empty logs that do not start at offset zero, before they are fetched.
+//! Producer state transfer: before the first fetch, an empty log that starts above offset zero gets the leader's
+//! producer state.
 
 use super::{FetchFailure, Fetcher};
 use crate::metadata_cache::principal;
@@ -11,11 +12,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::ProducerState;
 
-/// How many requests are in flight at once.
+/// The maximum number of producer snapshot requests in flight.
 const IN_FLIGHT_MAX: usize = 64;
 
 impl Fetcher {
-    /// Some of the replicas that must get their producers before they fetch.
+    /// Returns up to [`IN_FLIGHT_MAX`] replicas that need the leader's producer state before they fetch.
     pub(super) fn unseeded_replicas(
         &self,
         positions: &BTreeMap<TopicPartition, FollowerPosition>,
@@ -29,7 +30,8 @@ impl Fetcher {
             .collect()
     }
 
-    /// Gives each replica the leader's producers, or pauses it. An older leader has none to give.
+    /// Installs the leader's producer state in each replica, or backs the replica off on an error. If the leader is too
+    /// old to support the request, the state is empty.
     pub(super) async fn seed_producers(
         &mut self,
         unseeded: Vec<(Arc<Partition>, FollowerPosition)>,
@@ -65,7 +67,7 @@ impl Fetcher {
 
 fn decode(response: &ProducerSnapshotResponse, offset: Offset) -> Result<ProducerState, ErrorCode> {
     match ErrorCode::from_wire(response.error_code) {
-        // The log expires them itself.
+        // Keep all producers: the log applies producer expiration later.
         ErrorCode::None => ProducerState::decode_snapshot(&response.snapshot, offset, wall_now(), i64::MAX)
             .map_err(|_| ErrorCode::CorruptMessage),
         error => Err(error),

@@ -17,12 +17,13 @@ fn by_id(id: TopicId) -> MetadataRequest {
 fn lookup(cluster: &MetadataFixture, request: &MetadataRequest, version: i16) -> MetadataResult {
     let view = ClusterView { image: cluster.image(), listener: LISTENER, node_id: BrokerId(2) };
     let lookup = build(view, "cluster", request, version);
-    // Whatever is in it must fit its version.
+    // Every response must be encodable in its version.
     encode_response(1, version, &lookup.response).expect("the response fits its version");
     lookup
 }
 
-/// The topics of an answer: name, error, and for each partition leader, error, replicas and offline replicas.
+/// Formats each topic of a response: its name and error, and each partition's leader, error, replicas, ISR and offline
+/// replicas.
 fn show(result: &MetadataResult) -> Vec<String> {
     let ids = |ids: &[WireBrokerId]| ids.iter().map(|id| id.0.to_string()).collect::<Vec<_>>().join(",");
     let topics = result.response.topics.iter().map(|topic| {
